@@ -8,21 +8,21 @@ POST /cluster/join     takes a record signed by the new node; gives what it need
 from aiohttp import web
 
 from p2p.api.guard import PEER, RequestRefusedError
-from p2p.membership.admission import Admission, AdmissionRefused, JoinRequest
-from p2p.membership.bootstrap import Adoption
+from p2p.membership.admission import JoinAdmission, JoinRefusedError, JoinRequest
+from p2p.membership.bootstrap import AdoptedClusterId
 from p2p.net.errors import body_of
 from p2p.net.json_answer import Handlers, json_response
 from p2p.net.schema_fence import parse_schema_header
 
 
-def join_handlers(admission: Admission) -> Handlers:
+def join_handlers(admission: JoinAdmission) -> Handlers:
     """The handlers, by route."""
 
     async def get_node_info(_request: web.Request) -> web.Response:
         return json_response(admission.node_info())
 
     async def adopt(request: web.Request) -> web.Response:
-        await body_of(request, Adoption)
+        await body_of(request, AdoptedClusterId)
         return json_response(admission.node_info())
 
     async def join(request: web.Request) -> web.Response:
@@ -31,7 +31,7 @@ def join_handlers(admission: Admission) -> Handlers:
             return json_response(
                 await admission.admit(body, request[PEER].address, parse_schema_header(request.headers))
             )
-        except AdmissionRefused as error:
+        except JoinRefusedError as error:
             raise RequestRefusedError(error.refusal) from None
 
     return {"GET /cluster/who": get_node_info, "POST /cluster/adopt": adopt, "POST /cluster/join": join}

@@ -7,23 +7,23 @@ POST /cluster/reach    takes a node's public key and port; gives the addresses a
 from aiohttp import web
 
 from p2p.api.guard import PEER
-from p2p.membership.reach import SELF, DialBackRequest, KeyProofRequest, ReachTrials, proof_of
+from p2p.membership.reach import OWN_NONCE_PREFIX, DialBackRequest, DialBackService, KeyProofRequest, sign_key_proof
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_response
 from p2p.net.node_key import NodeKey
 
 
-def reachability_handlers(key: NodeKey, trials: ReachTrials) -> Handlers:
+def reachability_handlers(key: NodeKey, trials: DialBackService) -> Handlers:
     """The handlers, by route."""
 
     async def proof(request: web.Request) -> web.Response:
         body = await body_of(request, KeyProofRequest)
-        if body.nonce.startswith(SELF):
+        if body.nonce.startswith(OWN_NONCE_PREFIX):
             raise RequestError("this node received its own request: the address points back to it", 409, code="itself")
-        return json_response(proof_of(key, body))
+        return json_response(sign_key_proof(key, body))
 
     async def reach(request: web.Request) -> web.Response:
         body = await body_of(request, DialBackRequest)
-        return json_response(await trials.reached(body, request[PEER].address))
+        return json_response(await trials.dial_back(body, request[PEER].address))
 
     return {"POST /cluster/proof": proof, "POST /cluster/reach": reach}

@@ -5,12 +5,12 @@
 
 from aiohttp import web
 
-from p2p.membership.state_check import StateCheck
-from p2p.membership.voter_view import VoterView
+from p2p.membership.state_check import DivergenceChecker
+from p2p.membership.voter_view import VoterMonitor
 from p2p.net.json_answer import Handlers, json_response
 
 
-def voter_status_handlers(view: VoterView, check: StateCheck) -> Handlers:
+def voter_status_handlers(view: VoterMonitor, check: DivergenceChecker) -> Handlers:
     """The handlers, by route."""
 
     async def voters(_request: web.Request) -> web.Response:
@@ -20,6 +20,6 @@ def voter_status_handlers(view: VoterView, check: StateCheck) -> Handlers:
         return json_response(view.own_report())
 
     async def digests(_request: web.Request) -> web.Response:
-        return json_response(check.own)
+        return json_response(check.own_digests)
 
     return {"GET /cluster/voters": voters, "GET /cluster/standing": own_report, "GET /cluster/digests": digests}

@@ -20,7 +20,7 @@ from p2p.api.node_facade import NodeFacade
 from p2p.consensus.following import ProposeResponse
 from p2p.consensus.watch import FRAMES_MAX, WatchFeed, WatchRequest
 from p2p.consensus.watch_form import compress_response
-from p2p.membership.voter_view import VoterView
+from p2p.membership.voter_view import VoterMonitor
 from p2p.net.command_rights import refusal_of
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_response
@@ -35,7 +35,7 @@ OCTETS = "application/octet-stream"
 
 def non_voter_handlers(
     node: NodeFacade,
-    voters: VoterView,
+    voters: VoterMonitor,
     feed: WatchFeed[ClusterState],
     wall: Callable[[], float],
     may_count: Callable[[str], bool] = lambda _: False,
@@ -49,7 +49,7 @@ def non_voter_handlers(
     async def watch(request: web.Request) -> web.Response:
         _require_voter(voters)
         if _parse_uint_param(request, "copied"):
-            voters.copies.add(request[SENDER])
+            voters.copy_holders.add(request[SENDER])
         snapshot = _parse_uint_param(request, "dump", -1)
         wanted = WatchRequest(
             _parse_uint_param(request, "since"),
@@ -103,6 +103,6 @@ def _decode_proposed_command(content: bytes, state: ClusterState) -> Command:
         raise RequestError(f"invalid command: {error}") from None
 
 
-def _require_voter(voters: VoterView) -> None:
+def _require_voter(voters: VoterMonitor) -> None:
     if not voters.is_voter:
         raise RequestError("this node is not a voter: send the request to a voter", 409, code="not_voter")

@@ -32,7 +32,7 @@ from managers.state.line import one_line
 from managers.state.members import Member
 from p2p.api.guard import GRANT, NO_CREDENTIAL, PEER, PRINCIPAL, SAFE_METHODS
 from p2p.api.routes import ROUTES
-from p2p.membership.voter_view import VoterView
+from p2p.membership.voter_view import VoterMonitor
 from p2p.net.cluster_tokens import ClusterTokens
 from p2p.net.credentials import Credentials, bearer_of
 from p2p.net.errors import Handler, RequestError
@@ -75,7 +75,7 @@ class LeaderForwarder:
     def __init__(
         self,
         local: LocalNode,
-        voters: VoterView,
+        voters: VoterMonitor,
         tls: ssl.SSLContext | None = None,
         credentials: Credentials = NO_TOKENS,
         cluster: ClusterTokens | None = None,

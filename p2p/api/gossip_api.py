@@ -7,7 +7,7 @@ POST /cluster/event     takes an event that a program has published in another n
 from aiohttp import web
 
 from p2p.api.guard import SENDER
-from p2p.membership.event_seal import SharedEvent
+from p2p.membership.event_seal import BroadcastEvent
 from p2p.membership.event_spread import EventBroadcaster
 from p2p.membership.gossip_service import MESSAGE_BYTES_MAX, GossipService
 from p2p.net.errors import RequestError, body_of
@@ -25,11 +25,11 @@ def gossip_handlers(gossip: GossipService, broadcaster: EventBroadcaster) -> Han
             raise RequestError("this path accepts only WebSockets", 426, code="no_websocket")
         key = _parse_session_key(request.query.get("key", ""))
         await socket.prepare(request)
-        await gossip.accept(request[SENDER], socket, key)
+        await gossip.accept_connection(request[SENDER], socket, key)
         return socket
 
     async def receive_event(request: web.Request) -> web.Response:
-        await broadcaster.take(request[SENDER], await body_of(request, SharedEvent))
+        await broadcaster.handle_remote_event(request[SENDER], await body_of(request, BroadcastEvent))
         return web.Response(status=204)
 
     return {"GET /cluster/gossip": accept, "POST /cluster/event": receive_event}

@@ -9,7 +9,7 @@ from managers.state.bounds import OUT_OF_BOUNDS, find_violation
 from p2p.api.guard import SENDER
 from p2p.api.node_facade import NodeFacade
 from p2p.membership.heartbeat import EXTENDED_QUERY, GAUGES, Clocks, HeartbeatResponse
-from p2p.membership.twin import TWIN
+from p2p.membership.twin import CLONE_CODE
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, raw_json_response
 
@@ -27,7 +27,9 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
         state, at = leader.state, clocks.monotonic()
         member, known = state.members.get(node), is_current_session(state, node, report.session)
         if member is not None and membership.sightings.twins.record_heartbeat(member, report.session, at):
-            raise RequestError(f"another process is running as {node}, with a copy of its data folder", 409, code=TWIN)
+            raise RequestError(
+                f"another process is running as {node}, with a copy of its data folder", 409, code=CLONE_CODE
+            )
         if known:
             membership.record_heartbeat(node, report, at)
         summary = trim_summary(

@@ -41,13 +41,13 @@ from p2p.exchange.group_invitation import GroupInvitation
 from p2p.exchange.refs import ChunkList, ManifestPage, RunCopyRef
 from p2p.exchange.round_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
 from p2p.exchange.spread_plans import ChainParentRequest, ChainParentResponse
-from p2p.membership.admission import Admitted, JoinRequest
-from p2p.membership.bootstrap import Adoption, NodeInfo
-from p2p.membership.event_seal import SharedEvent
+from p2p.membership.admission import JoinRequest, JoinResponse
+from p2p.membership.bootstrap import AdoptedClusterId, NodeInfo
+from p2p.membership.event_seal import BroadcastEvent
 from p2p.membership.heartbeat import HeartbeatResponse
 from p2p.membership.invitation import CreateTokensRequest, TokensResponse
 from p2p.membership.member_orders import MemberResponse, PauseRequest, SetPausedRequest
-from p2p.membership.reach import DialBackRequest, KeyProofRequest, Proof, Reached
+from p2p.membership.reach import DialBackRequest, DialBackResponse, KeyProof, KeyProofRequest
 from p2p.membership.state_check import StateDigests
 from p2p.membership.upgrade_status import FinalizeRequest, FinalizeResponse, SupportedSchema, UpgradeStatus
 from p2p.membership.voter_report import VoterReport, VotersResponse
@@ -430,19 +430,19 @@ ROUTES = (
          forwarded=False),
     get("/cluster/who", "the node's identity, and the cluster it belongs to or is waiting to join", NodeInfo, READERS),
     Route("POST", "/cluster/adopt", WATCHERS, "accept the id of a new cluster, if this node has accepted none yet",
-          NodeInfo, Adoption, queries=FROM),
+          NodeInfo, AdoptedClusterId, queries=FROM),
     Route("POST", "/cluster/join", WATCHERS, "join the cluster, using a member record signed with the new node's key",
-          Admitted, JoinRequest),
+          JoinResponse, JoinRequest),
     Route("POST", "/cluster/reach", READERS, "test which addresses this node can reach the caller at",
-          Reached, DialBackRequest),
+          DialBackResponse, DialBackRequest),
     Route("POST", "/cluster/proof", EVERYBODY, "prove this node's identity by signing the caller's nonce "
-    "with its key", Proof, KeyProofRequest),
+    "with its key", KeyProof, KeyProofRequest),
     Route("POST", "/cluster/heartbeat", NODES, "send a node's status to the leader; the response summarizes the "
           "cluster",
           HeartbeatResponse, NodeReport),
     get("/cluster/gossip", "a WebSocket for gossip with a member (docs/design/gossip.md)", None, NODES, GOSSIP),
     Route("POST", "/cluster/event", NODES, "forward an event that a program published on any node", None,
-          SharedEvent, body_bytes_max=EVENT_BYTES_MAX),
+          BroadcastEvent, body_bytes_max=EVENT_BYTES_MAX),
     without_guests(Route("POST", "/cluster/notifications", NODES, "exchange the logs of sent notifications",
                          NotificationLogs, NotificationLogs, body_bytes_max=LOGS_BYTES_MAX)),
     Route("POST", "/cluster/games/{sha256}", NODES, "fetch and continue the unfinished selfplay games of "

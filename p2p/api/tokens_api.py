@@ -10,8 +10,8 @@ from aiohttp import web
 
 from managers.state.commands import AddViewToken
 from p2p.api.node_facade import NodeFacade
-from p2p.membership.bootstrap import contacts_in
-from p2p.membership.invitation import CreateTokensRequest, TokenRow, TokensResponse, invitations, invite
+from p2p.membership.bootstrap import list_voter_contacts
+from p2p.membership.invitation import CreateTokensRequest, TokenRow, TokensResponse, create_join_token, list_tokens
 from p2p.net.errors import RequestError, body_of
 from p2p.net.json_answer import Handlers, json_response
 from p2p.net.view_token import make_view_token
@@ -24,11 +24,11 @@ def token_handlers(leader: NodeFacade) -> Handlers:
 
     async def create(request: web.Request) -> web.Response:
         body, rows = await body_of(request, CreateTokensRequest), []
-        contacts, until = contacts_in(leader.state)[:CONTACTS_MAX], leader.clock() + body.for_s
+        contacts, until = list_voter_contacts(leader.state)[:CONTACTS_MAX], leader.clock() + body.for_s
         if not (contacts or body.look):
             raise RequestError("no other machine can reach this cluster: start its nodes with --host", 409)
         for _ in range(body.uses):
-            record, token = make_view_token(until) if body.look else invite(leader.state, contacts, until)
+            record, token = make_view_token(until) if body.look else create_join_token(leader.state, contacts, until)
             result = await leader.local.write(record)
             if not result.accepted:
                 raise RequestError(f"no token was created: {result.reason}", 409)
@@ -37,6 +37,6 @@ def token_handlers(leader: NodeFacade) -> Handlers:
         return json_response(TokensResponse(tokens=tuple(rows)))
 
     async def show(_request: web.Request) -> web.Response:
-        return json_response(invitations(leader.state))
+        return json_response(list_tokens(leader.state))
 
     return {"POST /admin/tokens": create, "GET /admin/tokens": show}

@@ -120,8 +120,8 @@ def _read_cluster_state(root: Path) -> "ClusterState":
     from managers.runtime.node_folder import NodeFolder
     from managers.state.machine import StateMachine
     from p2p.cli.loop import load_cli_settings, require_data_dir, run_coroutine
-    from p2p.membership.recovery import recoverable
-    from p2p.membership.resting import facts_of
+    from p2p.membership.recovery import prepare_recovery
+    from p2p.membership.resting import read_node_facts
     from p2p.net.node_client import NotRunning, fetch
     from p2p.node.data_folder import ConsensusMode, kind_of, opened_state
     from ringrift_core.errors import RingriftError
@@ -131,11 +131,11 @@ def _read_cluster_state(root: Path) -> "ClusterState":
     except NotRunning:
         settings = load_cli_settings(None, None, [], {"node.data_dir": str(root)}, None).settings
     folder = NodeFolder(root)
-    mode = kind_of(folder, facts_of(folder)) if folder.node_state.exists() else ConsensusMode.ALONE
+    mode = kind_of(folder, read_node_facts(folder)) if folder.node_state.exists() else ConsensusMode.ALONE
     if mode is ConsensusMode.FOLLOWER and not folder.state_copy.exists():
         raise RingriftError(f"{root} has no copy of the cluster's state yet: start its node, or back up another one")
     if mode is not ConsensusMode.ALONE:
-        with recoverable(root) as member:
+        with prepare_recovery(root) as member:
             return member.state
     require_data_dir(settings)
 

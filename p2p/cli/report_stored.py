@@ -24,8 +24,8 @@ from managers.state.cluster_state import ClusterState
 from p2p.api.answers import JobsResponse, LineageResponse, ModelsResponse
 from p2p.cli.loop import load_cli_settings, read_stored_status, require_data_dir, run_coroutine
 from p2p.cli.options import compile_kernels, now_s
-from p2p.membership.recovery import recoverable
-from p2p.membership.resting import facts_of
+from p2p.membership.recovery import prepare_recovery
+from p2p.membership.resting import read_node_facts
 from p2p.node.data_folder import ConsensusMode, kind_of, named_as_before, opened_state
 from ringrift_core.errors import RingriftError
 from ringrift_core.play.games_query import GamesQuery
@@ -92,7 +92,7 @@ def load_offline_node(data_dir: Path) -> OfflineNode:
     folder = NodeFolder(data_dir.absolute())
     settings = load_cli_settings(None, None, [], {"node.data_dir": str(data_dir)}, None).settings
     require_data_dir(settings)
-    is_alone = not folder.node_state.exists() or kind_of(folder, facts_of(folder)) is ConsensusMode.ALONE
+    is_alone = not folder.node_state.exists() or kind_of(folder, read_node_facts(folder)) is ConsensusMode.ALONE
     state, status = (
         run_coroutine(_load_standalone_state(settings)) if is_alone else _load_member_state(settings, folder)
     )
@@ -111,7 +111,7 @@ async def _load_standalone_state(settings: Settings) -> tuple[ClusterState, Node
 
 def _load_member_state(settings: Settings, folder: NodeFolder) -> tuple[ClusterState, NodeStatus]:
     """The state as a node of a larger cluster last had it; its log is only read."""
-    with recoverable(folder.root) as found:
+    with prepare_recovery(folder.root) as found:
         state, settings = found.state, resolve_settings(named_as_before(settings, found.node), found.state)
     games = tuple(sorted(state.learners)) or settings.games
     return state, build_node_status(

@@ -74,10 +74,10 @@ def use(
     data_dir: NewFolderOption = Path(),
 ) -> None:
     """Prepare a data folder for a node that joins with a token."""
-    from p2p.membership.invitation import accept
+    from p2p.membership.invitation import redeem_join_token
 
     root = data_dir.absolute()
-    node = accept(root, token, datetime.now(UTC).timestamp(), typer.echo)
+    node = redeem_join_token(root, token, datetime.now(UTC).timestamp(), typer.echo)
     typer.echo(f"this folder is ready for the node {node}; start it: ringrift-p2p --data-dir {root}")
 
 

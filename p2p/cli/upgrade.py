@@ -104,7 +104,7 @@ def _read_offline_status(settings: "Settings") -> "UpgradeStatus":
 def _finalize_offline(settings: "Settings", *, ignore_offline: bool) -> "FinalizeResponse":
     from managers.state.commands import FinalizeUpgrade
     from p2p.cli.loop import run_coroutine, write_command_offline
-    from p2p.membership.upgrade_status import build_finalize_response, describe_blockers, select_members
+    from p2p.membership.upgrade_status import build_finalize_response, describe_blockers, members_with_status
     from ringrift_core.errors import RingriftError
 
     report = _read_offline_status(settings)
@@ -115,4 +115,4 @@ def _finalize_offline(settings: "Settings", *, ignore_offline: bool) -> "Finaliz
     result = run_coroutine(write_command_offline(settings, FinalizeUpgrade(schema_version=report.newest_schema)))
     if not result.accepted:
         raise RingriftError(f"the upgrade was not finalized: {result.reason}")
-    return build_finalize_response(changed=True, ignored=select_members(report.members, "offline"))
+    return build_finalize_response(changed=True, ignored=members_with_status(report.members, "offline"))

@@ -39,12 +39,12 @@ def list_voters(url: UrlOption = None, data_dir: FolderOption = None, as_json: R
 @voters.command()
 def recover(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> None:
     """Start a new cluster from the state of this stopped node, when most voters are permanently lost."""
-    from p2p.membership.recovery import recover as go_on
-    from p2p.membership.recovery import recoverable
+    from p2p.membership.recovery import prepare_recovery
+    from p2p.membership.recovery import recover_as_new_cluster as go_on
 
     root = data_dir.absolute()
-    with recoverable(root) as found:
-        typer.echo("\n".join(found.lines()))
+    with prepare_recovery(root) as found:
+        typer.echo("\n".join(found.summary_lines()))
         _require_confirmation(found.node, yes=yes, what="the name of this node")
         done = go_on(found, datetime.now(UTC))
     typer.echo(
@@ -60,11 +60,11 @@ def recover(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> Non
 @voters.command()
 def leave(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> None:
     """Take a stopped node out of its cluster and set its log aside; it can then join a cluster with --peers."""
-    from p2p.membership.leaving import leavable
-    from p2p.membership.leaving import leave as forget
+    from p2p.membership.leaving import leave_cluster as forget
+    from p2p.membership.leaving import prepare_leave
 
-    with leavable(data_dir.absolute()) as found:
-        typer.echo("\n".join(found.lines()))
+    with prepare_leave(data_dir.absolute()) as found:
+        typer.echo("\n".join(found.summary_lines()))
         _require_confirmation(found.node, yes=yes, what="the name of this node")
         kept = forget(found, datetime.now(UTC))
     typer.echo("this node has left its cluster; its key, nets and games are unchanged")
@@ -75,9 +75,9 @@ def leave(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> None:
 @voters.command("forget-id")
 def forget_id(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> None:
     """Make a stopped node forget a cluster id that it adopted and that was never founded; refused if it has a log."""
-    from p2p.membership.forgetting import adopted, forget
+    from p2p.membership.forgetting import forget_cluster_id, lock_pending_adoption
 
-    with adopted(data_dir.absolute()) as found:
+    with lock_pending_adoption(data_dir.absolute()) as found:
         if found is None:
             typer.echo("this node has not adopted a cluster id, so there is nothing to forget")
             return
@@ -86,7 +86,7 @@ def forget_id(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> N
         _require_confirmation(
             cluster_id[:ID_CHARS], yes=yes or not _has_terminal(), what="the first digits of the cluster id"
         )
-        forget(found)
+        forget_cluster_id(found)
     typer.echo(f"the node has forgotten the cluster id {cluster_id}; it will adopt another one the next time it starts")
 
 

@@ -109,13 +109,13 @@ def read_stored_state(paths: "NodeFolder") -> "tuple[ClusterState, int, tuple[st
     from managers.state.machine import StateMachine  # noqa: PLC0415
     from p2p.consensus.state_copy import read_state_copy  # noqa: PLC0415
     from p2p.consensus.store import RaftStore  # noqa: PLC0415
-    from p2p.membership.recovery import state_of  # noqa: PLC0415
+    from p2p.membership.recovery import replay_log  # noqa: PLC0415
 
     machine, store = StateMachine(), RaftStore(DiskFolder(paths.group))
     if paths.group.exists():
         store.load_read_only()
     if not store.is_empty:
-        return *state_of(store)[:2], ()
+        return *replay_log(store)[:2], ()
     found = read_log_folder(DiskFolder(paths.log))
     if found is None:
         copy = read_state_copy(paths.state_copy)

@@ -6,7 +6,7 @@ from config.environment import provider_public_address
 from config.node_section import NodeSettings, default_node_id
 from managers.state.members import Member
 
-ANY = frozenset({"0.0.0.0", "::"})  # noqa: S104 - every address of the machine; nothing listens here
+WILDCARD_HOSTS = frozenset({"0.0.0.0", "::"})  # noqa: S104 - every address of the machine; nothing listens here
 LOOPBACK = ("localhost", "127.0.0.1", "[::1]")
 PUBLISHED_MAX = 8  # as many as a member record holds
 
@@ -16,29 +16,29 @@ def own_addresses(node: NodeSettings) -> frozenset[str]:
 
     A node at 127.0.0.2 is not the one at 127.0.0.1: several may have equal ports on one machine.
     """
-    hosts = {_bracketed(node.host), node.node_id}
-    if node.host in ANY or _bracketed(node.host) in LOOPBACK:
+    hosts = {_bracket_ipv6(node.host), node.node_id}
+    if node.host in WILDCARD_HOSTS or _bracket_ipv6(node.host) in LOOPBACK:
         hosts.update(LOOPBACK)
-    if not _bracketed(node.host).startswith("127."):
+    if not _bracket_ipv6(node.host).startswith("127."):
         hosts.add(default_node_id())
     return frozenset(
         {f"{name}:{node.port}" for name in hosts} | {str(node.advertise), str(provider_public_address(node.port))}
     )
 
 
-def strangers(peers: Iterable[str], own: frozenset[str]) -> list[str]:
+def exclude_own_addresses(peers: Iterable[str], own: frozenset[str]) -> list[str]:
     """The peers that are not this node itself."""
     return [peer for peer in peers if peer not in own]
 
 
-def chosen(node: NodeSettings) -> str | None:
+def configured_address(node: NodeSettings) -> str | None:
     """HOST:PORT for others, as the settings name it; None if they do not and the node listens at every address."""
     if node.advertise is not None:
         return node.advertise
-    return None if node.host in ANY else f"{_bracketed(node.host)}:{node.port}"
+    return None if node.host in WILDCARD_HOSTS else f"{_bracket_ipv6(node.host)}:{node.port}"
 
 
-def names_of(node: NodeSettings, own: Iterable[str]) -> tuple[str, ...]:
+def candidate_addresses(node: NodeSettings, own: Iterable[str]) -> tuple[str, ...]:
     """Addresses at which others may reach a node, apart from the one that its requests come from.
 
     `own` are entries of its list of peers that were found to be the node itself. The address in the settings comes
@@ -46,11 +46,13 @@ def names_of(node: NodeSettings, own: Iterable[str]) -> tuple[str, ...]:
     """
     known = {*own_addresses(node), *own}
     listed = [peer for peer in node.peers if peer in known]
-    configured = [address for address in (chosen(node), provider_public_address(node.port)) if address is not None]
+    configured = [
+        address for address in (configured_address(node), provider_public_address(node.port)) if address is not None
+    ]
     return tuple(dict.fromkeys([*configured, *listed]))[:PUBLISHED_MAX]
 
 
-def published(node: NodeSettings, reached: Sequence[str] | None) -> tuple[str, ...]:
+def advertised_addresses(node: NodeSettings, reached: Sequence[str] | None) -> tuple[str, ...]:
     """The addresses in the member record of a node, the best first; none for a node without a port.
 
     `reached` are those at which others have reached it. None: no node could try yet, so it is the one that the provider
@@ -58,18 +60,18 @@ def published(node: NodeSettings, reached: Sequence[str] | None) -> tuple[str, .
     """
     if not node.port:
         return ()
-    address = chosen(node)
+    address = configured_address(node)
     if address is None and reached is None:
         return (provider_public_address(node.port) or f"{default_node_id()}:{node.port}",)
     return tuple(dict.fromkeys([*([] if address is None else [address]), *(reached or ())]))[:PUBLISHED_MAX]
 
 
-def raft_address(node: NodeSettings, addresses: Sequence[str]) -> str:
+def own_raft_address(node: NodeSettings, addresses: Sequence[str]) -> str:
     """HOST:PORT for other voters, by the addresses in the node's record; "" if it cannot vote."""
     return addresses[0] if node.raft_enabled and not node.non_voter and addresses else ""
 
 
-def raft_addresses(member: Member, found: str | None) -> tuple[str, ...]:
+def member_raft_addresses(member: Member, found: str | None) -> tuple[str, ...]:
     """Where other voters may reach a member, the best first; `found` is an address at which it has just answered.
 
     Nodes of release 4229e15 use a separate port for this, the next one after the node's.
@@ -81,5 +83,5 @@ def raft_addresses(member: Member, found: str | None) -> tuple[str, ...]:
     return tuple(dict.fromkeys(it for it in known if it))
 
 
-def _bracketed(host: str) -> str:
+def _bracket_ipv6(host: str) -> str:
     return f"[{host}]" if ":" in host else host

@@ -1,4 +1,4 @@
-"""AdminToken: the cluster has one admin token, and the replicated state knows its digest (p2p/net/cluster_tokens.py).
+"""AdminTokenSync: the cluster has one admin token, and the replicated state knows its digest (p2p/net/cluster_tokens.py).
 
 The first leader with an admin token sets it, as soon as there is another node. The state also names its holder:
 a node that has this token, preferably the leader. When the nodes get a new token one by one, the cluster's
@@ -13,7 +13,7 @@ from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandPayload, RevokeAdminToken, SetAdminToken
-from p2p.membership.voter_view import VoterView
+from p2p.membership.voter_view import VoterMonitor
 from p2p.net.cluster_tokens import ClusterTokens
 from ringrift_core.errors import StorageError
 
@@ -23,25 +23,27 @@ POLL_TIMEOUT_S = 60.0
 logger = logging.getLogger(__name__)
 
 
-def changes(state: ClusterState, node: str, own_digest: str | None, *, leads: bool) -> tuple[CommandPayload, ...]:
+def plan_token_commands(
+    state: ClusterState, node: str, own_digest: str | None, *, leads: bool
+) -> tuple[CommandPayload, ...]:
     """What a voter writes to the state; `own_digest` is that of its admin token, None if it has no token."""
-    present, me = state.admin_token, state.members.get(node)
+    current, me = state.admin_token, state.members.get(node)
     if me is None:
         return ()
-    take = () if own_digest is None else (SetAdminToken(digest=own_digest, node=node, session=me.session),)
-    if present is None:
-        return take if leads and len(state.members) > 1 else ()
-    if present.digest == own_digest:
-        return take if leads and present.node != node else ()
-    if present.node == node or (leads and present.node not in state.members):
-        return (*take, RevokeAdminToken(digest=present.digest, node=present.node, session=present.session))
+    set_token = () if own_digest is None else (SetAdminToken(digest=own_digest, node=node, session=me.session),)
+    if current is None:
+        return set_token if leads and len(state.members) > 1 else ()
+    if current.digest == own_digest:
+        return set_token if leads and current.node != node else ()
+    if current.node == node or (leads and current.node not in state.members):
+        return (*set_token, RevokeAdminToken(digest=current.digest, node=current.node, session=current.session))
     return ()
 
 
-class AdminToken:
+class AdminTokenSync:
     """Keeps the admin token of the cluster in the state, on one of its voters."""
 
-    def __init__(self, node: LocalNode, voters: VoterView, tokens: ClusterTokens) -> None:
+    def __init__(self, node: LocalNode, voters: VoterMonitor, tokens: ClusterTokens) -> None:
         self._node = node
         self._voters = voters
         self._tokens = tokens
@@ -49,17 +51,17 @@ class AdminToken:
     @property
     def service(self) -> Service:
         """The service that does it."""
-        return Service(name="ADMIN_TOKEN", run=self._run, progress_s=2 * POLL_TIMEOUT_S)
+        return Service(name="ADMIN_TOKEN", run=self._sync_loop, progress_s=2 * POLL_TIMEOUT_S)
 
-    async def _run(self, beat: Beat) -> None:
-        await every(POLL_S, self.check, timeout_s=POLL_TIMEOUT_S, beat=beat)
+    async def _sync_loop(self, beat: Beat) -> None:
+        await every(POLL_S, self.sync_token, timeout_s=POLL_TIMEOUT_S, beat=beat)
 
-    async def check(self) -> None:
+    async def sync_token(self) -> None:
         """Write what has changed."""
         if not self._voters.is_voter or (self._node.state.admin_token is None and not self._node.is_leader):
             return
         digest = await self._tokens.own_digest()
-        for payload in changes(self._node.state, self._node.name, digest, leads=self._node.is_leader):
+        for payload in plan_token_commands(self._node.state, self._node.name, digest, leads=self._node.is_leader):
             try:
                 result = await self._node.proposer("ADMIN_TOKEN").propose_once(payload)
             except StorageError:

@@ -1,4 +1,4 @@
-"""Admission: a member admits a node to the cluster, based on a record that the node has signed with its key.
+"""JoinAdmission: a member admits a node to the cluster, based on a record that the node has signed with its key.
 
 The signature covers the receiver, the time, a nonce and the record, so a request is valid once, for one member, for a
 short time. The guard has already checked the cluster token. In the state each node name belongs to one key.
@@ -20,8 +20,8 @@ from managers.state.commands import Join
 from managers.state.members import MEMBERS_MAX, Member
 from managers.state.record import Address, ClusterId, Count, PublicKey, StateRecord, Text
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.membership.bootstrap import PROCESS_ID_BYTES, NodeInfo, NodeName, admitting_nodes, contacts_in
-from p2p.membership.budget import Rate, SiteBudget
+from p2p.membership.bootstrap import PROCESS_ID_BYTES, NodeInfo, NodeName, admitting_nodes, list_voter_contacts
+from p2p.membership.budget import PeerRateLimiter, RateLimit
 from p2p.net.envelope import NONCE_BYTES, TIMESTAMP
 from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url, verify
 from p2p.net.refusal import Refusal
@@ -31,16 +31,16 @@ from ringrift_core.game.rules_digest import RULES_DIGEST
 
 if TYPE_CHECKING:  # commands import the records of this file, and must start quickly
     from managers.local_node import LocalNode
-    from p2p.membership.voter_view import VoterView
+    from p2p.membership.voter_view import VoterMonitor
 
 DOMAIN = b"ringrift-join/1"  # no signature for anything else is one for a request to join
 SKEW_S = 60.0
 NONCES_MAX = 4096  # that are remembered for as long as they are good
 RECORD_CHARS_MAX = 8192
-SITE = Rate(burst=20.0, per_s=0.5)  # requests of one peer
-ALL = Rate(burst=200.0, per_s=5.0)
+PEER_RATE = RateLimit(burst=20.0, per_s=0.5)  # requests of one peer
+TOTAL_RATE = RateLimit(burst=200.0, per_s=5.0)
 MEMBERS_LISTED_MAX = 256
-TEMPORARY = frozenset({"clock_off", "too_many_wishes", "too_many_members", "not_voter", "busy", "unavailable"})
+TEMPORARY_CODES = frozenset({"clock_off", "too_many_wishes", "too_many_members", "not_voter", "busy", "unavailable"})
 
 
 class JoinRequest(StateRecord):
@@ -62,7 +62,7 @@ class MemberInfo(StateRecord):
     voter: bool
 
 
-class Admitted(StateRecord):
+class JoinResponse(StateRecord):
     """The answer to an admitted node: its session, the cluster's state version, voters and members."""
 
     node: NodeName  # who says so
@@ -76,7 +76,7 @@ class Admitted(StateRecord):
     remarks: tuple[Text, ...] = ()
 
 
-class AdmissionRefused(RingriftError):  # noqa: N818 - the literature's word
+class JoinRefusedError(RingriftError):  # noqa: N818 - the literature's word
     """A request to join was refused; `refusal` has the code and the reason."""
 
     def __init__(self, refusal: Refusal) -> None:
@@ -84,28 +84,28 @@ class AdmissionRefused(RingriftError):  # noqa: N818 - the literature's word
         self.refusal = refusal
 
 
-def sealed(record: Join, audience: str, key: NodeKey, *, now: float, nonce: bytes) -> JoinRequest:
+def sign_join_request(record: Join, audience: str, key: NodeKey, *, now: float, nonce: bytes) -> JoinRequest:
     """Sign a request to join, addressed to the member `audience`, at unix time `now`.
 
     `nonce` is 12 random bytes, never used twice.
     """
     if len(nonce) != NONCE_BYTES:
         raise ValueError(f"a nonce must have {NONCE_BYTES} bytes, not {len(nonce)}")
-    open_one = JoinRequest(
+    unsigned = JoinRequest(
         record=record.model_dump_json(),
         audience=audience,
         timestamp=f"{now:.6f}",
         nonce=encode_base64url(nonce),
         signature="",
     )
-    return open_one.model_copy(update={"signature": encode_base64url(key.sign(_signed(open_one)))})
+    return unsigned.model_copy(update={"signature": encode_base64url(key.sign(_build_signed_bytes(unsigned)))})
 
 
-class Admission:
+class JoinAdmission:
     """Admits nodes to the cluster; limits how many requests each peer may send."""
 
     def __init__(
-        self, node: "LocalNode", voters: "VoterView", wall: Callable[[], float], monotonic: Callable[[], float]
+        self, node: "LocalNode", voters: "VoterMonitor", wall: Callable[[], float], monotonic: Callable[[], float]
     ) -> None:
         """`wall` gives unix seconds."""
         self._node = node
@@ -114,29 +114,29 @@ class Admission:
         self._monotonic = monotonic
         self._process_id = secrets.token_hex(PROCESS_ID_BYTES)
         self._nonces: OrderedDict[str, float] = OrderedDict()
-        self._budget = SiteBudget(SITE, ALL, monotonic())
+        self._budget = PeerRateLimiter(PEER_RATE, TOTAL_RATE, monotonic())
 
     def node_info(self) -> NodeInfo:
         """This node's name and cluster id, and the members that admit nodes, with addresses."""
         name, state = self._node.name, self._node.state
         return NodeInfo(
-            node=name, life=self._process_id, cluster_id=state.cluster_id or None, contacts=contacts_in(state)
+            node=name, life=self._process_id, cluster_id=state.cluster_id or None, contacts=list_voter_contacts(state)
         )
 
-    async def admit(self, request: JoinRequest, address: str, schema: int = SCHEMA_NEWEST) -> Admitted:
-        """Check a request that came from `address` and add the node to the cluster; AdmissionRefused if that fails.
+    async def admit(self, request: JoinRequest, address: str, schema: int = SCHEMA_NEWEST) -> JoinResponse:
+        """Check a request that came from `address` and add the node to the cluster; JoinRefusedError if that fails.
 
         `schema` is the newest state schema that the node supports.
         """
-        if (refusal := self._checked(request, address)) is not None:
-            raise AdmissionRefused(refusal)
+        if (refusal := self._validate_request(request, address)) is not None:
+            raise JoinRefusedError(refusal)
         record = Join.model_validate_json(request.record)
         self._require_schema(record.node, schema)
         result = await self._node.proposer("ADMISSION").propose_once(record)
         if not result.accepted:
-            raise AdmissionRefused(self._against(record) or Refusal("refused", 409, result.reason))
+            raise JoinRefusedError(self._check_conflicts(record) or Refusal("refused", 409, result.reason))
         state = self._node.state
-        return Admitted(
+        return JoinResponse(
             node=self._node.name,
             cluster_id=state.cluster_id or "",
             epoch=state.epoch,
@@ -152,8 +152,8 @@ class Admission:
 
     # ---- checks ----
 
-    def _checked(self, request: JoinRequest, address: str) -> Refusal | None:
-        if not self._budget.take(address, self._monotonic()):
+    def _validate_request(self, request: JoinRequest, address: str) -> Refusal | None:
+        if not self._budget.try_acquire(address, self._monotonic()):
             return Refusal("too_many_wishes", 503, "too many join requests; try again later")
         if not self._voters.is_voter:
             return Refusal("not_voter", 409, f"{self._node.name} is not a voter: ask one of the contacts that it lists")
@@ -163,7 +163,7 @@ class Admission:
             nonce = decode_base64url(request.nonce)
         except (ValidationError, ValueError):
             return Refusal("bad_record", 400, "the request is missing a member record or a signature")
-        if not key or len(nonce) != NONCE_BYTES or not verify(key, _signed(request), signature):
+        if not key or len(nonce) != NONCE_BYTES or not verify(key, _build_signed_bytes(request), signature):
             return Refusal("bad_signature", 401, f"the record of {record.node} is not signed with its key")
         if request.audience != self._node.name:
             return Refusal(
@@ -171,16 +171,16 @@ class Admission:
             )
         if excess := find_violation(record):
             return Refusal(OUT_OF_BOUNDS, 403, f"the record of {record.node} is implausible: {excess}")
-        return self._late(request) or _protocol(record) or self._against(record)
+        return self._check_replay(request) or _check_protocol_version(record) or self._check_conflicts(record)
 
     def _require_schema(self, node: str, schema: int) -> None:
         """Refuse a node that is too old. Other voters send it on to the leader, whose `/advice` should name it."""
         state = self._node.state
         if (refusal := refuse_outdated(node, schema, state.schema_version)) is not None:
             self._node.membership.schemas.record(state, node, schema, self._monotonic())
-            raise AdmissionRefused(refusal if self._node.is_leader else Refusal("refused", 409, refusal.message))
+            raise JoinRefusedError(refusal if self._node.is_leader else Refusal("refused", 409, refusal.message))
 
-    def _late(self, request: JoinRequest) -> Refusal | None:
+    def _check_replay(self, request: JoinRequest) -> Refusal | None:
         now, at = self._wall(), float(request.timestamp)
         while self._nonces and next(iter(self._nonces.values())) < now - SKEW_S:
             self._nonces.popitem(last=False)
@@ -194,7 +194,7 @@ class Admission:
         self._nonces[request.nonce] = at + SKEW_S  # by the sender's clock it is valid for this long
         return None
 
-    def _against(self, record: Join) -> Refusal | None:
+    def _check_conflicts(self, record: Join) -> Refusal | None:
         """The refusal if the state does not allow this record: the name has another key, or a later session."""
         state = self._node.state
         known = state.members.get(record.node)
@@ -214,7 +214,7 @@ class Admission:
         return None
 
 
-def _protocol(record: Join) -> Refusal | None:
+def _check_protocol_version(record: Join) -> Refusal | None:
     if record.protocol < PROTOCOL_OLDEST:
         text = (
             f"{record.node} uses protocol {record.protocol}, but this cluster needs at least {PROTOCOL_OLDEST}: "
@@ -244,7 +244,7 @@ def _list_member_infos(state: ClusterState) -> list[MemberInfo]:
     ]
 
 
-def _signed(request: JoinRequest) -> bytes:
+def _build_signed_bytes(request: JoinRequest) -> bytes:
     """The domain and every field, each after its length in four bytes."""
     texts = (request.audience, request.timestamp, request.nonce)
     fields = (DOMAIN, hashlib.sha256(request.record.encode()).digest(), *(text.encode() for text in texts))

@@ -15,12 +15,12 @@ from managers.state.proposer import Proposer
 from managers.state.schema import SCHEMA_NEWEST
 from ringrift_core.errors import RingriftError, StorageError
 
-FACT = "cluster_id"  # under which the id is kept
+CLUSTER_ID_FACT = "cluster_id"  # under which the id is kept
 
 logger = logging.getLogger(__name__)
 
 
-async def adopt(
+async def load_or_found_cluster(
     consensus: Consensus[ClusterState, CommandResult],
     store: StateManager,
     founder: Proposer,
@@ -32,7 +32,7 @@ async def adopt(
 
     StorageError, before anything is written, when the log and the stored id belong to two clusters.
     """
-    known, found = (await store.load_state()).get(FACT), consensus.state.cluster_id
+    known, found = (await store.load_state()).get(CLUSTER_ID_FACT), consensus.state.cluster_id
     if known is not None and known != found:
         log = f"belongs to the cluster {found}" if found else "belongs to no cluster"
         raise StorageError(
@@ -49,5 +49,5 @@ async def adopt(
         found = consensus.state.cluster_id
         logger.info("founded the cluster %s", found)
     if known is None:
-        await store.save_state({FACT: found})
+        await store.save_state({CLUSTER_ID_FACT: found})
     return found

@@ -1,4 +1,4 @@
-"""Bootstrap: decides which cluster a node without one joins, or whether it founds one. Pure: events in, effects out.
+"""ClusterBootstrap: decides which cluster a node without one joins, or whether it founds one. Pure: events in, effects out.
 
 A node adopts one cluster id at a time, and stores it before it answers anyone. The node that proposes an id adopts it
 first. It founds the cluster once enough nodes of its list of peers, itself included, have adopted the id; no other node
@@ -36,14 +36,14 @@ NOBODY_REACHED = (
 )
 
 
-class Contact(StateRecord):
+class NodeContact(StateRecord):
     """A node and an address at which others reach it."""
 
     node: NodeName
     address: Address
 
 
-class Adoption(StateRecord):
+class AdoptedClusterId(StateRecord):
     """The cluster id that a node has adopted, and the node that proposed it."""
 
     cluster_id: ClusterId
@@ -56,11 +56,11 @@ class NodeInfo(StateRecord):
     node: NodeName
     life: Annotated[str, Field(pattern="^[0-9a-f]{16}$")]  # random: two nodes of one name are told apart
     cluster_id: ClusterId | None = None  # that it is in
-    adopted: Adoption | None = None  # that it waits for
-    contacts: Annotated[tuple[Contact, ...], Field(max_length=CONTACTS_MAX)] = ()  # of that cluster's voters
+    adopted: AdoptedClusterId | None = None  # that it waits for
+    contacts: Annotated[tuple[NodeContact, ...], Field(max_length=CONTACTS_MAX)] = ()  # of that cluster's voters
 
 
-class EntryKind(StrEnum):
+class BootstrapRole(StrEnum):
     """Whether a node founds a cluster or joins one."""
 
     FOUNDER = "founder"
@@ -68,12 +68,12 @@ class EntryKind(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class BootstrapResult:
     """The result of bootstrap: the cluster that the node founds or joins."""
 
-    kind: EntryKind
+    kind: BootstrapRole
     cluster_id: str
-    contacts: tuple[Contact, ...] = ()
+    contacts: tuple[NodeContact, ...] = ()
     session: int = 0  # in which it was admitted; 0: it was not yet
 
 
@@ -81,12 +81,12 @@ class Entry:
 
 
 @dataclass(frozen=True, slots=True)
-class TimePassed:
+class BootstrapTick:
     """Time has passed."""
 
 
 @dataclass(frozen=True, slots=True)
-class Heard:
+class PeerResponded:
     """A peer has answered an `QueryPeer` with its card."""
 
     address: str
@@ -94,7 +94,7 @@ class Heard:
 
 
 @dataclass(frozen=True, slots=True)
-class Missed:
+class PeerQueryFailed:
     """A peer has not answered an `QueryPeer`; `why` is a message with its address."""
 
     address: str
@@ -105,7 +105,7 @@ class Missed:
 class ProposalReceived:
     """A node that has adopted a cluster id proposes it to this one; the answer, `SendNodeInfo`, has the same `ticket`."""
 
-    adoption: Adoption
+    adoption: AdoptedClusterId
     ticket: int
     address: str = ""  # at which lists of peers name it; "" if it does not know
 
@@ -114,17 +114,19 @@ class ProposalReceived:
 class AdoptionSaved:
     """The adoption of a `SaveAdoption` is on the disk."""
 
-    adoption: Adoption
+    adoption: AdoptedClusterId
 
 
 @dataclass(frozen=True, slots=True)
-class Located:
-    """Whether other nodes reach this one, after `Locate`; True also if none could try."""
+class ReachabilityChecked:
+    """Whether other nodes reach this one, after `CheckReachability`; True also if none could try."""
 
     reached: bool
 
 
-Event = TimePassed | Heard | Missed | ProposalReceived | AdoptionSaved | Located
+BootstrapEvent = (
+    BootstrapTick | PeerResponded | PeerQueryFailed | ProposalReceived | AdoptionSaved | ReachabilityChecked
+)
 
 
 # ---- effects ----
@@ -135,14 +137,14 @@ class QueryPeer:
     """Request a peer's card; with an adoption, also propose it to the peer."""
 
     address: str
-    adoption: Adoption | None = None
+    adoption: AdoptedClusterId | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class SaveAdoption:
     """Write the adoption to the disk, then answer with the event `AdoptionSaved`."""
 
-    adoption: Adoption
+    adoption: AdoptedClusterId
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,18 +156,18 @@ class SendNodeInfo:
 
 
 @dataclass(frozen=True, slots=True)
-class Locate:
-    """Have peers try whether they reach this node, then say `Located`."""
+class CheckReachability:
+    """Have peers try whether they reach this node, then say `ReachabilityChecked`."""
 
 
 @dataclass(frozen=True, slots=True)
-class Enter:
+class FinishBootstrap:
     """Bootstrap is finished: found or join the cluster."""
 
-    entry: Entry
+    result: BootstrapResult
 
 
-Effect = QueryPeer | SaveAdoption | SendNodeInfo | Locate | Enter
+BootstrapEffect = QueryPeer | SaveAdoption | SendNodeInfo | CheckReachability | FinishBootstrap
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,61 +193,61 @@ class BootstrapInput:
     address: str = ""  # at which the lists of peers name this node; "" if they do not, or it cannot tell
 
 
-def expected(peers: int, wanted: int | None) -> int:
+def bootstrap_quorum(peers: int, wanted: int | None) -> int:
     """How many nodes must adopt an id: `wanted` if given, else a majority of this node and its `peers` others."""
     return (peers + 1) // 2 + 1 if wanted is None else wanted
 
 
 @dataclass(slots=True)
-class _Peer:
+class _PeerState:
     """The latest answer or failure at an address."""
 
     queried_s: float | None = None
     heard_s: float | None = None
     info: NodeInfo | None = None
-    missed: str = ""
+    error: str = ""
 
 
 @dataclass(slots=True)
-class _Turn:
+class _ProposalTimer:
     """Since when enough nodes reach each other."""
 
     since_s: float | None = None
 
 
 @dataclass(slots=True)
-class Bootstrap:
+class ClusterBootstrap:
     """Decides which cluster a node founds or joins; `now` is monotonic seconds."""
 
     inputs: BootstrapInput
-    adopted: Adoption | None  # that an earlier life has kept
+    adopted: AdoptedClusterId | None  # that an earlier life has kept
     timing: BootstrapTiming = field(default_factory=BootstrapTiming)
     waits_for: str = "for its peers to respond"
-    entered: Entry | None = None
+    result: BootstrapResult | None = None
     own: set[str] = field(default_factory=set)  # addresses of the list at which this node has answered itself
     reached: bool | None = None  # by other nodes; None: not tried yet
     _locating: bool = False
     _adopters: set[str] = field(default_factory=set)  # peers that have asked for what this node has adopted
-    _peers: dict[str, _Peer] = field(default_factory=dict)
-    _keeping: Adoption | None = None
+    _peers: dict[str, _PeerState] = field(default_factory=dict)
+    _saving: AdoptedClusterId | None = None
     _tickets: list[int] = field(default_factory=list)  # who is answered when what is being kept is kept
-    _turn: _Turn = field(default_factory=_Turn)
+    _turn: _ProposalTimer = field(default_factory=_ProposalTimer)
 
     def __post_init__(self) -> None:
         if len(self.inputs.peers) > PEERS_MAX:
             raise ValueError(f"at most {PEERS_MAX} peers are allowed")
-        self._peers = {address: _Peer() for address in (*self.inputs.peers, *self.inputs.contacts)}
+        self._peers = {address: _PeerState() for address in (*self.inputs.peers, *self.inputs.contacts)}
 
     @property
-    def expect(self) -> int:
+    def quorum(self) -> int:
         """How many nodes must adopt an id before it is founded.
 
         Until this node has found itself in the list it counts twice, which is never too few.
         """
-        return expected(len(set(self.inputs.peers) - self.own), self.inputs.expect)
+        return bootstrap_quorum(len(set(self.inputs.peers) - self.own), self.inputs.expect)
 
     @property
-    def answering(self) -> tuple[str, ...]:
+    def responsive_peers(self) -> tuple[str, ...]:
         """Addresses at which other nodes have answered."""
         return tuple(address for address, peer in self._peers.items() if peer.info is not None)
 
@@ -254,57 +256,61 @@ class Bootstrap:
         """This node's card; an adoption is on it only once it is on the disk."""
         return NodeInfo(node=self.inputs.node, life=self.inputs.process_id, adopted=self.adopted)
 
-    def step(self, now: float, event: Event) -> list[Effect]:
+    def step(self, now: float, event: BootstrapEvent) -> list[BootstrapEffect]:
         """Process an event; return the effects to carry out."""
-        effects: list[Effect] = []
+        effects: list[BootstrapEffect] = []
         match event:
-            case Heard(address, info) if (info.node, info.life) == (self.inputs.node, self.inputs.process_id):
+            case PeerResponded(address, info) if (info.node, info.life) == (self.inputs.node, self.inputs.process_id):
                 self.own.add(address)
                 self._peers.pop(address, None)
-            case Heard(address, info) if (peer := self._peers.get(address)) is not None:
-                peer.info, peer.heard_s, peer.missed = info, now, ""
-            case Missed(address, reason) if (peer := self._peers.get(address)) is not None:
-                peer.missed = reason
+            case PeerResponded(address, info) if (peer := self._peers.get(address)) is not None:
+                peer.info, peer.heard_s, peer.error = info, now, ""
+            case PeerQueryFailed(address, reason) if (peer := self._peers.get(address)) is not None:
+                peer.error = reason
             case ProposalReceived(adoption, ticket, address):
                 if adoption == self.adopted and address in self.inputs.peers:
                     self._adopters.add(address)
                 effects += self._handle_proposal(adoption, ticket)
-            case Located(reached):
+            case ReachabilityChecked(reached):
                 self.reached = reached
-            case AdoptionSaved(adoption) if adoption == self._keeping:
-                self.adopted, self._keeping, self._adopters = adoption, None, set()
+            case AdoptionSaved(adoption) if adoption == self._saving:
+                self.adopted, self._saving, self._adopters = adoption, None, set()
                 effects += [SendNodeInfo(ticket, self.node_info) for ticket in self._tickets]
                 self._tickets = []
             case _:
                 pass
-        if self.entered is None and self._keeping is None:
-            effects += self._decide(now)
+        if self.result is None and self._saving is None:
+            effects += self._decide_next_step(now)
         return effects
 
-    def _handle_proposal(self, adoption: Adoption, ticket: int) -> list[Effect]:
+    def _handle_proposal(self, adoption: AdoptedClusterId, ticket: int) -> list[BootstrapEffect]:
         """Adopt a proposed id if this node has none yet; answer once the adoption is on the disk."""
-        if self._keeping is not None:
+        if self._saving is not None:
             self._tickets.append(ticket)
             return []
-        if self.adopted is not None or self.entered is not None or self.expect == 0:
+        if self.adopted is not None or self.result is not None or self.quorum == 0:
             return [SendNodeInfo(ticket, self.node_info)]
         self._tickets.append(ticket)
         return self._save_adoption(adoption)
 
-    def _save_adoption(self, adoption: Adoption) -> list[Effect]:
-        self._keeping = adoption
+    def _save_adoption(self, adoption: AdoptedClusterId) -> list[BootstrapEffect]:
+        self._saving = adoption
         return [SaveAdoption(adoption)]
 
     # ---- what to do ----
 
-    def _decide(self, now: float) -> list[Effect]:
-        infos = self._others(now)
+    def _decide_next_step(self, now: float) -> list[BootstrapEffect]:
+        infos = self._fresh_peer_infos(now)
         clusters = {info.cluster_id for info in infos.values() if info.cluster_id is not None}
         if clusters:
-            return self._join(clusters, infos, now) or self._query_due_peers(now, None)
+            return self._try_join(clusters, infos, now) or self._query_due_peers(now, None)
         if self.adopted is not None and self.adopted.proposer == self.inputs.node:
-            return self._found(self.adopted) or self._give_up(infos) or self._query_due_peers(now, self.adopted)
-        if self.adopted is not None and self._given_up(self.adopted, infos):
+            return (
+                self._try_found_cluster(self.adopted)
+                or self._yield_to_proposer(infos)
+                or self._query_due_peers(now, self.adopted)
+            )
+        if self.adopted is not None and self._is_abandoned(self.adopted, infos):
             theirs = infos[self.adopted.proposer].adopted
             return self._query_due_peers(now, None) if theirs is None else self._save_adoption(theirs)
         if self.adopted is not None:
@@ -312,13 +318,13 @@ class Bootstrap:
                 f"for {self.adopted.proposer} to create the cluster {self.adopted.cluster_id}, which this node "
                 "has adopted; if that node is permanently gone, run: ringrift-p2p voters forget-id"
             )
-        elif self.expect == 0:
-            self.waits_for = f"for its peers to form a cluster{self._unreached()}"
-        elif self._may_propose(infos, now):
-            return self._propose(infos) or self._query_due_peers(now, None)
+        elif self.quorum == 0:
+            self.waits_for = f"for its peers to form a cluster{self._describe_unreached()}"
+        elif self._is_turn_to_propose(infos, now):
+            return self._propose_cluster_id(infos) or self._query_due_peers(now, None)
         return self._query_due_peers(now, self.adopted)
 
-    def _others(self, now: float) -> Mapping[str, NodeInfo]:
+    def _fresh_peer_infos(self, now: float) -> Mapping[str, NodeInfo]:
         """The latest cards of other nodes, by name."""
         found: dict[str, tuple[float, NodeInfo]] = {}
         for peer in self._peers.values():
@@ -330,7 +336,7 @@ class Bootstrap:
         return {node: info for node, (_, info) in found.items()}
 
     @property
-    def namesake(self) -> str | None:
+    def name_conflict_address(self) -> str | None:
         """The address of another node with the same name as this one; None if there is none."""
         return next(
             (
@@ -343,13 +349,13 @@ class Bootstrap:
             None,
         )
 
-    def _give_up(self, infos: Mapping[str, NodeInfo]) -> list[Effect]:
+    def _yield_to_proposer(self, infos: Mapping[str, NodeInfo]) -> list[BootstrapEffect]:
         """Adopt the id of the proposer with the smallest name and give up the own one, unless this node is first."""
         theirs = [info.adopted for node, info in infos.items() if info.adopted and info.adopted.proposer == node]
         first = min(theirs, key=lambda it: it.proposer, default=None)
         return [] if first is None or first.proposer > self.inputs.node else self._save_adoption(first)
 
-    def _given_up(self, adopted: Adoption, infos: Mapping[str, NodeInfo]) -> bool:
+    def _is_abandoned(self, adopted: AdoptedClusterId, infos: Mapping[str, NodeInfo]) -> bool:
         """Whether the cluster of an adopted id will never be founded.
 
         So it is when this node proposed it and has not founded it, or when its proposer has adopted another id.
@@ -360,51 +366,53 @@ class Bootstrap:
         elsewhere = {info.cluster_id, info.adopted and info.adopted.cluster_id} - {None}
         return bool(elsewhere) and adopted.cluster_id not in elsewhere
 
-    def _join(self, clusters: set[str], infos: Mapping[str, NodeInfo], now: float) -> list[Effect]:
+    def _try_join(self, clusters: set[str], infos: Mapping[str, NodeInfo], now: float) -> list[BootstrapEffect]:
         """Join the cluster of a peer, unless peers are in two, or this node's adopted id may still be founded."""
-        free = self.adopted is None or (self.adopted.cluster_id not in clusters and self._given_up(self.adopted, infos))
+        free = self.adopted is None or (
+            self.adopted.cluster_id not in clusters and self._is_abandoned(self.adopted, infos)
+        )
         wanted = sorted(clusters) if free or self.adopted is None else [self.adopted.cluster_id]
         if len(wanted) > 1 or wanted[0] not in clusters:
             found = ", ".join(sorted(clusters))
             reason = "this one has adopted " + wanted[0] if self.adopted is not None else "they are never merged"
             self.waits_for = f"for you to choose a cluster: the peers are in {found}; {reason} (ringrift-p2p doctor)"
             return []
-        if free and self._unasked:  # who has not answered yet may be in another cluster
+        if free and self._has_pending_peers:  # who has not answered yet may be in another cluster
             self.waits_for = "for its peers to respond"
             return []
         if free:
             member = next(node for node, info in infos.items() if info.cluster_id == wanted[0])
-            return self._save_adoption(Adoption(cluster_id=wanted[0], proposer=member))
-        contacts: dict[str, Contact] = {}
+            return self._save_adoption(AdoptedClusterId(cluster_id=wanted[0], proposer=member))
+        contacts: dict[str, NodeContact] = {}
         for address, peer in self._peers.items():
             if peer.info is not None and peer.info.cluster_id == wanted[0] and peer.heard_s is not None:
                 if now - peer.heard_s <= self.timing.fresh_s and peer.info.node != self.inputs.node:
-                    contacts.setdefault(peer.info.node, Contact(node=peer.info.node, address=address))
+                    contacts.setdefault(peer.info.node, NodeContact(node=peer.info.node, address=address))
                 for contact in peer.info.contacts:
                     contacts.setdefault(contact.node, contact)
-        return self._enter(Entry(EntryKind.FOLLOWER, wanted[0], tuple(contacts.values())[:CONTACTS_MAX]))
+        return self._finish(BootstrapResult(BootstrapRole.FOLLOWER, wanted[0], tuple(contacts.values())[:CONTACTS_MAX]))
 
-    def _found(self, adopted: Adoption) -> list[Effect]:
+    def _try_found_cluster(self, adopted: AdoptedClusterId) -> list[BootstrapEffect]:
         """Found the cluster when enough nodes have adopted its id; those that are silent by now still count."""
         infos = (peer.info for peer in self._peers.values() if peer.info is not None)
         unreached = {it for it in self._adopters if (peer := self._peers.get(it)) is not None and peer.info is None}
         adopters = {self.inputs.node} | unreached | {info.node for info in infos if info.adopted == adopted}
-        if 0 < self.expect <= len(adopters):
-            return self._enter(Entry(EntryKind.FOUNDER, adopted.cluster_id))
+        if 0 < self.quorum <= len(adopters):
+            return self._finish(BootstrapResult(BootstrapRole.FOUNDER, adopted.cluster_id))
         self.waits_for = (
-            f"for {self.expect} nodes to adopt the cluster {adopted.cluster_id}; {len(adopters)} have: "
-            f"{', '.join(sorted(adopters))}{self._unreached()}"
+            f"for {self.quorum} nodes to adopt the cluster {adopted.cluster_id}; {len(adopters)} have: "
+            f"{', '.join(sorted(adopters))}{self._describe_unreached()}"
         )
         return []
 
-    def _may_propose(self, infos: Mapping[str, NodeInfo], now: float) -> bool:
+    def _is_turn_to_propose(self, infos: Mapping[str, NodeInfo], now: float) -> bool:
         """Whether it is this node's turn to propose an id."""
         blank = sorted({self.inputs.node} | {node for node, info in infos.items() if info.adopted is None})
-        if len(blank) < self.expect or self._unasked:
+        if len(blank) < self.quorum or self._has_pending_peers:
             self._turn.since_s = None
             self.waits_for = (
-                f"for {self.expect} nodes that are not in a cluster yet; found {len(blank)}: "
-                f"{', '.join(blank)}{self._unreached()}"
+                f"for {self.quorum} nodes that are not in a cluster yet; found {len(blank)}: "
+                f"{', '.join(blank)}{self._describe_unreached()}"
             )
             return False
         if self._turn.since_s is None:
@@ -417,29 +425,29 @@ class Bootstrap:
         turn_s = 0.0 if rank == 0 else (rank + self.inputs.jitter / 2) * self.timing.turn_s
         return now - self._turn.since_s >= turn_s
 
-    def _propose(self, infos: Mapping[str, NodeInfo]) -> list[Effect]:
+    def _propose_cluster_id(self, infos: Mapping[str, NodeInfo]) -> list[BootstrapEffect]:
         """Propose an id, on behalf of a peer if no other node reaches this one."""
         proposer = self.inputs.node
         if infos and self.reached is None:
             located, self._locating = self._locating, True
-            return [] if located else [Locate()]
+            return [] if located else [CheckReachability()]
         if infos and not self.reached:
             blank = [node for node, info in infos.items() if info.adopted is None]
             if not blank:
                 return []
             proposer = min(blank)
-        return self._save_adoption(Adoption(cluster_id=self.inputs.new_id, proposer=proposer))
+        return self._save_adoption(AdoptedClusterId(cluster_id=self.inputs.new_id, proposer=proposer))
 
     @property
-    def _unasked(self) -> bool:
+    def _has_pending_peers(self) -> bool:
         """Whether there are peers that have neither answered nor been missed."""
-        return any(peer.heard_s is None and not peer.missed for peer in self._peers.values())
+        return any(peer.heard_s is None and not peer.error for peer in self._peers.values())
 
-    def _enter(self, entry: Entry) -> list[Effect]:
-        self.entered = entry
-        return [Enter(entry)]
+    def _finish(self, result: BootstrapResult) -> list[BootstrapEffect]:
+        self.result = result
+        return [FinishBootstrap(result)]
 
-    def _query_due_peers(self, now: float, adoption: Adoption | None) -> list[Effect]:
+    def _query_due_peers(self, now: float, adoption: AdoptedClusterId | None) -> list[BootstrapEffect]:
         """Ask every peer once per round, and have it adopt an id that this node or that peer proposes."""
         due = [
             (address, peer) for address, peer in self._peers.items()
@@ -453,16 +461,16 @@ class Bootstrap:
             for address, peer in due
         ]
 
-    def _unreached(self) -> str:
-        missed = [peer.missed for peer in self._peers.values() if peer.missed]
+    def _describe_unreached(self) -> str:
+        missed = [peer.error for peer in self._peers.values() if peer.error]
         advice = f"; {NOBODY_REACHED}" if len(missed) == len(self._peers) else ""
         return f"{advice}; not reached: {', '.join(missed)}" if missed else ""
 
 
-def contacts_in(state: ClusterState) -> tuple[Contact, ...]:
+def list_voter_contacts(state: ClusterState) -> tuple[NodeContact, ...]:
     """The members that admit nodes, and where other nodes reach them."""
     members = (state.members.get(node) for node in admitting_nodes(state))
-    found = (Contact(node=it.node, address=it.addresses[0]) for it in members if it is not None and it.addresses)
+    found = (NodeContact(node=it.node, address=it.addresses[0]) for it in members if it is not None and it.addresses)
     return tuple(found)[:CONTACTS_MAX]
 
 

@@ -1,4 +1,4 @@
-"""SiteBudget: limits the rate of requests, for each peer and for all together."""
+"""PeerRateLimiter: limits the rate of requests, for each peer and for all together."""
 
 from collections import OrderedDict
 from dataclasses import dataclass
@@ -10,31 +10,31 @@ SITES_MAX = 1024  # that are remembered; the least recent caller is forgotten
 
 
 @dataclass(frozen=True, slots=True)
-class Rate:
+class RateLimit:
     """A limit: `burst` requests at once, then `per_s` per second."""
 
     burst: float
     per_s: float
 
-    def bucket(self, now: float) -> Bucket:
+    def create_bucket(self, now: float) -> Bucket:
         """A full token bucket with this rate."""
         return Bucket(self.burst, self.per_s, self.burst, now)
 
 
-class SiteBudget:
+class PeerRateLimiter:
     """Counts requests by the peer's address or network (`site_of` in p2p/net/peer.py); `now` is monotonic seconds."""
 
-    def __init__(self, site: Rate, everybody: Rate, now: float) -> None:
+    def __init__(self, site: RateLimit, total: RateLimit, now: float) -> None:
         self._site = site
-        self._everybody = everybody.bucket(now)
+        self._total = total.create_bucket(now)
         self._sites: OrderedDict[str, Bucket] = OrderedDict()
 
-    def take(self, address: str, now: float) -> bool:
+    def try_acquire(self, address: str, now: float) -> bool:
         """Count a request; return whether the peer may send it now."""
         site = site_of(address)
         if site not in self._sites:
             while len(self._sites) >= SITES_MAX:
                 self._sites.popitem(last=False)
-            self._sites[site] = self._site.bucket(now)
+            self._sites[site] = self._site.create_bucket(now)
         self._sites.move_to_end(site)
-        return self._sites[site].take(now) and self._everybody.take(now)
+        return self._sites[site].take(now) and self._total.take(now)

@@ -21,7 +21,7 @@ OWN_ID = "/"  # is in the ids of all events but those of transitions, which ever
 PARTS = 3  # of an id without a signature
 
 
-class SharedEvent(StateRecord):
+class BroadcastEvent(StateRecord):
     """An event that a program has published in some node."""
 
     type: str
@@ -31,12 +31,12 @@ class SharedEvent(StateRecord):
     event_id: Annotated[str, Field(pattern=OWN_ID, max_length=200)]
 
     @property
-    def plain_id(self) -> str:
+    def unsigned_id(self) -> str:
         """The event's id, without a signature."""
         return "/".join(self.event_id.split("/")[:PARTS])
 
     @property
-    def node(self) -> str:
+    def publisher(self) -> str:
         """The node that has published it, as its id says."""
         return self.event_id.partition("/")[0]
 
@@ -46,7 +46,7 @@ class SharedEvent(StateRecord):
         return "/".join(self.event_id.split("/")[PARTS:])
 
 
-class EventSeal:
+class EventSigner:
     """Signs the events of one node, and checks those of others."""
 
     def __init__(self, node: str, key: NodeKey, source: StateSource) -> None:
@@ -55,27 +55,27 @@ class EventSeal:
         self._keys = MemberKeys(lambda: source.state, node)
         self._source = source
 
-    def seal(self, event: Event) -> SharedEvent:
+    def sign_event(self, event: Event) -> BroadcastEvent:
         """An event that was published here, as the other nodes get it."""
-        shared = SharedEvent(
+        shared = BroadcastEvent(
             type=event.type.value, payload=event.payload, source=event.source, at=event.at, event_id=event.event_id
         )
-        signature = encode_base64url(self._key.sign(self._signed(shared)))
+        signature = encode_base64url(self._key.sign(self._build_signed_bytes(shared)))
         return shared.model_copy(update={"event_id": f"{event.event_id}/{signature}"})
 
-    def is_signed(self, shared: SharedEvent) -> bool:
+    def has_valid_signature(self, shared: BroadcastEvent) -> bool:
         """Whether the node in an event's id has signed it."""
-        known = self._keys.known(shared.node)
+        known = self._keys.known(shared.publisher)
         try:
             signature = decode_base64url(shared.signature)
         except ValueError:
             return False
-        return known is not None and verify(known.public, self._signed(shared), signature)
+        return known is not None and verify(known.public, self._build_signed_bytes(shared), signature)
 
-    def _signed(self, shared: SharedEvent) -> bytes:
+    def _build_signed_bytes(self, shared: BroadcastEvent) -> bytes:
         content = [
             self._source.state.cluster_id,
-            shared.plain_id,
+            shared.unsigned_id,
             shared.type,
             shared.payload,
             shared.source,

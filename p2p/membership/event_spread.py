@@ -25,8 +25,8 @@ from managers.runtime.service import Beat
 from managers.state.ports import BusyError, StateSource
 from managers.state.record import StateRecord
 from p2p.consensus.following import NodeRequester
-from p2p.membership.budget import Rate, SiteBudget
-from p2p.membership.event_seal import EventSeal, SharedEvent
+from p2p.membership.budget import PeerRateLimiter, RateLimit
+from p2p.membership.event_seal import BroadcastEvent, EventSigner
 from p2p.membership.gossip_service import GossipService
 from p2p.net.node_calls import CallError
 from ringrift_core.errors import InvalidPeerDataError, PreconditionError
@@ -34,12 +34,20 @@ from ringrift_core.errors import InvalidPeerDataError, PreconditionError
 ROUTE = "/cluster/event"
 WAITING_MAX = 1000  # events that are not passed on yet; further ones stay on this node
 SEND_S = 5.0  # for one member
-AGAIN_S = 1.0  # before the second and last try
+RETRY_S = 1.0  # before the second and last try
 RESPONSE_BYTES_MAX = 1024
-NEAR_S = 120.0  # between an event's date and this node's clock: clocks may be 60 s apart, and passing on takes time
+EVENT_SKEW_MAX_S = (
+    120.0  # between an event's date and this node's clock: clocks may be 60 s apart, and passing on takes time
+)
 EVENTS_PER_NODE_MAX = 500  # events of each other node that this one keeps; of all nodes it keeps 4,000
-EACH, ALL = Rate(burst=500.0, per_s=17.0), Rate(burst=5000.0, per_s=200.0)  # events that are taken from other nodes
-FIND_EACH, FIND_ALL = Rate(burst=50.0, per_s=1.0), Rate(burst=200.0, per_s=5.0)  # questions to nodes that sign none
+NODE_RATE, TOTAL_RATE = (
+    RateLimit(burst=500.0, per_s=17.0),
+    RateLimit(burst=5000.0, per_s=200.0),
+)  # events that are taken from other nodes
+FIND_EACH, FIND_ALL = (
+    RateLimit(burst=50.0, per_s=1.0),
+    RateLimit(burst=200.0, per_s=5.0),
+)  # questions to nodes that sign none
 FIND_S = 2.0  # for one to say whether an event is its own
 FIND_BYTES_MAX = 4 << 20
 FIND_SEQS = 100  # transitions since which it is asked for its events
@@ -47,7 +55,7 @@ FIND_SEQS = 100  # transitions since which it is asked for its events
 logger = logging.getLogger(__name__)
 
 
-class _Page(StateRecord):
+class _EventsPage(StateRecord):
     """The part of an answer to `GET /events` that matters here."""
 
     events: tuple[EventRow, ...]
@@ -62,7 +70,7 @@ class EventBroadcaster:
         calls: NodeRequester,
         gossip: GossipService,
         source: StateSource,
-        seal: EventSeal,
+        signer: EventSigner,
         wall: Callable[[], float],
     ) -> None:
         """Events go to the members that this node gossips with; `wall` gives unix seconds."""
@@ -70,64 +78,70 @@ class EventBroadcaster:
         self._calls = calls
         self._gossip = gossip
         self._source = source
-        self._seal = seal
+        self._signer = signer
         self._wall = wall
-        self._budget = SiteBudget(EACH, ALL, time.monotonic())
-        self._finds = SiteBudget(FIND_EACH, FIND_ALL, time.monotonic())
-        self._waiting: asyncio.Queue[tuple[SharedEvent, str]] = asyncio.Queue(WAITING_MAX)
+        self._budget = PeerRateLimiter(NODE_RATE, TOTAL_RATE, time.monotonic())
+        self._finds = PeerRateLimiter(FIND_EACH, FIND_ALL, time.monotonic())
+        self._waiting: asyncio.Queue[tuple[BroadcastEvent, str]] = asyncio.Queue(WAITING_MAX)
         self._loop = asyncio.get_running_loop()
-        router.spread = self.share
+        router.spread = self.broadcast
 
-    def share(self, event: Event) -> None:
+    def broadcast(self, event: Event) -> None:
         """Pass on an event that a program has published here; from any thread."""
-        if event.event_id.startswith(f"{self._seal.node}/"):
-            self._loop.call_soon_threadsafe(self._put, self._seal.seal(event), "")
+        if event.event_id.startswith(f"{self._signer.node}/"):
+            self._loop.call_soon_threadsafe(self._enqueue, self._signer.sign_event(event), "")
 
-    async def take(self, sender: str, shared: SharedEvent) -> None:
+    async def handle_remote_event(self, sender: str, shared: BroadcastEvent) -> None:
         """Publish an event of another node here and pass it on, unless it is known.
 
         RulesError for an invalid one and one that its node has not published, BusyError for too many.
         """
-        if self._router.is_known(shared.plain_id):
+        if self._router.is_known(shared.unsigned_id):
             return
-        if not shared.signature and shared.node != sender:
-            shared = await self._found(sender, shared)
-        elif shared.signature and not self._seal.is_signed(shared):
+        if not shared.signature and shared.publisher != sender:
+            shared = await self._fetch_from_publisher(sender, shared)
+        elif shared.signature and not self._signer.has_valid_signature(shared):
             raise InvalidPeerDataError(
-                f"invalid signature: {shared.node} did not publish the event {shared.plain_id[:100]}"
+                f"invalid signature: {shared.publisher} did not publish the event {shared.unsigned_id[:100]}"
             )
-        if shared.source == SOURCE or (shared.source != shared.node and shared.source in self._source.state.members):
-            raise InvalidPeerDataError(f"{shared.node} published an event that claims to be from {shared.source}")
-        if abs(shared.at - self._wall()) > NEAR_S:
+        if shared.source == SOURCE or (
+            shared.source != shared.publisher and shared.source in self._source.state.members
+        ):
+            raise InvalidPeerDataError(f"{shared.publisher} published an event that claims to be from {shared.source}")
+        if abs(shared.at - self._wall()) > EVENT_SKEW_MAX_S:
             raise InvalidPeerDataError(
-                f"the event {shared.plain_id} from {shared.node} is too old or dated in the future; check that "
+                f"the event {shared.unsigned_id} from {shared.publisher} is too old or dated in the future; check that "
                 "node's clock"
             )
         event = make_event(shared.type, shared.payload, shared.source, shared.at)
-        if not self._budget.take(shared.node, time.monotonic()):
-            raise BusyError(f"{shared.node} is publishing too many events")
-        if not self._router.is_known(shared.plain_id):
-            self._router.publish_here(event.model_copy(update={"event_id": shared.plain_id}))
-            self._router.journal.keep_latest(shared.node, EVENTS_PER_NODE_MAX)
-            self._put(shared, sender)
+        if not self._budget.try_acquire(shared.publisher, time.monotonic()):
+            raise BusyError(f"{shared.publisher} is publishing too many events")
+        if not self._router.is_known(shared.unsigned_id):
+            self._router.publish_here(event.model_copy(update={"event_id": shared.unsigned_id}))
+            self._router.journal.keep_latest(shared.publisher, EVENTS_PER_NODE_MAX)
+            self._enqueue(shared, sender)
 
     async def run(self, beat: Beat) -> None:
         """Pass events on until cancelled."""
         while True:
             shared, sender = await self._waiting.get()
             content = shared.model_dump_json().encode()
-            await asyncio.gather(*(self._send(peer, content) for peer in self._gossip.peers() if peer != sender))
+            await asyncio.gather(
+                *(self._forward_to_peer(peer, content) for peer in self._gossip.connected_peers() if peer != sender)
+            )
             beat()
 
-    async def _found(self, sender: str, shared: SharedEvent) -> SharedEvent:
+    async def _fetch_from_publisher(self, sender: str, shared: BroadcastEvent) -> BroadcastEvent:
         """An event that is passed on for a node of an earlier version, as that has it; RulesError if it has not."""
-        if not self._finds.take(sender, time.monotonic()):
+        if not self._finds.try_acquire(sender, time.monotonic()):
             raise BusyError(f"{sender} is forwarding too many events")
         since = max(0, self._router.journal.end[0] - FIND_SEQS)
         path = f"/events?since={since}&limit=1000&types={quote(shared.type, safe='')}"
         try:
-            content = await self._calls.request(shared.node, "GET", path, timeout_s=FIND_S, bytes_max=FIND_BYTES_MAX)
-            rows = _Page.model_validate_json(content, extra="ignore").events
+            content = await self._calls.request(
+                shared.publisher, "GET", path, timeout_s=FIND_S, bytes_max=FIND_BYTES_MAX
+            )
+            rows = _EventsPage.model_validate_json(content, extra="ignore").events
         except (CallError, ValidationError):
             rows = ()
         for row in rows:
@@ -135,16 +149,16 @@ class EventBroadcaster:
                 return shared.model_copy(
                     update={"payload": dict(row.payload), "source": row.source, "at": row.timestamp}
                 )
-        raise PreconditionError(f"{shared.node[:100]} has no record of the event {shared.event_id}")
+        raise PreconditionError(f"{shared.publisher[:100]} has no record of the event {shared.event_id}")
 
-    def _put(self, shared: SharedEvent, sender: str) -> None:
+    def _enqueue(self, shared: BroadcastEvent, sender: str) -> None:
         try:
             self._waiting.put_nowait((shared, sender))
         except asyncio.QueueFull:
-            logger.warning("%d events are waiting to be forwarded; not forwarding %s", WAITING_MAX, shared.plain_id)
+            logger.warning("%d events are waiting to be forwarded; not forwarding %s", WAITING_MAX, shared.unsigned_id)
 
-    async def _send(self, peer: str, content: bytes) -> None:
-        for pause_s in (AGAIN_S, None):
+    async def _forward_to_peer(self, peer: str, content: bytes) -> None:
+        for pause_s in (RETRY_S, None):
             try:
                 await self._calls.request(peer, "POST", ROUTE, content, timeout_s=SEND_S, bytes_max=RESPONSE_BYTES_MAX)
             except CallError as error:

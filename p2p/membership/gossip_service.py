@@ -62,9 +62,9 @@ MESSAGE_BYTES_MAX = FRAME_BYTES_MAX + TAG_BYTES
 DOMAIN = b"ringrift-gossip/1\0"  # signed too, so that no signature made for another purpose is valid here
 DIAL_S = 4.0  # to open a connection
 POLL_S = 2.0  # between two looks at what this node says of itself, and at members that it misses
-AGAIN_S = 30.0  # before a missing member is tried again
+RETRY_S = 30.0  # before a missing member is tried again
 SOCKETS_PER_MEMBER_MAX = 3
-FAREWELL_S = 0.3  # for the last frames of a node that ends
+LEAVE_GRACE_S = 0.3  # for the last frames of a node that ends
 CUT_OFF = "this node has lost contact with many members at once: either it or part of the network may be cut off"
 
 logger = logging.getLogger(__name__)
@@ -103,11 +103,11 @@ class GossipService:
         """Every member that this node has heard of, by name, itself left out."""
         return MappingProxyType(self._observed)
 
-    def addresses_of(self, node: str) -> tuple[str, ...]:
+    def get_addresses(self, node: str) -> tuple[str, ...]:
         """The addresses that a member names in its latest record; none if this node has not heard of it."""
         return self._observed[node].addresses if node in self._observed else ()
 
-    def peers(self) -> tuple[str, ...]:
+    def connected_peers(self) -> tuple[str, ...]:
         """The members that this node is connected with."""
         return tuple(self._sockets)
 
@@ -138,21 +138,23 @@ class GossipService:
         `describe` returns what the others should know of this node; it is called often and must be quick.
         """
         if self._core is None:
-            self._core = self._begin(describe())
+            self._core = self._create_protocol(describe())
         try:
-            self._step(TimerTick())
+            self._dispatch_event(TimerTick())
             await every(POLL_S, lambda: self._refresh_membership(describe()), timeout_s=10 * POLL_S, beat=beat)
         finally:
-            await self._end()
+            await self._leave_and_close()
 
-    def _begin(self, description: NodeMetadata) -> GossipProtocol:
-        own = sign_record(self._own.node, RecordVersion(self._own.session, self._incarnation), description, self._sign)
+    def _create_protocol(self, metadata: NodeMetadata) -> GossipProtocol:
+        own = sign_record(
+            self._own.node, RecordVersion(self._own.session, self._incarnation), metadata, self._sign_record
+        )
         return GossipProtocol(
-            own, RecordSigner(self._sign, self._verify), seconds_since_boot(), self._rng, self._profile
+            own, RecordSigner(self._sign_record, self._verify_record), seconds_since_boot(), self._rng, self._profile
         )
 
-    async def _end(self) -> None:
-        self._step(LeaveRequested())
+    async def _leave_and_close(self) -> None:
+        self._dispatch_event(LeaveRequested())
         if self._core is not None:
             self._incarnation = self._core.members[self._own.node].record.identity.incarnation + 1
         if self._timer is not None:
@@ -160,7 +162,7 @@ class GossipService:
         self._core, self._observed = None, {}
         if self._sockets:
             with suppress(asyncio.CancelledError):
-                await asyncio.sleep(FAREWELL_S)
+                await asyncio.sleep(LEAVE_GRACE_S)
         for socket in [it for sockets in self._sockets.values() for it in sockets]:
             socket.close()
         for task in self._tasks:
@@ -168,18 +170,18 @@ class GossipService:
         if self._tasks:
             await asyncio.wait(self._tasks)
 
-    async def _refresh_membership(self, description: NodeMetadata) -> None:
+    async def _refresh_membership(self, metadata: NodeMetadata) -> None:
         """Tell the others what is new here, leave those that were removed, and connect to a member that is missing."""
-        self._step(MetadataChanged(description))
+        self._dispatch_event(MetadataChanged(metadata))
         for peer in [it for it in self._sockets if self._keys.known(it) is None]:
-            self._carry_out(DisconnectPeer(peer))
-        missing = self._missing()
+            self._execute_effect(DisconnectPeer(peer))
+        missing = self._find_missing_members()
         if self._rng.random() < dial_probability(len(missing), self._source.state):
             node = self._rng.choice(missing)
-            self._try_at[node] = time.monotonic() + AGAIN_S * self._rng.uniform(0.5, 1.5)
-            self._start(self._dial(node, wanted=False))
+            self._try_at[node] = time.monotonic() + RETRY_S * self._rng.uniform(0.5, 1.5)
+            self._spawn_task(self._dial_peer(node, wanted=False))
 
-    def _missing(self) -> list[str]:
+    def _find_missing_members(self) -> list[str]:
         """Members of the replicated state that this node has not heard from in their current session."""
         assert self._core is not None
         known, now = self._core.members, time.monotonic()
@@ -197,27 +199,27 @@ class GossipService:
 
     # ---- events and effects ----
 
-    def _step(self, event: GossipEvent) -> None:
+    def _dispatch_event(self, event: GossipEvent) -> None:
         """Pass an event to the protocol, do what it wants, and set the timer."""
         if self._core is None:
             return
         before = self._core.profile
         for effect in self._core.step(seconds_since_boot(), event):
-            self._carry_out(effect)
+            self._execute_effect(effect)
         if self._core.profile is not before:
             logger.info("gossip is now using its %s timings", "internet" if before is LAN else "lan")
         if self._timer is not None:
             self._timer.cancel()
         due_s = max(0.0, self._core.due_at - seconds_since_boot())
-        self._timer = asyncio.get_running_loop().call_later(due_s, self._step, TimerTick())
+        self._timer = asyncio.get_running_loop().call_later(due_s, self._dispatch_event, TimerTick())
 
-    def _carry_out(self, effect: GossipEffect) -> None:
+    def _execute_effect(self, effect: GossipEffect) -> None:
         match effect:
             case SendFrame(peer, frame):
                 if sockets := self._sockets.get(peer):
                     sockets[-1].send(frame)
             case DialPeer(peer):
-                self._start(self._dial(peer, wanted=True))
+                self._spawn_task(self._dial_peer(peer, wanted=True))
             case DisconnectPeer(peer):
                 for socket in self._sockets.pop(peer, ()):
                     socket.close()
@@ -242,48 +244,50 @@ class GossipService:
             case MemberChanged(node, None):
                 self._observed.pop(node, None)
             case MemberChanged(node, status, record) if status is not None and node != self._own.node:
-                self._observed[node] = observation(status, record)
+                self._observed[node] = build_observation(status, record)
 
-    def _start(self, work: Coroutine[None, None, None]) -> None:
+    def _spawn_task(self, work: Coroutine[None, None, None]) -> None:
         task = asyncio.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
     # ---- connections ----
 
-    async def _dial(self, peer: str, *, wanted: bool) -> None:
+    async def _dial_peer(self, peer: str, *, wanted: bool) -> None:
         """Open a connection and serve it; `wanted`: by the protocol, which then expects an answer."""
         try:
-            found = await self._open(peer)
+            found = await self._open_socket(peer)
         except (CallError, SocketError) as error:
             logger.debug("cannot gossip with %s: %s", peer, error)
             if wanted:
-                self._step(DialFailed(peer))
+                self._dispatch_event(DialFailed(peer))
             return
-        await self._serve(peer, found)
+        await self._serve_socket(peer, found)
 
-    async def _open(self, peer: str) -> MemberSocket:
+    async def _open_socket(self, peer: str) -> MemberSocket:
         own, known = Secrets(), self._keys.known(peer)
         if known is None:
             raise CallError(peer, "its key is not known")
         target = f"{ROUTE}?key={encode_base64url(own.public)}"
         socket = await self._calls.connect(peer, target, timeout_s=DIAL_S, bytes_max=MESSAGE_BYTES_MAX)
-        return await greeted(socket, self._parties(self._own.node, peer), own, known.public)
+        return await greeted(socket, self._handshake_parties(self._own.node, peer), own, known.public)
 
-    async def accept(self, peer: str, socket: Socket, theirs: bytes) -> None:
+    async def accept_connection(self, peer: str, socket: Socket, theirs: bytes) -> None:
         """Serve a connection that a member has opened, until it ends; ValueError if its key is none."""
         if self._core is not None:
-            await self._serve(peer, await greet(socket, self._parties(peer, self._own.node), self._key, theirs))
+            await self._serve_socket(
+                peer, await greet(socket, self._handshake_parties(peer, self._own.node), self._key, theirs)
+            )
 
-    async def _serve(self, peer: str, socket: MemberSocket) -> None:
+    async def _serve_socket(self, peer: str, socket: MemberSocket) -> None:
         if self._core is None:
             return
         sockets = self._sockets.setdefault(peer, [])
         sockets.append(socket)
         if len(sockets) > SOCKETS_PER_MEMBER_MAX:
             sockets[0].close()
-        running = asyncio.ensure_future(socket.run(partial(self._receive, peer)))
-        self._step(PeerConnected(peer))
+        running = asyncio.ensure_future(socket.run(partial(self._on_frame, peer)))
+        self._dispatch_event(PeerConnected(peer))
         try:
             await running
         finally:
@@ -292,26 +296,26 @@ class GossipService:
                 sockets.remove(socket)
             if not sockets and self._sockets.get(peer) is sockets:
                 del self._sockets[peer]
-                self._step(PeerDisconnected(peer))
+                self._dispatch_event(PeerDisconnected(peer))
 
-    def _receive(self, peer: str, frame: bytes) -> None:
-        self._step(FrameReceived(peer, frame))
+    def _on_frame(self, peer: str, frame: bytes) -> None:
+        self._dispatch_event(FrameReceived(peer, frame))
 
-    def _parties(self, caller: str, called: str) -> Parties:
+    def _handshake_parties(self, caller: str, called: str) -> Parties:
         return Parties(self._source.state.cluster_id, caller, called)
 
     # ---- signatures ----
 
-    def _signed(self, content: bytes) -> bytes:
+    def _build_signed_bytes(self, content: bytes) -> bytes:
         return DOMAIN + self._source.state.cluster_id.encode() + b"\0" + content
 
-    def _sign(self, content: bytes) -> bytes:
-        return self._key.sign(self._signed(content))
+    def _sign_record(self, content: bytes) -> bytes:
+        return self._key.sign(self._build_signed_bytes(content))
 
-    def _verify(self, node: str, content: bytes, signature: bytes) -> bool:
+    def _verify_record(self, node: str, content: bytes, signature: bytes) -> bool:
         known = self._keys.known(node)
         public = self._key.public if node == self._own.node else None if known is None else known.public
-        return public is not None and verify(public, self._signed(content), signature)
+        return public is not None and verify(public, self._build_signed_bytes(content), signature)
 
 
 def dial_probability(missing: int, state: ClusterState) -> float:
@@ -322,16 +326,16 @@ def dial_probability(missing: int, state: ClusterState) -> float:
     return missing / len(state.members) if is_large_cluster(state) else min(1, missing)
 
 
-def observation(status: MemberStatus, record: SignedRecord) -> GossipObservation:
+def build_observation(status: MemberStatus, record: SignedRecord) -> GossipObservation:
     """What the rest of the node wants to know of a member."""
-    about = record.metadata
+    metadata = record.metadata
     return GossipObservation(
         session=record.identity.epoch,
         is_alive=status is MemberStatus.ALIVE,
         has_left=status is MemberStatus.LEFT,
-        addresses=about.addresses,
-        health=about.health.name.lower(),
-        cause=about.cause,
-        files=(about.manifest + about.champions).hex() if about.manifest else "",
-        champions=about.champions,
+        addresses=metadata.addresses,
+        health=metadata.health.name.lower(),
+        cause=metadata.cause,
+        files=(metadata.manifest + metadata.champions).hex() if metadata.manifest else "",
+        champions=metadata.champions,
     )

@@ -1,4 +1,4 @@
-"""Heartbeat: nodes tell the leader about their machines and the progress of their jobs.
+"""HeartbeatSender: nodes tell the leader about their machines and the progress of their jobs.
 
     heartbeat = Heartbeat(node, calls, consensus, report, clocks, lease_s, hear=..., is_calm=...)
     Service(name="HEARTBEAT", run=heartbeat.run)
@@ -31,10 +31,10 @@ from p2p.consensus.following import NodeRequester
 from p2p.net.node_calls import CallError, CallRefused
 
 BEATS_PER_LEASE = 4
-CALM_PAUSE = 1  # heartbeats that a calm node leaves out after each
+IDLE_SKIPS = 1  # heartbeats that a calm node leaves out after each
 RESPONSE_BYTES_MAX = 1 << 19  # with the word on the most nodes and jobs
 CALL_MAX_S = 60.0  # for one request, however long the lease is
-LEAST_S = 0.2  # between two, however often the leader changes
+INTERVAL_MIN_S = 0.2  # between two, however often the leader changes
 BAD_BODY = 400  # status with which a leader refuses a report that it cannot read
 GAUGES = "gauges"  # in the query
 EXTENDED_QUERY = "extended"
@@ -56,7 +56,7 @@ class HeartbeatResponse(StateRecord):
     reads_extended: bool = Field(default=False, exclude_if=lambda reads: not reads)  # likewise
 
 
-class Followed(Protocol):
+class ObservableState(Protocol):
     """The replicated state on this node, and calls when it changes."""
 
     @property
@@ -86,14 +86,14 @@ class HeartbeatTimes:
     clock_ahead_s: float | None = None  # of this node's clock
 
 
-class Heartbeat:
+class HeartbeatSender:
     """Sends the heartbeats of one node and keeps the leader's latest answer."""
 
     def __init__(
         self,
         node: str,
         calls: NodeRequester,
-        consensus: Followed,
+        consensus: ObservableState,
         report: Callable[[HeartbeatTimes], NodeReport],
         clocks: Clocks,
         lease_s: float | Callable[[], float],
@@ -111,20 +111,20 @@ class Heartbeat:
         self._consensus = consensus
         self._report = report
         self._clocks = clocks
-        self._hear = hear
+        self._on_response = hear
         self._is_calm = is_calm
         self._pause = 0  # turns that are left out while this node is calm
         self._get_lease_s = lease_s if callable(lease_s) else lambda: lease_s
         self._measured = HeartbeatTimes()
         self._wake = asyncio.Event()
         self._response: HeartbeatResponse | None = None
-        self._reads_less = ("", 0)  # node and session of the leader that has refused a whole report
+        self._minimal_leader = ("", 0)  # node and session of the leader that has refused a whole report
         self._reads_gauges = ("", 0)  # the same of the leader that reads the gauges of jobs
         self._reads_extended = ("", 0)  # and of the one that reads the EXTENDED_FIELDS fields
         self.trouble = ""  # why the leader did not hear the latest one
         self.refusals: frozenset[str] = frozenset()  # codes with which that one was refused
-        consensus.on_applied(self._applied)
-        consensus.on_snapshot(self._jumped)
+        consensus.on_applied(self._on_applied)
+        consensus.on_snapshot(self._on_snapshot)
 
     @property
     def answer(self) -> HeartbeatResponse | None:
@@ -144,19 +144,19 @@ class Heartbeat:
         """Send heartbeats until cancelled."""
         await every(
             lambda: self._interval_s,
-            self._turn,
+            self._send_if_due,
             timeout_s=2 * CALL_MAX_S + 10.0,
             wake=self._wake,
-            min_interval_s=min(LEAST_S, self._interval_s),
+            min_interval_s=min(INTERVAL_MIN_S, self._interval_s),
             beat=beat,
         )
 
-    async def _turn(self) -> None:
+    async def _send_if_due(self) -> None:
         """Tell the leader, unless that can wait."""
         if self._pause and self._is_calm():
             self._pause -= 1
             return
-        self._pause = CALM_PAUSE if self._is_calm() else 0
+        self._pause = IDLE_SKIPS if self._is_calm() else 0
         await self.send()
 
     async def send(self) -> None:
@@ -169,27 +169,29 @@ class Heartbeat:
             response = await self._send_with_fallback(leadership)
         except (CallError, ValidationError) as error:
             if isinstance(error, CallRefused):  # it is online nevertheless
-                self._hear(leadership.node, None, self._clocks.monotonic())
-            self._failed(str(error) if isinstance(error, CallError) else f"{leadership.node}: its response is invalid")
+                self._on_response(leadership.node, None, self._clocks.monotonic())
+            self._record_failure(
+                str(error) if isinstance(error, CallError) else f"{leadership.node}: its response is invalid"
+            )
             self.refusals = error.codes if isinstance(error, CallError) else frozenset()
             return
         self._response, self.trouble, self.refusals = response, "", frozenset()
-        self._hear(leadership.node, response.word, self._clocks.monotonic())
+        self._on_response(leadership.node, response.word, self._clocks.monotonic())
 
     async def _send_with_fallback(self, leader: RoleLease) -> HeartbeatResponse:
         """Send the whole report, or one without the optional fields, which an older leader refuses."""
         session = (leader.node, leader.session)
-        if self._reads_less != session:
+        if self._minimal_leader != session:
             try:
-                return await self._called(session)
+                return await self._post_report(session)
             except CallRefused as error:
                 if error.status != BAD_BODY:
                     raise
                 if error.code != OUT_OF_BOUNDS:  # that may be a transient driver glitch
-                    self._reads_less = session
-        return await self._called(session, OPTIONAL_FIELDS)
+                    self._minimal_leader = session
+        return await self._post_report(session, OPTIONAL_FIELDS)
 
-    async def _called(self, session: tuple[str, int], without: Collection[str] = ()) -> HeartbeatResponse:
+    async def _post_report(self, session: tuple[str, int], without: Collection[str] = ()) -> HeartbeatResponse:
         leader, report = session[0], self._report(self._measured)
         if self._reads_extended != session or without:
             without = (*without, *EXTENDED_FIELDS)
@@ -211,17 +213,17 @@ class Heartbeat:
         self._measured = HeartbeatTimes(round_trip_s, max(-SECONDS_MAX, min(SECONDS_MAX, ahead_s)))
         return response
 
-    def _failed(self, reason: str) -> None:
+    def _record_failure(self, reason: str) -> None:
         self._pause = 0
         if not self.trouble:
             logger.warning("%s: %s", UNHEARD, reason)
         self.trouble = reason
 
-    def _jumped(self, _version: int, before: ClusterState, after: ClusterState) -> None:
+    def _on_snapshot(self, _version: int, before: ClusterState, after: ClusterState) -> None:
         if before.epoch != after.epoch or before.settings != after.settings:
             self.wake()
 
-    def _applied(self, before: ClusterState, after: ClusterState, _result: CommandResult) -> None:
+    def _on_applied(self, before: ClusterState, after: ClusterState, _result: CommandResult) -> None:
         has_new_leader = before.roles.get(LEADER) != after.roles.get(LEADER) and before.epoch != after.epoch
         if has_new_leader or before.settings is not after.settings:  # the lease may be shorter now
             self.wake()

@@ -19,10 +19,17 @@ from managers.state.commands import Invite
 from managers.state.members import NodeOrigin
 from managers.state.record import ClusterId, Name, PublicKey, StateRecord, Text, Time
 from managers.state.tokens import Expiry, GuestOrigin
-from p2p.membership.adoption import FACT
-from p2p.membership.bootstrap import CONTACTS_MAX, Contact, NodeName
-from p2p.membership.kept import CONTACTS
-from p2p.membership.resting import FOLLOWS_FACT, GUEST_FACT, NAME_FACT, facts_of, resting, write_node_facts
+from p2p.membership.adoption import CLUSTER_ID_FACT
+from p2p.membership.bootstrap import CONTACTS_MAX, NodeContact, NodeName
+from p2p.membership.kept import CONTACTS_FACT
+from p2p.membership.resting import (
+    GUEST_FACT,
+    NAME_FACT,
+    NON_VOTER_FACT,
+    lock_stopped_node,
+    read_node_facts,
+    write_node_facts,
+)
 from p2p.net.expiry import format_time
 from p2p.net.node_key import FOLDER, KEY_BYTES, NAME, NodeKey, decode_base64url, encode_base64url, encode_key
 from p2p.net.pin_file import PINS_NAME, save_pins
@@ -60,24 +67,24 @@ class TokensResponse(StateRecord):
     tokens: tuple[TokenRow, ...]
 
 
-class Invitation(StateRecord):
+class JoinTokenContent(StateRecord):
     """The content of a token."""
 
     cluster_id: ClusterId
     node: NodeName
     key: Annotated[str, Field(max_length=43)]
-    contacts: Annotated[tuple[Contact, ...], Field(max_length=CONTACTS_MAX)]
+    contacts: Annotated[tuple[NodeContact, ...], Field(max_length=CONTACTS_MAX)]
     pins: Mapping[NodeName, PublicKey] | None = None  # of the contacts, for TLS; left out of tokens without them
     expires_at: Expiry | None = None
 
 
-def collect_pins(state: ClusterState, contacts: Iterable[Contact]) -> dict[str, str]:
+def collect_pins(state: ClusterState, contacts: Iterable[NodeContact]) -> dict[str, str]:
     """The public keys of contacts, by node."""
     return {contact.node: state.members[contact.node].public_key for contact in contacts}
 
 
-def invite(
-    state: ClusterState, contacts: Iterable[Contact], until: float, *, rented: bool = False, tls: bool = False
+def create_join_token(
+    state: ClusterState, contacts: Iterable[NodeContact], until: float, *, rented: bool = False, tls: bool = False
 ) -> tuple[Invite, str]:
     """Make a token that can be used until a time (unix seconds); the command that adds it, and its text.
 
@@ -87,7 +94,7 @@ def invite(
     contacts = tuple(contacts)
     origin: GuestOrigin = NodeOrigin.RENTED if rented else NodeOrigin.INVITED
     private, name = secrets.token_bytes(KEY_BYTES), new_guest_name(state, origin)
-    content = Invitation(
+    content = JoinTokenContent(
         cluster_id=state.cluster_id or "",
         node=name,
         key=encode_base64url(private),
@@ -100,14 +107,16 @@ def invite(
     return record, JOIN_TOKEN_PREFIX + encode_base64url(content.model_dump_json(exclude_none=True).encode())
 
 
-def invitations(state: ClusterState) -> TokensResponse:
+def list_tokens(state: ClusterState) -> TokensResponse:
     """The tokens that can be used."""
     tokens = sorted((state.invitations | state.view_tokens).items(), key=lambda item: item[1].created_at)
     rows = (TokenRow(node=name, until=token.expires_at, look=name in state.view_tokens) for name, token in tokens)
     return TokensResponse(tokens=tuple(rows))
 
 
-def accept(root: Path, token: str, now: float = 0.0, note: Callable[[str], None] = lambda _text: None) -> str:
+def redeem_join_token(
+    root: Path, token: str, now: float = 0.0, note: Callable[[str], None] = lambda _text: None
+) -> str:
     """Make a new data folder, or that of a stopped guest, the folder of the invited node; returns its name.
 
     `note` is told where the files of the previous guest are. RingriftError if the folder cannot be used, or the token
@@ -118,7 +127,7 @@ def accept(root: Path, token: str, now: float = 0.0, note: Callable[[str], None]
             "this token only opens the dashboard; create one for a machine with `ringrift-p2p tokens create`"
         )
     try:
-        found = Invitation.model_validate_json(decode_base64url(token.strip().removeprefix(JOIN_TOKEN_PREFIX)))
+        found = JoinTokenContent.model_validate_json(decode_base64url(token.strip().removeprefix(JOIN_TOKEN_PREFIX)))
         key = encode_key(decode_base64url(found.key))
     except (ValidationError, ValueError):
         raise RingriftError(
@@ -131,15 +140,17 @@ def accept(root: Path, token: str, now: float = 0.0, note: Callable[[str], None]
         )
     folder = NodeFolder(root)
     if folder.node_state.exists():
-        with resting(root):
-            facts = facts_of(folder)
+        with lock_stopped_node(root):
+            facts = read_node_facts(folder)
             if facts.get(GUEST_FACT):
                 if facts.get(NAME_FACT) == found.node:
                     raise RingriftError(
                         f"{root}: this token's node has already used this folder; start it, or ask for a new token if "
                         "it was removed"
                     )
-                note(f"the files of {facts.get(NAME_FACT)} were moved to {_archive_guest(folder)}; you can delete them")
+                note(
+                    f"the files of {facts.get(NAME_FACT)} were moved to {_archive_guest_data(folder)}; you can delete them"
+                )
     if folder.node_state.exists() or (root / FOLDER / NAME).exists():
         raise RingriftError(f"{root}: a node has already used this folder; choose a new one with --data-dir")
     prepare_folder(root)
@@ -150,14 +161,14 @@ def accept(root: Path, token: str, now: float = 0.0, note: Callable[[str], None]
     write_node_facts(
         folder,
         {
-            NAME_FACT: found.node, FACT: found.cluster_id, FOLLOWS_FACT: True, GUEST_FACT: True,
-            CONTACTS: [it.model_dump(mode="json") for it in found.contacts],
+            NAME_FACT: found.node, CLUSTER_ID_FACT: found.cluster_id, NON_VOTER_FACT: True, GUEST_FACT: True,
+            CONTACTS_FACT: [it.model_dump(mode="json") for it in found.contacts],
         },
     )  # fmt: skip
     return found.node
 
 
-def _archive_guest(folder: NodeFolder) -> Path:
+def _archive_guest_data(folder: NodeFolder) -> Path:
     """Move a guest's key and data into a new subfolder: under another name its games would count twice.
 
     The folder with the node's facts moves last, so that an interrupted call can be repeated.

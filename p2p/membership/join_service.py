@@ -20,27 +20,27 @@ from managers.state.codec import is_listed_as_guest
 from managers.state.commands import Join
 from managers.state.ports import BusyError
 from managers.state.record import StateRecord
-from p2p.membership.admission import TEMPORARY, Admitted, JoinRequest, sealed
+from p2p.membership.admission import TEMPORARY_CODES, JoinRequest, JoinResponse, sign_join_request
 from p2p.membership.bootstrap import (
     CONTACTS_MAX,
-    Adoption,
+    AdoptedClusterId,
     AdoptionSaved,
-    Bootstrap,
-    Contact,
-    Enter,
-    Entry,
-    EntryKind,
-    Event,
-    Heard,
-    Locate,
-    Located,
-    Missed,
+    BootstrapEvent,
+    BootstrapResult,
+    BootstrapRole,
+    BootstrapTick,
+    CheckReachability,
+    ClusterBootstrap,
+    FinishBootstrap,
+    NodeContact,
     NodeInfo,
+    PeerQueryFailed,
+    PeerResponded,
     ProposalReceived,
     QueryPeer,
+    ReachabilityChecked,
     SaveAdoption,
     SendNodeInfo,
-    TimePassed,
 )
 from p2p.membership.peer_calls import PeerError
 from p2p.net.errors import body_of
@@ -53,26 +53,26 @@ TICK_S = 0.25
 EVENTS_MAX = 1024  # pending at most; further proposals are told to retry
 TICKETS_MAX = 64
 RESPONSE_S = 8.0  # for a proposal to be kept and answered
-HINDERED_S = 5.0  # after a way in has come to nothing
+RETRY_AFTER_FAILURE_S = 5.0  # after a way in has come to nothing
 JOIN_PAUSE_S = 2.0  # between two rounds of requests to join
 SESSIONS_TRIED_MAX = 3  # at one member
-UNSETTLED = frozenset(
+RETRYABLE_CODES = frozenset(
     {"no_credential", "wrong_token", "other_audience", "old_session", "replayed", "refused", *TLS_FAULTS}
 )
 
 logger = logging.getLogger(__name__)
 
 
-class Peers(Protocol):
+class BootstrapClient(Protocol):
     """Calls by address (peer_calls.py)."""
 
-    async def who(self, address: str) -> NodeInfo:
+    async def fetch_node_info(self, address: str) -> NodeInfo:
         """Request a peer's card; PeerError if it does not respond."""
 
-    async def adopt(self, address: str, adoption: Adoption, own: str) -> NodeInfo:
+    async def propose_cluster_id(self, address: str, adoption: AdoptedClusterId, own: str) -> NodeInfo:
         """Propose a cluster id to a peer; `own` is the address by which lists of peers name this node."""
 
-    async def join(self, address: str, request: JoinRequest) -> Admitted:
+    async def request_join(self, address: str, request: JoinRequest) -> JoinResponse:
         """Ask a member to admit this node."""
 
 
@@ -100,37 +100,41 @@ class JoiningStatus(StateRecord):
 
 
 @dataclass(frozen=True, slots=True)
-class Newcomer:
+class JoiningNode:
     """What the service needs of the node that joins."""
 
     key: NodeKey
-    record: Callable[[int], Awaitable[Join]]  # its record for a session
+    build_record: Callable[[int], Awaitable[Join]]  # its record for a session
     session: int  # the first that it tries
-    save_adoption: Callable[[Adoption], Awaitable[None]]  # on the disk when it returns
-    admitted: Callable[[tuple[Contact, ...], int], Awaitable[None]]  # the same: contacts and the session are kept
+    save_adoption: Callable[[AdoptedClusterId], Awaitable[None]]  # on the disk when it returns
+    save_admission: Callable[
+        [tuple[NodeContact, ...], int], Awaitable[None]
+    ]  # the same: contacts and the session are kept
     # finds out where others reach this node; False if they tried and failed
-    locate: Callable[[Iterable[str], Sequence[str]], Awaitable[bool]]
+    check_reachability: Callable[[Iterable[str], Sequence[str]], Awaitable[bool]]
     wall: Callable[[], float]  # unix seconds
     nonce: Callable[[], bytes]  # 12 random bytes
-    waits: Callable[[str], None]  # called with what the node is waiting for, whenever that changes
+    on_waiting: Callable[[str], None]  # called with what the node is waiting for, whenever that changes
 
 
 class JoinService:
     """Joins a node to a cluster; `run` returns once it is a member."""
 
-    def __init__(self, core: Bootstrap, peers: Peers, newcomer: Newcomer, hindered: str = "") -> None:
-        """`hindered` is why the node could not start after its last admission; then `run` first waits HINDERED_S."""
+    def __init__(
+        self, core: ClusterBootstrap, peers: BootstrapClient, newcomer: JoiningNode, last_error: str = ""
+    ) -> None:
+        """`last_error` is why the node could not start after its last admission; then `run` first waits RETRY_AFTER_FAILURE_S."""
         self._core = core
         self._peers = peers
         self._newcomer = newcomer
-        self._events: asyncio.Queue[Event] = asyncio.Queue(EVENTS_MAX)
+        self._events: asyncio.Queue[BootstrapEvent] = asyncio.Queue(EVENTS_MAX)
         self._tickets: dict[int, asyncio.Future[NodeInfo]] = {}
         self._ticket = 0
         self._querying: set[str] = set()
         self._group = asyncio.TaskGroup()
         self._tasks: set[asyncio.Task[None]] = set()
         self._shown = ""
-        self._joining = hindered  # why no member has let it in yet
+        self._joining = last_error  # why no member has let it in yet
         self._since_s = 0.0
 
     @property
@@ -162,7 +166,9 @@ class JoinService:
             return json_response(self._core.node_info)
 
         async def adopt(request: web.Request) -> web.Response:
-            return json_response(await self.proposed(await body_of(request, Adoption), request.query.get("from", "")))
+            return json_response(
+                await self.handle_proposal(await body_of(request, AdoptedClusterId), request.query.get("from", ""))
+            )
 
         return {
             "GET /health": health,
@@ -172,7 +178,7 @@ class JoinService:
             "POST /cluster/adopt": adopt,
         }
 
-    async def proposed(self, adoption: Adoption, address: str = "") -> NodeInfo:
+    async def handle_proposal(self, adoption: AdoptedClusterId, address: str = "") -> NodeInfo:
         """Process a cluster id that another node proposes; return this node's card once its content is on the disk.
 
         `address` is that by which lists of peers name the other node; "" if it does not know.
@@ -190,7 +196,7 @@ class JoinService:
         finally:
             self._tickets.pop(ticket, None)
 
-    async def run(self) -> Entry:
+    async def run(self) -> BootstrapResult:
         """Wait until this node is in a cluster.
 
         StorageError if the adopted id cannot be stored, RingriftError if a member refuses this node permanently.
@@ -198,18 +204,18 @@ class JoinService:
         loop = asyncio.get_running_loop()
         self._since_s, entered = loop.time(), loop.create_future()
         if self._joining:
-            self._show_wait()
-            await asyncio.sleep(HINDERED_S)
+            self._report_wait_reason()
+            await asyncio.sleep(RETRY_AFTER_FAILURE_S)
             self._joining = ""
         await self._group.__aenter__()
         error: BaseException | None = None
-        self._spawn(self._tick())
-        self._spawn(self._serve(entered))
+        self._spawn_task(self._tick_loop())
+        self._spawn_task(self._process_events(entered))
         try:
-            entry: Entry = await entered
+            result: BootstrapResult = await entered
             if self._core.reached is None:
-                await self._locate()  # its record says so from the beginning
-            return entry if entry.kind is EntryKind.FOUNDER else await self._join(entry)
+                await self._check_reachability()  # its record says so from the beginning
+            return result if result.kind is BootstrapRole.FOUNDER else await self._join_via_contacts(result)
         except BaseException as raised:
             error = raised
             raise
@@ -218,18 +224,18 @@ class JoinService:
                 task.cancel()
             await exit_task_group(self._group, error)
 
-    def _spawn(self, work: Coroutine[object, object, None]) -> None:
+    def _spawn_task(self, work: Coroutine[object, object, None]) -> None:
         task = self._group.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _tick(self) -> None:
+    async def _tick_loop(self) -> None:
         while True:
             if not self._events.full():
-                self._events.put_nowait(TimePassed())
+                self._events.put_nowait(BootstrapTick())
             await asyncio.sleep(TICK_S)
 
-    async def _serve(self, entered: "asyncio.Future[Entry]") -> None:
+    async def _process_events(self, entered: "asyncio.Future[BootstrapResult]") -> None:
         """Process events in turn, also while the node asks a member to admit it."""
         loop = asyncio.get_running_loop()
         while True:
@@ -247,37 +253,37 @@ class JoinService:
                         pending += self._core.step(loop.time(), AdoptionSaved(adoption))
                     case QueryPeer(address) if address not in self._querying:
                         self._querying.add(address)
-                        self._spawn(self._query_peer(effect))
-                    case Locate():
-                        self._spawn(self._locate())
+                        self._spawn_task(self._query_peer(effect))
+                    case CheckReachability():
+                        self._spawn_task(self._check_reachability())
                     case SendNodeInfo(ticket, info) if (response := self._tickets.get(ticket)) and not response.done():
                         response.set_result(info)
-                    case Enter(entry):
-                        entered.set_result(entry)
+                    case FinishBootstrap(result):
+                        entered.set_result(result)
                     case _:
                         pass
-            self._show_wait()
+            self._report_wait_reason()
 
     async def _query_peer(self, query: QueryPeer) -> None:
         try:
             if query.adoption is None:
-                info = await self._peers.who(query.address)
+                info = await self._peers.fetch_node_info(query.address)
             else:
-                info = await self._peers.adopt(query.address, query.adoption, self._core.inputs.address)
-            event: Event = Heard(query.address, info)
+                info = await self._peers.propose_cluster_id(query.address, query.adoption, self._core.inputs.address)
+            event: BootstrapEvent = PeerResponded(query.address, info)
         except PeerError as error:
-            event = Missed(query.address, str(error))
+            event = PeerQueryFailed(query.address, str(error))
         finally:
             self._querying.discard(query.address)
         await self._events.put(event)
 
-    async def _locate(self) -> None:
-        reached = await self._newcomer.locate(self._core.own, self._core.answering)
-        await self._events.put(Located(reached))
+    async def _check_reachability(self) -> None:
+        reached = await self._newcomer.check_reachability(self._core.own, self._core.responsive_peers)
+        await self._events.put(ReachabilityChecked(reached))
 
-    def _show_wait(self) -> None:
+    def _report_wait_reason(self) -> None:
         text = self.waits_for
-        if (namesake := self._core.namesake) is not None:
+        if (namesake := self._core.name_conflict_address) is not None:
             text = (
                 f"for you to rename this node: another node at {namesake} is also called "
                 f"{self._core.inputs.node}: use --node-id"
@@ -285,38 +291,38 @@ class JoinService:
         if text != self._shown:
             self._shown = text
             logger.info("waiting %s", text)
-            self._newcomer.waits(text)
+            self._newcomer.on_waiting(text)
 
     # ---- a member lets this node in ----
 
-    async def _join(self, entry: Entry) -> Entry:
+    async def _join_via_contacts(self, result: BootstrapResult) -> BootstrapResult:
         """Ask one contact after the other to admit this node, until one does."""
-        contacts = entry.contacts
+        contacts = result.contacts
         while True:
             for contact in contacts:
                 try:
-                    admitted = await self._request_admission(contact, entry.cluster_id)
+                    admitted = await self._request_admission(contact, result.cluster_id)
                 except PeerError as error:
-                    if error.code and error.code not in TEMPORARY | UNSETTLED:
+                    if error.code and error.code not in TEMPORARY_CODES | RETRYABLE_CODES:
                         raise
                     self._joining = f"for a member to admit it: {error}"
-                    self._show_wait()
+                    self._report_wait_reason()
                     continue
                 for warning in admitted.remarks:
                     logger.warning("%s", warning)
-                found = _contacts_of(admitted, contact)
-                await self._newcomer.admitted(found, admitted.session)
-                return replace(entry, contacts=found, session=admitted.session)
+                found = _extract_contacts(admitted, contact)
+                await self._newcomer.save_admission(found, admitted.session)
+                return replace(result, contacts=found, session=admitted.session)
             await asyncio.sleep(JOIN_PAUSE_S)
-            contacts = await self._more(contacts)
+            contacts = await self._discover_contacts(contacts)
 
-    async def _request_admission(self, contact: Contact, cluster_id: str) -> Admitted:
+    async def _request_admission(self, contact: NodeContact, cluster_id: str) -> JoinResponse:
         session, newcomer = self._newcomer.session, self._newcomer
         for _ in range(SESSIONS_TRIED_MAX):
-            record = await newcomer.record(session)
-            request = sealed(record, contact.node, newcomer.key, now=newcomer.wall(), nonce=newcomer.nonce())
+            record = await newcomer.build_record(session)
+            request = sign_join_request(record, contact.node, newcomer.key, now=newcomer.wall(), nonce=newcomer.nonce())
             try:
-                admitted = await self._peers.join(contact.address, request)
+                admitted = await self._peers.request_join(contact.address, request)
             except PeerError as error:
                 known = error.details.get("session")
                 if error.code != "old_session" or not isinstance(known, int | float):
@@ -328,12 +334,12 @@ class JoinService:
             return admitted
         raise PeerError(f"{contact.address} keeps rejecting this node's session number as outdated", "busy")
 
-    async def _more(self, contacts: tuple[Contact, ...]) -> tuple[Contact, ...]:
+    async def _discover_contacts(self, contacts: tuple[NodeContact, ...]) -> tuple[NodeContact, ...]:
         """The contacts, and further ones from their cards."""
         found = {contact.node: contact for contact in contacts}
         for contact in contacts:
             try:
-                info = await self._peers.who(contact.address)
+                info = await self._peers.fetch_node_info(contact.address)
             except PeerError:
                 continue
             for named in info.contacts:
@@ -341,12 +347,12 @@ class JoinService:
         return tuple(found.values())[:CONTACTS_MAX]
 
 
-def _contacts_of(admitted: Admitted, contacted: Contact) -> tuple[Contact, ...]:
+def _extract_contacts(admitted: JoinResponse, contacted: NodeContact) -> tuple[NodeContact, ...]:
     """The contacts for later requests, voters first; that of the admitting member has the address that worked."""
     found = {contacted.node: contacted}
     # Earlier releases also list guests, which must not see the cluster token.
     for member in (info for info in admitted.members if not is_listed_as_guest(info.node)):
         for address in member.addresses[:1]:
-            found.setdefault(member.node, Contact(node=member.node, address=address))
+            found.setdefault(member.node, NodeContact(node=member.node, address=address))
     votes = {member.node for member in admitted.members if member.voter}
     return tuple(sorted(found.values(), key=lambda it: it.node not in votes))[:CONTACTS_MAX]

@@ -11,26 +11,26 @@ from datetime import datetime
 from pathlib import Path
 
 from managers.runtime.node_folder import NodeFolder
-from p2p.membership.adoption import FACT
-from p2p.membership.kept import ADOPTED, CONTACTS
+from p2p.membership.adoption import CLUSTER_ID_FACT
+from p2p.membership.kept import ADOPTED_FACT, CONTACTS_FACT
 from p2p.membership.resting import (
-    FOLLOWS_FACT,
     GUEST_FACT,
     NAME_FACT,
+    NON_VOTER_FACT,
     REMOVED_FACT,
     SCHEMA_FACT,
-    facts_of,
-    resting,
-    set_aside,
+    archive_folder,
+    lock_stopped_node,
+    read_node_facts,
     write_node_facts,
 )
 from ringrift_core.errors import RingriftError
 
-FORGOTTEN = (FACT, FOLLOWS_FACT, ADOPTED, CONTACTS, REMOVED_FACT, GUEST_FACT, SCHEMA_FACT)
+CLUSTER_FACTS = (CLUSTER_ID_FACT, NON_VOTER_FACT, ADOPTED_FACT, CONTACTS_FACT, REMOVED_FACT, GUEST_FACT, SCHEMA_FACT)
 
 
 @dataclass(frozen=True, slots=True)
-class Leavable:
+class LeavePlan:
     """A stopped node that can leave its cluster; its folder is locked."""
 
     folder: NodeFolder
@@ -38,7 +38,7 @@ class Leavable:
     cluster_id: str
     logs: tuple[str, ...]  # what the folder holds of the state, in words
 
-    def lines(self) -> list[str]:
+    def summary_lines(self) -> list[str]:
         """What the user should know before the node leaves."""
         held = " and ".join(self.logs)
         lines = [f"node {self.node} of the cluster {self.cluster_id or 'that it has not joined yet'}"]
@@ -54,10 +54,10 @@ class Leavable:
 
 
 @contextmanager
-def leavable(root: Path) -> Iterator[Leavable]:
+def prepare_leave(root: Path) -> Iterator[LeavePlan]:
     """Lock the folder of a stopped node until the block ends; RingriftError if it is running or has no cluster."""
-    with resting(root) as folder:
-        facts = facts_of(folder)
+    with lock_stopped_node(root) as folder:
+        facts = read_node_facts(folder)
         logs = []
         if folder.group.exists():
             logs.append("a voter's log")
@@ -65,17 +65,17 @@ def leavable(root: Path) -> Iterator[Leavable]:
             logs.append("the log of a single-node cluster")
         if folder.state_copy.exists():
             logs.append("a copy of the state")
-        if not logs and not any(facts.get(name) for name in FORGOTTEN):
+        if not logs and not any(facts.get(name) for name in CLUSTER_FACTS):
             raise RingriftError(f"{root}: this node is not in a cluster")
-        yield Leavable(folder, str(facts.get(NAME_FACT) or ""), str(facts.get(FACT) or ""), tuple(logs))
+        yield LeavePlan(folder, str(facts.get(NAME_FACT) or ""), str(facts.get(CLUSTER_ID_FACT) or ""), tuple(logs))
 
 
-def leave(found: Leavable, at: datetime) -> Path | None:
+def leave_cluster(found: LeavePlan, at: datetime) -> Path | None:
     """Make the node forget its cluster; return the new path of its log, if it had one.
 
     After an interruption, calling it again finishes the work.
     """
     log = found.folder.log
-    archived = set_aside(log, "left", at) if log.exists() else None
-    write_node_facts(found.folder, dict.fromkeys(FORGOTTEN))
+    archived = archive_folder(log, "left", at) if log.exists() else None
+    write_node_facts(found.folder, dict.fromkeys(CLUSTER_FACTS))
     return archived

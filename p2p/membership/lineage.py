@@ -9,10 +9,10 @@ from managers.runtime.node_folder import NodeFolder
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, make_folder, read_bounded, write_whole
 
-BYTES_MAX = 1 << 20
+LINEAGE_BYTES_MAX = 1 << 20
 
 
-class Lineage(BaseModel):
+class ClusterLineage(BaseModel):
     """The file data/lineage.json."""
 
     format: Literal["ringrift.lineage/1"] = "ringrift.lineage/1"
@@ -22,7 +22,7 @@ class Lineage(BaseModel):
 
 def write_lineage(folder: NodeFolder, cluster_id: str, predecessors: Iterable[str]) -> None:
     """Record the ids of the clusters that a new one continues; StorageError if the disk fails."""
-    lineage = Lineage(cluster_id=cluster_id, predecessors=tuple(sorted(predecessors)))
+    lineage = ClusterLineage(cluster_id=cluster_id, predecessors=tuple(sorted(predecessors)))
     make_folder(folder.cluster_lineage.parent)
     write_whole(folder.cluster_lineage, lineage.model_dump_json().encode())
 
@@ -32,7 +32,7 @@ def read_predecessors(folder: NodeFolder, cluster_id: str) -> tuple[str, ...]:
     if not exists(folder.cluster_lineage):
         return ()
     try:
-        lineage = Lineage.model_validate_json(read_bounded(folder.cluster_lineage, BYTES_MAX))
+        lineage = ClusterLineage.model_validate_json(read_bounded(folder.cluster_lineage, LINEAGE_BYTES_MAX))
     except ValidationError:
         raise StorageError(f"{folder.cluster_lineage}: damaged, or written by a newer version; delete it") from None
     return lineage.predecessors if lineage.cluster_id == cluster_id else ()

@@ -24,10 +24,10 @@ from p2p.net.node_calls import CallError, CallRefused
 if TYPE_CHECKING:  # commands import the records of this file, and must start quickly
     from managers.local_node import LocalNode
     from p2p.exchange.exchange import PeerFileExchange
-    from p2p.membership.voter_view import VoterView
+    from p2p.membership.voter_view import VoterMonitor
 
 PAUSE_S_MAX = 365 * 86_400.0
-PAUSE = "/cluster/pause"  # the leader's call to the node that is paused
+PAUSE_ROUTE = "/cluster/pause"  # the leader's call to the node that is paused
 CALL_S = 8.0  # a node answers once its machine is free, which takes up to 5 s
 RESPONSE_BYTES_MAX = 1 << 14
 JOBS_MAX = 5  # that an answer names
@@ -65,7 +65,7 @@ class MemberAdmin:
     """Carries out orders about members; RequestError for one that is impossible says what to do instead."""
 
     def __init__(
-        self, local: "LocalNode", voters: "VoterView", exchange: "PeerFileExchange", calls: NodeRequester
+        self, local: "LocalNode", voters: "VoterMonitor", exchange: "PeerFileExchange", calls: NodeRequester
     ) -> None:
         self._local = local
         self._view = voters
@@ -74,26 +74,29 @@ class MemberAdmin:
 
     async def drain(self, node: str) -> MemberResponse:
         """Give a node no new jobs, let its jobs finish, and have other nodes copy what only it has."""
-        member = self._member(node)
-        self._refuse_last_voter(node)
+        member = self._require_member(node)
+        self._check_quorum_survives(node)
         if not member.draining:
-            await self._do(Drain(node=node))
-        waits = [*self._jobs(node), *self._vote(node)] or await self._files(node)
+            await self._write_command(Drain(node=node))
+        waits = [
+            *self._describe_pending_jobs(node),
+            *self._describe_vote_handover(node),
+        ] or await self._describe_pending_files(node)
         if waits:
             return MemberResponse(node=node, done=False, text=f"{node} is draining", waits=tuple(waits))
-        text = f"{node} is drained: its machine can be switched off{self._meanwhile(node)}"
+        text = f"{node} is drained: its machine can be switched off{self._describe_needed_voters(node)}"
         return MemberResponse(node=node, done=True, text=text)
 
     async def pause(self, node: str, for_s: float | None) -> MemberResponse:
         """Have another node give back its jobs, so that its machine is free for its owner."""
-        self._member(node)
+        self._require_member(node)
         return await self._send_pause_request(node, SetPausedRequest(paused=True, for_s=for_s))
 
     async def resume(self, node: str) -> MemberResponse:
         """Give a node jobs again: ends a drain and a pause."""
-        member = self._member(node)
+        member = self._require_member(node)
         if member.draining:
-            await self._do(Drain(node=node, draining=False))
+            await self._write_command(Drain(node=node, draining=False))
         if (reason := self._local.silent_nodes.get(node)) is not None:
             text = f"{node} is {reason}; it will get jobs again when it is back, unless it is paused"
             return MemberResponse(node=node, done=True, text=text)
@@ -107,27 +110,27 @@ class MemberAdmin:
         if with_results and node not in self._local.state.view_tokens:
             return await self._remove_with_results(node)
         state = self._local.state
-        is_draining = node not in state.view_tokens and self._member(node).draining
-        self._refuse_last_voter(node)
+        is_draining = node not in state.view_tokens and self._require_member(node).draining
+        self._check_quorum_survives(node)
         if node in {*state.voters, *self._view.voting}:
             if not is_draining:
-                await self._do(Drain(node=node))  # VoterPolicy gives its place to another node then
-            elif node in state.voters and not self._substitutes(state):
-                await self._do(SetVoters(voters=self._others(node)))
+                await self._write_command(Drain(node=node))  # VoterPolicy gives its place to another node then
+            elif node in state.voters and not self._replacement_voters(state):
+                await self._write_command(SetVoters(voters=self._other_voters(node)))
             return MemberResponse(
                 node=node, done=False, text=f"{node} is being removed", waits=(f"{node} is handing over its vote",)
             )
-        await self._do(Leave(node=node))
+        await self._write_command(Leave(node=node))
         return MemberResponse(node=node, done=True, text=f"{node} was removed; its name can be used again")
 
     async def _remove_with_results(self, node: str) -> MemberResponse:
         state = self._local.state
         if not any(node in learner.data for learner in state.learners.values()):
-            self._member(node)
+            self._require_member(node)
         if not state.is_known_guest(node):
             raise RequestError(f"{node} is not a guest: only the games of guests can be deleted", 409, code="no_guest")
         if state.find_node(node) is not None:
-            await self._do(Leave(node=node))
+            await self._write_command(Leave(node=node))
         await asyncio.to_thread(
             self._exchange.withdrawn.set_withdrawal, node, "it was removed manually, with its results"
         )
@@ -136,7 +139,7 @@ class MemberAdmin:
 
     # ---- parts ----
 
-    def _member(self, node: str) -> Member | PendingGuest:
+    def _require_member(self, node: str) -> Member | PendingGuest:
         state = self._local.state
         if (record := state.find_node(node)) is not None:
             return record
@@ -146,13 +149,13 @@ class MemberAdmin:
         advice = f"; did you mean {near[0]}?" if near else ""
         raise RequestError(f"unknown node {node}{advice}", 404)
 
-    def _refuse_last_voter(self, node: str) -> None:
+    def _check_quorum_survives(self, node: str) -> None:
         """RequestError if the cluster could not continue without a node."""
-        others = self._others(node)
+        others = self._other_voters(node)
         if len(others) == len(self._local.state.acting_voters):
             return
         silent = self._local.silent_nodes
-        heard = [it for it in others if it not in silent]
+        online = [it for it in others if it not in silent]
         if not others:
             raise RequestError(
                 f"{node} is the last voter, and the cluster's state would be lost without it; start more nodes "
@@ -160,7 +163,7 @@ class MemberAdmin:
                 409,
                 code="last_voter",
             )
-        if 2 * len(heard) <= len(others) and not self._substitutes(self._local.state):
+        if 2 * len(online) <= len(others) and not self._replacement_voters(self._local.state):
             missing = ", ".join(it for it in others if it in silent)
             raise RequestError(
                 f"removing {node} would leave the cluster without a majority, because {missing} is not "
@@ -169,10 +172,10 @@ class MemberAdmin:
                 code="no_majority",
             )
 
-    def _others(self, node: str) -> tuple[str, ...]:
+    def _other_voters(self, node: str) -> tuple[str, ...]:
         return tuple(it for it in self._local.state.acting_voters if it != node)
 
-    def _substitutes(self, state: ClusterState) -> list[str]:
+    def _replacement_voters(self, state: ClusterState) -> list[str]:
         """Nodes that VoterPolicy can make voters."""
         silent = self._local.silent_nodes
         return [
@@ -180,26 +183,26 @@ class MemberAdmin:
             if can_vote(it) and it.node not in state.voters and it.node not in silent
         ]  # fmt: skip
 
-    def _jobs(self, node: str) -> list[str]:
+    def _describe_pending_jobs(self, node: str) -> list[str]:
         jobs = [job.id for job in self._local.state.jobs.on(node)]
         more = f" and {len(jobs) - JOBS_MAX} more" if len(jobs) > JOBS_MAX else ""
         return [f"{', '.join(jobs[:JOBS_MAX])}{more} must finish"] if jobs else []
 
-    def _vote(self, node: str) -> list[str]:
+    def _describe_vote_handover(self, node: str) -> list[str]:
         """Nothing if the node does not vote, or keeps its vote because no other node can take it over."""
         state = self._local.state
         if node in state.voters:
-            return [f"{it} is taking over its vote" for it in self._substitutes(state)[:1]]
+            return [f"{it} is taking over its vote" for it in self._replacement_voters(state)[:1]]
         return [f"{node} is handing over its vote"] if node in self._view.voting else []
 
-    def _meanwhile(self, node: str) -> str:
+    def _describe_needed_voters(self, node: str) -> str:
         """Which nodes must stay on while a drained voter that keeps its vote is off."""
         voters, silent = self._local.state.voters, self._local.silent_nodes
-        heard = [it for it in self._others(node) if it not in silent]
-        is_needed = node in voters and len(heard) == len(voters) // 2 + 1
-        return f"; it keeps its vote, so {' and '.join(heard)} must stay online in the meantime" if is_needed else ""
+        online = [it for it in self._other_voters(node) if it not in silent]
+        is_needed = node in voters and len(online) == len(voters) // 2 + 1
+        return f"; it keeps its vote, so {' and '.join(online)} must stay online in the meantime" if is_needed else ""
 
-    async def _files(self, node: str) -> list[str]:
+    async def _describe_pending_files(self, node: str) -> list[str]:
         if (reason := self._local.silent_nodes.get(node)) is not None:
             return [f"{node} is {reason}: cannot copy the files that exist only on that node"]
         files = await self._exchange.handover.list_unreplicated(node)
@@ -215,7 +218,7 @@ class MemberAdmin:
         here = f"ringrift-p2p nodes {'pause' if request.paused else 'resume'} {node}"
         try:
             content = await self._calls.request(
-                node, "POST", PAUSE, body, timeout_s=CALL_S, bytes_max=RESPONSE_BYTES_MAX
+                node, "POST", PAUSE_ROUTE, body, timeout_s=CALL_S, bytes_max=RESPONSE_BYTES_MAX
             )
         except CallRefused as error:
             if error.code != "not_found":
@@ -229,7 +232,7 @@ class MemberAdmin:
             raise RequestError(f"{error}; run this on that machine: {here}", 503) from None
         return MemberResponse.model_validate_json(content)
 
-    async def _do(self, payload: CommandPayload) -> None:
+    async def _write_command(self, payload: CommandPayload) -> None:
         result = await self._local.write(payload)
         if not result.accepted:
             raise RequestError(f"{payload.kind} was refused: {result.reason}", 409)

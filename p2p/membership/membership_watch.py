@@ -1,4 +1,4 @@
-"""MembershipWatch: notices that this node is no longer a member of its cluster.
+"""RemovalDetector: notices that this node is no longer a member of its cluster.
 
 Either a user has removed it, or the leader has forgotten it after a long silence. Usually the replicated state shows
 that. A node that was cut off at that moment never gets this state, because the voters no longer know its key. So a node
@@ -17,7 +17,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER
 from p2p.consensus.following import NodeRequester
 from p2p.membership.resting import GUEST_FACT, NAME_FACT, REMOVED_FACT
-from p2p.membership.voter_view import fetch_status
+from p2p.membership.voter_view import fetch_voter_reports
 from p2p.net.node_calls import CallError
 from ringrift_core.errors import RingriftError
 
@@ -32,7 +32,7 @@ class MembershipStatus(Enum):
     FORGOTTEN = "forgotten"
 
 
-class MembershipWatch:
+class RemovalDetector:
     """Watches the membership of one node; call `check` every few seconds."""
 
     def __init__(
@@ -52,28 +52,30 @@ class MembershipWatch:
         """Record that the cluster knows this node now, so that its later absence from the state is a removal."""
         self._connected_at = self._wall()
 
-    async def check(self, state: ClusterState, write_problem: str) -> MembershipStatus:
+    async def check_membership(self, state: ClusterState, write_problem: str) -> MembershipStatus:
         """Whether this node is still a member; `write_problem` is why the state cannot be written, "" when it can."""
         is_member = state.find_node(self._node) is not None
         if is_member and (not write_problem or self._connected_at is None):
             self.record_contact()
-        if self._connected_at is None or (is_member and not (write_problem and await self._is_unknown(state))):
+        if self._connected_at is None or (
+            is_member and not (write_problem and await self._is_unknown_to_voters(state))
+        ):
             return MembershipStatus.MEMBER
         away_s = self._wall() - self._connected_at
         return MembershipStatus.FORGOTTEN if 0 < self._forget_after_s() <= away_s else MembershipStatus.REMOVED
 
-    async def _is_unknown(self, state: ClusterState) -> bool:
+    async def _is_unknown_to_voters(self, state: ClusterState) -> bool:
         """Whether a majority of the other voters refuses this node because it is not a member."""
         leadership = state.roles.get(LEADER)
         voters = {*state.voters, *(() if leadership is None else (leadership.node,))} - {self._node}
-        found = await fetch_status(self._calls, sorted(voters))
+        found = await fetch_voter_reports(self._calls, sorted(voters))
         unknown = [
             node for node, response in found.items() if isinstance(response, CallError) and UNKNOWN in response.codes
         ]
         return 2 * len(unknown) > len(voters)
 
 
-def removed_text(node: str, data_dir: Path) -> str:
+def describe_removed_node(node: str, data_dir: Path) -> str:
     """A message for the user of a removed node: what has happened, and how the node can join again."""
     return (
         f"{node} was removed from its cluster and will not rejoin automatically; to rejoin, run: ringrift-p2p "
@@ -90,8 +92,8 @@ def describe_removed_guest(node: str, data_dir: Path) -> str:
     )
 
 
-def refuse_removed(facts: Mapping[str, Json], data_dir: Path) -> None:
+def require_not_removed(facts: Mapping[str, Json], data_dir: Path) -> None:
     """Raise a RingriftError if a person has removed the node with these stored facts."""
     if facts.get(REMOVED_FACT):
-        describe = describe_removed_guest if facts.get(GUEST_FACT) else removed_text
+        describe = describe_removed_guest if facts.get(GUEST_FACT) else describe_removed_node
         raise RingriftError(describe(str(facts.get(NAME_FACT)), data_dir))

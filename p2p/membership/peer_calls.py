@@ -12,9 +12,9 @@ import aiohttp
 from pydantic import BaseModel, ValidationError
 
 from managers.state.line import one_line
-from p2p.membership.admission import Admitted, JoinRequest
-from p2p.membership.bootstrap import Adoption, NodeInfo
-from p2p.membership.reach import DialBackRequest, KeyProofRequest, Proof, Reached
+from p2p.membership.admission import JoinRequest, JoinResponse
+from p2p.membership.bootstrap import AdoptedClusterId, NodeInfo
+from p2p.membership.reach import DialBackRequest, DialBackResponse, KeyProof, KeyProofRequest
 from p2p.net.credentials import CLUSTER_VARIABLE, Credentials
 from p2p.net.http_client import HttpClient
 from p2p.net.key_pins import FindPin, KeyPin, no_pin
@@ -41,7 +41,7 @@ class PeerError(RingriftError):
         self.details = details or {}
 
 
-class PeerCalls:
+class PreJoinClient:
     """Asks peers; `async with` opens and closes the session."""
 
     def __init__(
@@ -59,28 +59,28 @@ class PeerCalls:
     async def __aexit__(self, *_: object) -> None:
         await self._http.__aexit__()
 
-    async def who(self, address: str) -> NodeInfo:
+    async def fetch_node_info(self, address: str) -> NodeInfo:
         """Request a peer's card: its name and its cluster."""
         return await self._request("GET", address, "/cluster/who", None, NodeInfo, RESPONSE_S)
 
-    async def adopt(self, address: str, adoption: Adoption, own: str) -> NodeInfo:
+    async def propose_cluster_id(self, address: str, adoption: AdoptedClusterId, own: str) -> NodeInfo:
         """Propose a cluster id to a peer; the card in its answer has the id that it has adopted.
 
         `own` is the address by which lists of peers name this node.
         """
         return await self._request("POST", address, f"/cluster/adopt?from={quote(own)}", adoption, NodeInfo, RESPONSE_S)
 
-    async def join(self, address: str, request: JoinRequest) -> Admitted:
+    async def request_join(self, address: str, request: JoinRequest) -> JoinResponse:
         """Ask a member to admit this node."""
-        return await self._request("POST", address, "/cluster/join", request, Admitted, JOIN_S)
+        return await self._request("POST", address, "/cluster/join", request, JoinResponse, JOIN_S)
 
-    async def reach(self, address: str, request: DialBackRequest) -> Reached:
+    async def check_reachability(self, address: str, request: DialBackRequest) -> DialBackResponse:
         """Ask a peer at which addresses it reaches this node."""
-        return await self._request("POST", address, "/cluster/reach", request, Reached, RESPONSE_S)
+        return await self._request("POST", address, "/cluster/reach", request, DialBackResponse, RESPONSE_S)
 
-    async def prove(self, address: str, request: KeyProofRequest, pin: KeyPin | None = None) -> Proof:
+    async def request_key_proof(self, address: str, request: KeyProofRequest, pin: KeyPin | None = None) -> KeyProof:
         """Ask the node at an address to sign a nonce, which proves its key."""
-        return await self._request("POST", address, "/cluster/proof", request, Proof, self._prove_s, pin=pin)
+        return await self._request("POST", address, "/cluster/proof", request, KeyProof, self._prove_s, pin=pin)
 
     async def _request(
         self,
@@ -109,50 +109,50 @@ class PeerCalls:
         except (aiohttp.ClientError, OSError, ValueError) as error:
             raise PeerError(f"{address} {what_happened(error, limit_s)}", code_of(error)) from error
         if response.status != 200:
-            raise self._refusal(address, response.status, response.content)
+            raise self._parse_refusal(address, response.status, response.content)
         try:
             return model.model_validate_json(response.content)
         except ValidationError:
             raise PeerError(f"{address} sent a response that this version does not understand") from None
 
-    def _refusal(self, address: str, status: int, content: bytes) -> PeerError:
+    def _parse_refusal(self, address: str, status: int, content: bytes) -> PeerError:
         """The error for a refusal: the peer's message, or advice if the token or the peer's version is wrong."""
-        fault = fault_in(content)
-        if fault is None:
+        error_body = fault_in(content)
+        if error_body is None:
             return PeerError(f"{address} returned status {status}, but not a valid RingRift response")
-        code, message = fault.code, one_line(fault.message)
+        code, message = error_body.code, one_line(error_body.message)
         if code == "no_credential":
             message = f"it requires the cluster token: set {CLUSTER_VARIABLE} on all nodes"
         if code == "wrong_token":
             message = f"its cluster token is different or not set: set the same {CLUSTER_VARIABLE} on all nodes"
         if code == "not_found":
             message = "it runs a version that does not let nodes join: update it"
-        return PeerError(f"{address}: {message}", code, fault.details)
+        return PeerError(f"{address}: {message}", code, error_body.details)
 
 
-class ProofCalls:
+class KeyProofClient:
     """Asks for proofs at addresses that may belong to strangers: without a token, each over a new connection."""
 
     def __init__(self, tls: ssl.SSLContext | None = None, prove_s: float = PROVE_S, find_pin: FindPin = no_pin) -> None:
         """`find_pin` takes a public key."""
         self._find_pin = find_pin
         self._tls = tls
-        self._tls_faults: dict[str, TlsFault] = {}  # of the latest attempts, by address
+        self._tls_failures: dict[str, TlsFault] = {}  # of the latest attempts, by address
         self._prove_s = prove_s
 
-    async def prove(self, address: str, request: KeyProofRequest, public_key: str = "") -> Proof:
+    async def request_key_proof(self, address: str, request: KeyProofRequest, public_key: str = "") -> KeyProof:
         """Ask the node at an address to sign a nonce; PeerError without a valid answer."""
-        async with PeerCalls(None, self._tls, self._prove_s) as calls:
-            self._tls_faults.pop(address, None)
+        async with PreJoinClient(None, self._tls, self._prove_s) as calls:
+            self._tls_failures.pop(address, None)
             try:
-                return await calls.prove(address, request, self._find_pin(public_key))
+                return await calls.request_key_proof(address, request, self._find_pin(public_key))
             except PeerError as error:
                 if error.code in TLS_FAULTS:
-                    self._tls_faults[address] = TlsFault(error.code, str(error))
-                if len(self._tls_faults) > FAULTS_MAX:
-                    del self._tls_faults[next(iter(self._tls_faults))]
+                    self._tls_failures[address] = TlsFault(error.code, str(error))
+                if len(self._tls_failures) > FAULTS_MAX:
+                    del self._tls_failures[next(iter(self._tls_failures))]
                 raise
 
-    def find_tls_fault(self, address: str) -> TlsFault | None:
+    def find_tls_failure(self, address: str) -> TlsFault | None:
         """Why the latest proof at an address failed, if TLS was the cause."""
-        return self._tls_faults.get(address)
+        return self._tls_failures.get(address)

@@ -1,4 +1,4 @@
-"""PeerFinder: finds voters that have new addresses in the list of peers, and recognises them by their keys.
+"""MovedVoterFinder: finds voters that have new addresses in the list of peers, and recognises them by their keys.
 
 If all machines get new addresses, the voters cannot agree on new member records, because they reach no majority.
 Restarting them with a new list of peers is then enough. What is found here is used until a voter's record changes.
@@ -10,19 +10,19 @@ from collections.abc import Collection, Mapping, Sequence
 
 from managers.state.members import Member
 from managers.state.ports import StateSource
-from p2p.membership.reach import NONCE_BYTES, Dialling, KeyProofRequest, proves
+from p2p.membership.reach import NONCE_BYTES, KeyProofRequest, KeyProver, is_valid_proof
 from ringrift_core.errors import RingriftError
 
-TOGETHER_MAX = 16  # addresses that are asked at once
+CONCURRENCY_MAX = 16  # addresses that are asked at once
 
 
-class PeerFinder:
+class MovedVoterFinder:
     """Finds moved voters for one node; call `find` often."""
 
-    def __init__(self, peers: Sequence[str], dialling: Dialling, source: StateSource) -> None:
+    def __init__(self, peers: Sequence[str], prover: KeyProver, source: StateSource) -> None:
         """`peers` are the addresses in the settings."""
         self._peers = peers
-        self._dialling = dialling
+        self._prover = prover
         self._source = source
         self._found: dict[str, tuple[Sequence[str], str]] = {}  # what the record named, and where it was found, by node
 
@@ -36,7 +36,7 @@ class PeerFinder:
             if node in members and members[node].addresses == recorded
         }
 
-    async def find(self, missing: Collection[str]) -> None:
+    async def locate_voters(self, missing: Collection[str]) -> None:
         """Look for the `missing` voters at those peers' addresses that are in no member record."""
         members = self._source.state.members
         wanted = [members[node] for node in missing if node in members]
@@ -44,20 +44,20 @@ class PeerFinder:
         unknown = [address for address in self._peers if address not in recorded]
         if not wanted:
             return
-        gate = asyncio.Semaphore(TOGETHER_MAX)
+        semaphore = asyncio.Semaphore(CONCURRENCY_MAX)
 
         async def ask(address: str) -> None:
-            async with gate:
-                member = await self._at(address, wanted)
+            async with semaphore:
+                member = await self._identify_member_at(address, wanted)
             if member is not None:
                 self._found[member.node] = member.addresses, address
 
         await asyncio.gather(*(ask(address) for address in unknown))
 
-    async def _at(self, address: str, wanted: Sequence[Member]) -> Member | None:
+    async def _identify_member_at(self, address: str, wanted: Sequence[Member]) -> Member | None:
         request = KeyProofRequest(nonce=secrets.token_hex(NONCE_BYTES))
         try:
-            proof = await self._dialling.prove(address, request)
+            proof = await self._prover.request_key_proof(address, request)
         except RingriftError:
             return None
-        return next((it for it in wanted if it.public_key and proves(it.public_key, request, proof)), None)
+        return next((it for it in wanted if it.public_key and is_valid_proof(it.public_key, request, proof)), None)

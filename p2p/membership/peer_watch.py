@@ -1,4 +1,4 @@
-"""PeerWatch: warns about nodes in `node.peers` that belong to another cluster.
+"""ForeignPeerMonitor: warns about nodes in `node.peers` that belong to another cluster.
 
 A member stays in its cluster whatever its list of peers contains, and two clusters are never merged. So only the user
 can correct such a list; the warning stays until that is done.
@@ -21,7 +21,7 @@ from p2p.net.unreached import TLS_FAULTS
 POLL_S = 20.0
 SETTLED_POLLS = 15  # a peer that is in this cluster is asked only once in this many checks
 POLL_TIMEOUT_S = 60.0
-TOGETHER_MAX = 16  # peers that are asked at once
+CONCURRENCY_MAX = 16  # peers that are asked at once
 REMEDY = "remove that node from the peers, or correct its settings (ringrift-p2p doctor)"
 
 logger = logging.getLogger(__name__)
@@ -30,11 +30,11 @@ logger = logging.getLogger(__name__)
 class NodeInfoClient(Protocol):
     """Calls by address (peer_calls.py)."""
 
-    async def who(self, address: str) -> NodeInfo:
+    async def fetch_node_info(self, address: str) -> NodeInfo:
         """Request a peer's card; PeerError if it does not respond."""
 
 
-class PeerWatch:
+class ForeignPeerMonitor:
     """Checks the peers of one node; `conditions` has the warnings of the latest check."""
 
     def __init__(self, node: str, peers: Sequence[str], source: StateSource) -> None:
@@ -43,7 +43,7 @@ class PeerWatch:
         self._peers = tuple(peers)
         self._source = source
         self.conditions: tuple[Condition, ...] = ()
-        self._spared: dict[str, int] = {}  # looks that leave out a peer which is in this cluster, by address
+        self._skips_left: dict[str, int] = {}  # looks that leave out a peer which is in this cluster, by address
 
     async def run(self, client: NodeInfoClient, beat: Beat) -> None:
         """Check all peers at intervals until cancelled."""
@@ -55,18 +55,18 @@ class PeerWatch:
 
     async def check_peers(self, client: NodeInfoClient) -> None:
         """Ask peers for their cluster; one that does not respond causes no warning."""
-        gate = asyncio.Semaphore(TOGETHER_MAX)
+        semaphore = asyncio.Semaphore(CONCURRENCY_MAX)
 
         async def one(address: str) -> str:
-            if spared := self._spared.pop(address, 0):
-                self._spared[address] = spared - 1
+            if skips := self._skips_left.pop(address, 0):
+                self._skips_left[address] = skips - 1
                 return ""
-            async with gate:
+            async with semaphore:
                 try:
-                    info = await client.who(address)
+                    info = await client.fetch_node_info(address)
                     if info.cluster_id is not None and info.cluster_id == self._source.state.cluster_id:
-                        self._spared[address] = SETTLED_POLLS - 1
-                    return self._against(address, info)
+                        self._skips_left[address] = SETTLED_POLLS - 1
+                    return self._describe_mismatch(address, info)
                 except PeerError as error:
                     return str(error) if error.code in TLS_FAULTS else ""
 
@@ -83,7 +83,7 @@ class PeerWatch:
                 logger.error("%s", condition.summary)
         self.conditions = conditions
 
-    def _against(self, address: str, info: NodeInfo) -> str:
+    def _describe_mismatch(self, address: str, info: NodeInfo) -> str:
         """The warning about a peer that is in another cluster; "" if it is in this one, or in none yet."""
         own = self._source.state.cluster_id
         theirs = info.cluster_id or (None if info.adopted is None else info.adopted.cluster_id)

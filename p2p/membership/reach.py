@@ -18,18 +18,20 @@ from pydantic import Field
 from managers.state.members import Member
 from managers.state.ports import BusyError
 from managers.state.record import Address, PublicKey, StateRecord
-from p2p.membership.budget import Rate, SiteBudget
+from p2p.membership.budget import PeerRateLimiter, RateLimit
 from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url, verify
 from p2p.net.peer import is_loopback, normalized_address
 from ringrift_core.errors import RingriftError
 
 DOMAIN = b"ringrift-reach/1"  # no signature for anything else is a proof of an address
 NONCE_BYTES = 16
-SELF = secrets.token_hex(NONCE_BYTES // 2)  # begins the nonces with which this process looks for a twin of itself
+OWN_NONCE_PREFIX = secrets.token_hex(
+    NONCE_BYTES // 2
+)  # begins the nonces with which this process looks for a twin of itself
 NAMED_MAX = 8  # addresses that a question names
-SIGNS_NOTHING = frozenset({"not_found", "no_credential"})  # error codes of nodes that know no such request
-SITE = Rate(burst=20.0, per_s=0.5)  # questions of one peer
-ALL = Rate(burst=100.0, per_s=5.0)
+UNSUPPORTED_CODES = frozenset({"not_found", "no_credential"})  # error codes of nodes that know no such request
+PEER_RATE = RateLimit(burst=20.0, per_s=0.5)  # questions of one peer
+TOTAL_RATE = RateLimit(burst=100.0, per_s=5.0)
 
 Nonce = Annotated[str, Field(pattern="^[0-9a-f]{32}$")]
 
@@ -42,7 +44,7 @@ class DialBackRequest(StateRecord):
     addresses: Annotated[tuple[Address, ...], Field(max_length=NAMED_MAX)] = ()  # that it may be called
 
 
-class Reached(StateRecord):
+class DialBackResponse(StateRecord):
     """The addresses at which a node was reached and has proven its key."""
 
     addresses: Annotated[tuple[Address, ...], Field(max_length=NAMED_MAX + 1)]
@@ -54,35 +56,37 @@ class KeyProofRequest(StateRecord):
     nonce: Nonce
 
 
-class Proof(StateRecord):
+class KeyProof(StateRecord):
     """The signature of a nonce by the key of the node that answers."""
 
     signature: Annotated[str, Field(max_length=86)]
 
 
-class Dialling(Protocol):
+class KeyProver(Protocol):
     """Calls by address without a credential (peer_calls.py)."""
 
-    async def prove(self, address: str, request: KeyProofRequest, public_key: str = "") -> Proof:
+    async def request_key_proof(self, address: str, request: KeyProofRequest, public_key: str = "") -> KeyProof:
         """Ask the node at an address, which should have this key, to sign a nonce; PeerError without a valid answer."""
 
 
-def proof_of(key: NodeKey, request: KeyProofRequest) -> Proof:
+def sign_key_proof(key: NodeKey, request: KeyProofRequest) -> KeyProof:
     """Sign a nonce with the node's key."""
-    return Proof(signature=encode_base64url(key.sign(_signed(request.nonce))))
+    return KeyProof(signature=encode_base64url(key.sign(_build_signed_bytes(request.nonce))))
 
 
-def proves(public_key: str, request: KeyProofRequest, proof: Proof) -> bool:
+def is_valid_proof(public_key: str, request: KeyProofRequest, proof: KeyProof) -> bool:
     """Whether a proof is the signature of this nonce by this key."""
     try:
-        return verify(decode_base64url(public_key), _signed(request.nonce), decode_base64url(proof.signature))
+        return verify(
+            decode_base64url(public_key), _build_signed_bytes(request.nonce), decode_base64url(proof.signature)
+        )
     except ValueError:
         return False
 
 
-def candidates(request: DialBackRequest, caller: str, known: Collection[str]) -> tuple[str, ...]:
+def list_dial_candidates(request: DialBackRequest, caller: str, known: Collection[str]) -> tuple[str, ...]:
     """The addresses to try for a request that comes from the host `caller`; `known` are those that may be dialled."""
-    named = [it for it in request.addresses if it in known or _same_host(it, caller)]
+    named = [it for it in request.addresses if it in known or _is_same_host(it, caller)]
     try:
         host = ipaddress.ip_address(caller)
     except ValueError:  # the Unix socket has no host
@@ -91,35 +95,35 @@ def candidates(request: DialBackRequest, caller: str, known: Collection[str]) ->
     return tuple(dict.fromkeys([*named, there]))
 
 
-class ReachTrials:
+class DialBackService:
     """Tries for other nodes at which addresses they can be reached."""
 
     def __init__(
-        self, dialling: Dialling, known: Callable[[str], Iterable[str]], monotonic: Callable[[], float]
+        self, prover: KeyProver, known: Callable[[str], Iterable[str]], monotonic: Callable[[], float]
     ) -> None:
         """`known` returns addresses that this node may dial to look for the owner of a public key."""
-        self._dialling = dialling
+        self._prover = prover
         self._known = known
         self._monotonic = monotonic
-        self._budget = SiteBudget(SITE, ALL, monotonic())
+        self._budget = PeerRateLimiter(PEER_RATE, TOTAL_RATE, monotonic())
 
-    async def reached(self, request: DialBackRequest, caller: str) -> Reached:
+    async def dial_back(self, request: DialBackRequest, caller: str) -> DialBackResponse:
         """The addresses at which the caller answers with its key; BusyError when it has asked too often."""
-        if not self._budget.take(caller, self._monotonic()):
+        if not self._budget.try_acquire(caller, self._monotonic()):
             raise BusyError("too many address checks; try again later")
-        tried = candidates(request, caller, {*self._known(request.public_key)})
-        return Reached(addresses=await answering(self._dialling, request.public_key, tried))
+        tried = list_dial_candidates(request, caller, {*self._known(request.public_key)})
+        return DialBackResponse(addresses=await find_proven_addresses(self._prover, request.public_key, tried))
 
 
-async def answering(
-    dialling: Dialling, public_key: str, addresses: Iterable[str], first_digits: str = ""
+async def find_proven_addresses(
+    prover: KeyProver, public_key: str, addresses: Iterable[str], nonce_prefix: str = ""
 ) -> tuple[str, ...]:
     """The addresses at which the node with a key answers now; all are tried at once, with nonces that begin so."""
 
     async def answers(address: str) -> bool:
-        request = KeyProofRequest(nonce=first_digits + secrets.token_hex(NONCE_BYTES)[len(first_digits) :])
+        request = KeyProofRequest(nonce=nonce_prefix + secrets.token_hex(NONCE_BYTES)[len(nonce_prefix) :])
         try:
-            return proves(public_key, request, await dialling.prove(address, request, public_key))
+            return is_valid_proof(public_key, request, await prover.request_key_proof(address, request, public_key))
         except RingriftError:
             return False
 
@@ -128,28 +132,30 @@ async def answering(
     return tuple(address for address, it in zip(tried, found, strict=True) if it)
 
 
-async def is_at(dialling: Dialling, member: Member, address: str) -> bool:
+async def is_member_at_address(prover: KeyProver, member: Member, address: str) -> bool:
     """Whether a member answers at an address with its key, or a node of 0.1.0, which signs no nonces."""
     request = KeyProofRequest(nonce=secrets.token_hex(NONCE_BYTES))
     try:
-        return proves(member.public_key, request, await dialling.prove(address, request, member.public_key))
+        return is_valid_proof(
+            member.public_key, request, await prover.request_key_proof(address, request, member.public_key)
+        )
     except RingriftError as error:
-        return getattr(error, "code", "") in SIGNS_NOTHING and not member.is_guest
+        return getattr(error, "code", "") in UNSUPPORTED_CODES and not member.is_guest
 
 
-async def reached_by(requests: Iterable[Awaitable[Reached]]) -> tuple[str, ...] | None:
+async def gather_reached_addresses(requests: Iterable[Awaitable[DialBackResponse]]) -> tuple[str, ...] | None:
     """Combine the answers of several nodes, the address that most have reached first; None if no node could try."""
-    responses = await asyncio.gather(*(_or_none(it) for it in requests))
+    responses = await asyncio.gather(*(_await_or_none(it) for it in requests))
     tried = [it.addresses for it in responses if it is not None]
-    return by_votes(tried) if tried else None
+    return rank_by_frequency(tried) if tried else None
 
 
-def by_votes(found: Sequence[Sequence[str]]) -> tuple[str, ...]:
+def rank_by_frequency(found: Sequence[Sequence[str]]) -> tuple[str, ...]:
     """Sort addresses by the number of nodes that have reached them, the highest first."""
     return tuple(address for address, _ in Counter(it for addresses in found for it in addresses).most_common())
 
 
-async def _or_none(request: Awaitable[Reached]) -> Reached | None:
+async def _await_or_none(request: Awaitable[DialBackResponse]) -> DialBackResponse | None:
     """The response; None if the node does not respond, is busy, or has a version that cannot try."""
     try:
         return await request
@@ -157,10 +163,10 @@ async def _or_none(request: Awaitable[Reached]) -> Reached | None:
         return None
 
 
-def _same_host(address: str, caller: str) -> bool:
+def _is_same_host(address: str, caller: str) -> bool:
     host = normalized_address(address.rpartition(":")[0].strip("[]"))
     return host == caller or (is_loopback(host) and is_loopback(caller))
 
 
-def _signed(nonce: str) -> bytes:
+def _build_signed_bytes(nonce: str) -> bytes:
     return b"".join(struct.pack(">I", len(it)) + it for it in (DOMAIN, bytes.fromhex(nonce)))

@@ -26,10 +26,17 @@ from managers.state.machine import StateMachine
 from p2p.consensus.codec import TAG_BYTES, decode_payloads
 from p2p.consensus.state_copy import read_state_copy
 from p2p.consensus.store import RaftStore
-from p2p.membership.adoption import FACT
-from p2p.membership.kept import ADOPTED, CONTACTS
+from p2p.membership.adoption import CLUSTER_ID_FACT
+from p2p.membership.kept import ADOPTED_FACT, CONTACTS_FACT
 from p2p.membership.lineage import write_lineage
-from p2p.membership.resting import FOLLOWS_FACT, NAME_FACT, facts_of, resting, set_aside, write_node_facts
+from p2p.membership.resting import (
+    NAME_FACT,
+    NON_VOTER_FACT,
+    archive_folder,
+    lock_stopped_node,
+    read_node_facts,
+    write_node_facts,
+)
 from ringrift_core.errors import RingriftError
 from ringrift_core.storage import sync_folder
 
@@ -42,7 +49,7 @@ LOST = "lost"  # in the name under which the old group is kept
 
 
 @dataclass(frozen=True, slots=True)
-class Recoverable:
+class RecoveryPlan:
     """A stopped node that can be recovered, with its state; its folder is locked."""
 
     folder: NodeFolder
@@ -51,11 +58,11 @@ class Recoverable:
     version: int
     voters: tuple[str, ...]  # by its log
     uncertain: int  # commands at the end that were not known to be agreed on
-    mute: bool  # it began with an empty disk and has not had all of a leader's log
+    is_incomplete: bool  # it began with an empty disk and has not had all of a leader's log
     interrupted: bool  # an earlier recovery has written everything but not finished
     copied: bool = False  # it did not vote: this is its copy of the state
 
-    def lines(self) -> list[str]:
+    def summary_lines(self) -> list[str]:
         """What the user should know before the recovery."""
         state = self.state
         at = datetime.fromtimestamp(state.now, UTC)
@@ -77,7 +84,7 @@ class Recoverable:
             lines.append(
                 f"the last {self.uncertain} commands may not have been committed; they will now count as committed"
             )
-        if self.mute:
+        if self.is_incomplete:
             lines.append(
                 "this voter started with an empty disk and has not received the whole log: run the recovery on "
                 "another node if you can"
@@ -96,7 +103,7 @@ class Recoverable:
 
 
 @dataclass(frozen=True, slots=True)
-class Recovered:
+class RecoveryResult:
     """The result of a recovery."""
 
     cluster_id: str
@@ -104,26 +111,34 @@ class Recovered:
 
 
 @contextmanager
-def recoverable(root: Path) -> Iterator[Recoverable]:
+def prepare_recovery(root: Path) -> Iterator[RecoveryPlan]:
     """Lock the folder of a stopped node until the block ends, and read its state without writing to its log.
 
     RingriftError if the node is running or has no state; StorageError if its log or its copy is damaged.
     """
-    with resting(root) as folder:
-        fresh, node = folder.log / RECOVERED, str(facts_of(folder).get(NAME_FACT) or "")
+    with lock_stopped_node(root) as folder:
+        fresh, node = folder.log / RECOVERED, str(read_node_facts(folder).get(NAME_FACT) or "")
         interrupted = fresh.exists() and not folder.group.exists()
         path = fresh if interrupted else folder.group
         store = RaftStore(DiskFolder(path))
         if path.exists():
             store.load_read_only()
         if store.snapshot is not None:
-            state, version, uncertain = state_of(store)
-            mute, voters = store.must_not_vote, store.voters or ()
-            yield Recoverable(folder, node, state, version, voters, uncertain, mute, interrupted)
+            state, version, uncertain = replay_log(store)
+            is_incomplete, voters = store.must_not_vote, store.voters or ()
+            yield RecoveryPlan(folder, node, state, version, voters, uncertain, is_incomplete, interrupted)
         elif (copy := read_state_copy(folder.state_copy)) is not None:
             state = StateMachine().load(copy.content)
-            yield Recoverable(
-                folder, node, state, copy.version, copy.voters, uncertain=0, mute=False, interrupted=False, copied=True
+            yield RecoveryPlan(
+                folder,
+                node,
+                state,
+                copy.version,
+                copy.voters,
+                uncertain=0,
+                is_incomplete=False,
+                interrupted=False,
+                copied=True,
             )
         else:
             raise RingriftError(
@@ -132,7 +147,7 @@ def recoverable(root: Path) -> Iterator[Recoverable]:
             )
 
 
-def state_of(store: RaftStore) -> tuple[ClusterState, int, int]:
+def replay_log(store: RaftStore) -> tuple[ClusterState, int, int]:
     """Apply all commands of a voter's log: the state, its version, and how many were not known to be agreed on."""
     machine, base = StateMachine(), store.snapshot
     assert base is not None
@@ -145,7 +160,7 @@ def state_of(store: RaftStore) -> tuple[ClusterState, int, int]:
     return state, version, uncertain
 
 
-def recover(found: Recoverable, at: datetime) -> Recovered:
+def recover_as_new_cluster(found: RecoveryPlan, at: datetime) -> RecoveryResult:
     """Turn the folder into that of a new cluster with this node alone; StorageError if the disk fails."""
     folder, fresh = found.folder, found.folder.log / RECOVERED
     if found.interrupted:
@@ -154,17 +169,19 @@ def recover(found: Recoverable, at: datetime) -> Recovered:
     else:
         cluster_id = secrets.token_hex(ID_BYTES)
         shutil.rmtree(fresh, ignore_errors=True)
-        _found(fresh, found, cluster_id)
+        _write_new_cluster_log(fresh, found, cluster_id)
         write_lineage(folder, cluster_id, [found.state.cluster_id])
         old = [it for it in (folder.group, folder.state_copy.parent) if it.exists()]
-        archived = [set_aside(it, LOST, at) for it in old][-1 if found.copied else 0]
-    write_node_facts(folder, {FACT: cluster_id, FOLLOWS_FACT: None, ADOPTED: None, CONTACTS: None})
+        archived = [archive_folder(it, LOST, at) for it in old][-1 if found.copied else 0]
+    write_node_facts(
+        folder, {CLUSTER_ID_FACT: cluster_id, NON_VOTER_FACT: None, ADOPTED_FACT: None, CONTACTS_FACT: None}
+    )
     fresh.rename(folder.group)
     sync_folder(folder.log)
-    return Recovered(cluster_id, archived)
+    return RecoveryResult(cluster_id, archived)
 
 
-def _found(path: Path, found: Recoverable, cluster_id: str) -> None:
+def _write_new_cluster_log(path: Path, found: RecoveryPlan, cluster_id: str) -> None:
     """Write the log of a new cluster whose only voter is this node."""
     new: dict[str, object] = {
         "cluster_id": cluster_id,

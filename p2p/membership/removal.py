@@ -1,4 +1,4 @@
-"""Removal: lets a voter find out that it was replaced while it was away.
+"""DemotionDetector: lets a voter find out that it was replaced while it was away.
 
 The other voters no longer connect to it, so it never gets the log entry that removed it. A voter without a leader
 therefore asks other members for their status. It was replaced if a voter of the same cluster lists it neither among the
@@ -11,65 +11,65 @@ from collections.abc import Callable, Iterable, Mapping
 
 from managers.state.cluster_state import ClusterState
 from p2p.consensus.following import NodeRequester
-from p2p.membership.bootstrap import CONTACTS_MAX, Contact
+from p2p.membership.bootstrap import CONTACTS_MAX, NodeContact
 from p2p.membership.voter_report import VoterReport
-from p2p.membership.voter_view import QUERIED_MAX, VoterView, fetch_status
+from p2p.membership.voter_view import QUERIED_MAX, VoterMonitor, fetch_voter_reports
 from p2p.net.node_calls import CallError
 
-LONELY_S = 3.0  # without a leader; an election is over before that
+LEADERLESS_S = 3.0  # without a leader; an election is over before that
 PAUSE_S = 5.0  # between two rounds of questions
 NAMED_MAX = 4  # nodes that a remark names
-ELSEWHERE = "other_cluster"  # code of a refusal
+OTHER_CLUSTER = "other_cluster"  # code of a refusal
 
 logger = logging.getLogger(__name__)
 
 
-class Removal:
+class DemotionDetector:
     """Checks whether one voter was replaced; call `check` often. `remark` has the latest finding, for the user."""
 
     def __init__(
         self,
         node: str,
         calls: NodeRequester,
-        voters: VoterView,
-        learned: Callable[[Iterable[Contact]], None],
+        voters: VoterMonitor,
+        on_contacts: Callable[[Iterable[NodeContact]], None],
         monotonic: Callable[[], float],
     ) -> None:
-        """`learned` gets addresses of voters that this node's state may not have."""
+        """`on_contacts` gets addresses of voters that this node's state may not have."""
         self._node = node
         self._calls = calls
         self._voters = voters
-        self._learned = learned
+        self._on_contacts = on_contacts
         self._monotonic = monotonic
-        self._lonely_since: float | None = None
+        self._leaderless_since: float | None = None
         self._next = 0.0
         self._turn = 0
         self.message = ""
 
-    async def check(self, state: ClusterState, *, lonely: bool) -> bool:
+    async def check_demoted(self, state: ClusterState, *, lonely: bool) -> bool:
         """Whether the other voters have replaced this node; `lonely` is whether it has no leader now."""
         now = self._monotonic()
         if not lonely:
-            self._lonely_since, self.message = None, ""
+            self._leaderless_since, self.message = None, ""
             return False
-        if self._lonely_since is None:
-            self._lonely_since = now
-        if now - self._lonely_since < LONELY_S or now < self._next:
+        if self._leaderless_since is None:
+            self._leaderless_since = now
+        if now - self._leaderless_since < LEADERLESS_S or now < self._next:
             return False
         own = self._voters.own_report()
-        found = await fetch_status(self._calls, self._first(own, state))
-        found |= await fetch_status(self._calls, self._named(found))
+        found = await fetch_voter_reports(self._calls, self._choose_nodes_to_query(own, state))
+        found |= await fetch_voter_reports(self._calls, self._discover_voters(found))
         self._next = self._monotonic() + PAUSE_S
         reports = [it for it in found.values() if isinstance(it, VoterReport)]
-        without = [it for it in reports if gone_on(own, it)]
-        if reports or elsewhere_in(found):
+        without = [it for it in reports if proves_demotion(own, it)]
+        if reports or find_foreign_nodes(found):
             self.message = describe_demotion(found, without)
         if without:
-            self._learned(contacts_of(without))
+            self._on_contacts(collect_contacts(without))
             logger.warning("voters: %s", self.message)
         return bool(without)
 
-    def _first(self, own: VoterReport, state: ClusterState) -> list[str]:
+    def _choose_nodes_to_query(self, own: VoterReport, state: ClusterState) -> list[str]:
         """The voters that this node knows, and some of the other members, different ones in each round."""
         voters = sorted({*own.voters, *own.wanted} - {self._node})[:QUERIED_MAX]
         others = sorted(node for node in state.members if node != self._node and node not in voters)
@@ -78,22 +78,22 @@ class Removal:
         self._turn += count
         return [*voters, *some]
 
-    def _named(self, found: Mapping[str, VoterReport | CallError]) -> list[str]:
+    def _discover_voters(self, found: Mapping[str, VoterReport | CallError]) -> list[str]:
         """The voters that are named in the answers and were not asked yet; passes their addresses to `learned`."""
         reports = [it for it in found.values() if isinstance(it, VoterReport)]
-        self._learned(contacts_of(reports))
+        self._on_contacts(collect_contacts(reports))
         return sorted({node for it in reports for node in it.wanted} - {self._node, *found})
 
 
-def gone_on(own: VoterReport, other: VoterReport) -> bool:
+def proves_demotion(own: VoterReport, other: VoterReport) -> bool:
     """Whether a voter's status proves that the voters have replaced this node."""
     same = other.cluster_id == own.cluster_id and other.version >= own.version and other.epoch >= own.epoch
     return same and other.serves and own.node not in {*other.voters, *other.wanted}
 
 
-def contacts_of(reports: Iterable[VoterReport]) -> list[Contact]:
+def collect_contacts(reports: Iterable[VoterReport]) -> list[NodeContact]:
     """The addresses of voters, from the status of several nodes."""
-    found: dict[str, Contact] = {}
+    found: dict[str, NodeContact] = {}
     for it in reports:
         for contact in it.contacts:
             found.setdefault(contact.node, contact)
@@ -108,7 +108,7 @@ def describe_demotion(found: Mapping[str, VoterReport | CallError], without: lis
             f"this node is no longer a voter and will continue as a non-voter: {latest.node} reports that the "
             f"voters are {', '.join(latest.voters)} (epoch {latest.epoch}, version {latest.version})"
         )
-    if elsewhere := elsewhere_in(found):
+    if elsewhere := find_foreign_nodes(found):
         return (
             f"found another cluster at {', '.join(elsewhere[:NAMED_MAX])}: if it was recovered from this one, "
             "stop this node and make it leave (ringrift-p2p voters leave)"
@@ -116,6 +116,6 @@ def describe_demotion(found: Mapping[str, VoterReport | CallError], without: lis
     return ""
 
 
-def elsewhere_in(found: Mapping[str, VoterReport | CallError]) -> list[str]:
+def find_foreign_nodes(found: Mapping[str, VoterReport | CallError]) -> list[str]:
     """The nodes at whose addresses another cluster answers."""
-    return [node for node, it in found.items() if isinstance(it, CallError) and ELSEWHERE in it.codes]
+    return [node for node, it in found.items() if isinstance(it, CallError) and OTHER_CLUSTER in it.codes]

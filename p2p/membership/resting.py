@@ -15,14 +15,14 @@ from ringrift_core.errors import RingriftError
 from ringrift_core.storage import sync_folder
 
 NAME_FACT = "node_id"  # under which the name of the node is kept
-FOLLOWS_FACT = "follows"  # that the node has followed voters: it then has no log, and must not start one
+NON_VOTER_FACT = "follows"  # that the node has followed voters: it then has no log, and must not start one
 GUEST_FACT = "guest"  # that the node was invited: its key is known, so it does not ask to be admitted
 SCHEMA_FACT = "schema_version"  # of its cluster: it accepts no older snapshot from a voter that was locked out
 REMOVED_FACT = "removed"  # that a person has removed the node from its cluster: it must not rejoin automatically
 
 
 @contextmanager
-def resting(root: Path) -> Iterator[NodeFolder]:
+def lock_stopped_node(root: Path) -> Iterator[NodeFolder]:
     """Lock a stopped node's folder until the block ends.
 
     FolderInUseError while one of its processes runs, RingriftError if no node ever ran in this folder.
@@ -39,7 +39,7 @@ def resting(root: Path) -> Iterator[NodeFolder]:
         yield folder
 
 
-def facts_of(folder: NodeFolder, monotonic: Callable[[], float] = time.monotonic) -> dict[str, Json]:
+def read_node_facts(folder: NodeFolder, monotonic: Callable[[], float] = time.monotonic) -> dict[str, Json]:
     """Read the facts that a node stores outside the replicated state."""
 
     async def read() -> dict[str, Json]:
@@ -61,7 +61,7 @@ def write_node_facts(
     asyncio.run(write())
 
 
-def set_aside(path: Path, label: str, at: datetime) -> Path:
+def archive_folder(path: Path, label: str, at: datetime) -> Path:
     """Rename a folder so that it is kept with a word and a date in its name; return the new path."""
     archived = path.with_name(f"{path.name}.{label}-{at:%Y%m%dT%H%M%SZ}")
     path.rename(archived)

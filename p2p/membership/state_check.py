@@ -1,4 +1,4 @@
-"""StateCheck: finds out whether this node has the same replicated state as most voters, and adopts theirs if not.
+"""DivergenceChecker: finds out whether this node has the same replicated state as most voters, and adopts theirs if not.
 
 Raft keeps the logs equal, and equal logs give equal states. A state can still differ: if a node
 followed a voter whose latest commands the others had forgotten (p2p/consensus/doubt.py), after a voter of an earlier
@@ -29,7 +29,9 @@ LARGE_BYTES = 1 << 20  # for states from this size on both are twice as long, fr
 DIGESTS_MAX = 8  # kept
 RESPONSE_BYTES_MAX = 4096
 REQUEST_S = 3.0
-RENEWED_S = 60.0  # at least, between two replacements: the voter that sends the state may be in the wrong itself
+RESYNC_INTERVAL_S = (
+    60.0  # at least, between two replacements: the voter that sends the state may be in the wrong itself
+)
 
 
 class StateDigests(StateRecord):
@@ -40,7 +42,7 @@ class StateDigests(StateRecord):
     digests: Annotated[dict[Count, Digest], Field(max_length=DIGESTS_MAX)]
 
 
-class StateCheck:
+class DivergenceChecker:
     """The check of one node; call `look` every few seconds."""
 
     def __init__(
@@ -64,12 +66,12 @@ class StateCheck:
         self._due, self._turn = 0.0, 0
         self._latest = 0  # the latest version with a digest
         self._agreeing: set[str] = set()  # nodes that have the same one
-        self._renewed_at = -math.inf
-        consensus.on_applied(self._note)
-        consensus.on_snapshot(lambda *_: self._forget())
+        self._resynced_at = -math.inf
+        consensus.on_applied(self._on_applied)
+        consensus.on_snapshot(lambda *_: self._clear_digests())
 
     @property
-    def own(self) -> StateDigests:
+    def own_digests(self) -> StateDigests:
         """The digests of this node."""
         return StateDigests(node=self._node, digests=self._digests)
 
@@ -79,48 +81,48 @@ class StateCheck:
         others = [it for it in voters if it != self._node]
         if not others:
             return
-        await self._take_digests(now)
-        if now < self._due or not self._digests or self._agrees_with_most(voters):
+        await self._compute_digests(now)
+        if now < self._due or not self._digests or self._agrees_with_majority(voters):
             return
         self._due = now + PERIOD_S
         self._turn += 1
         voter = others[self._turn % len(others)]
-        found = await self._digests_of(voter)
+        found = await self._fetch_digests(voter)
         if any(self._digests.get(version, it) != it for version, it in found.items()):
-            responses = await asyncio.gather(*(self._digests_of(node) for node in others))
+            responses = await asyncio.gather(*(self._fetch_digests(node) for node in others))
             votes = [*responses, self._digests] if self._node in voters else responses
-            if differs_from_most(self._digests, votes, len(voters)):
-                self._renew(now)
+            if differs_from_majority(self._digests, votes, len(voters)):
+                self._resync_state(now)
         elif self._latest in found:
             self._agreeing.add(voter)
 
-    def _agrees_with_most(self, voters: Collection[str]) -> bool:
+    def _agrees_with_majority(self, voters: Collection[str]) -> bool:
         """Whether most voters are known to have the latest state of which there is a digest: no check is needed."""
         latest = max(self._digests)
         if latest != self._latest:
             self._latest, self._agreeing = latest, {self._node}
         return 2 * len(self._agreeing & {*voters}) > len(voters)
 
-    def _note(self, before: ClusterState, after: ClusterState, _result: CommandResult) -> None:
+    def _on_applied(self, before: ClusterState, after: ClusterState, _result: CommandResult) -> None:
         """Keep the last state of a period. Commands carry the time, so all nodes keep the same states."""
-        period_s = PERIOD_S * self._slowness
+        period_s = PERIOD_S * self._interval_factor
         if after.now // period_s > before.now // period_s:
             self._waiting.append((self._consensus.version - 1, before))
 
     @property
-    def _slowness(self) -> int:
+    def _interval_factor(self) -> int:
         return 1 << (self._size_bytes // LARGE_BYTES).bit_length()
 
-    def _forget(self) -> None:
+    def _clear_digests(self) -> None:
         self._waiting.clear()
         self._digests, self._latest = {}, 0
 
-    async def _take_digests(self, now: float) -> None:
+    async def _compute_digests(self, now: float) -> None:
         """Take the digests of the states kept, and of the current one if it has not changed for a while."""
         version, state = self._consensus.version, self._consensus.state
         if version != self._version:
             self._version, self._changed_at = version, now
-        elif now >= self._changed_at + QUIET_S * self._slowness:
+        elif now >= self._changed_at + QUIET_S * self._interval_factor:
             self._waiting.append((version, state))
         while self._waiting:
             at, queued = self._waiting.popleft()
@@ -131,7 +133,7 @@ class StateCheck:
                 if len(digests) > DIGESTS_MAX:
                     del digests[min(digests)]
 
-    async def _digests_of(self, node: str) -> Mapping[int, str]:
+    async def _fetch_digests(self, node: str) -> Mapping[int, str]:
         """The digests of another node; none if it does not respond, or runs an earlier release."""
         try:
             content = await self._calls.request(
@@ -142,14 +144,14 @@ class StateCheck:
             return {}
         return found.digests if found.node == node else {}
 
-    def _renew(self, now: float) -> None:
+    def _resync_state(self, now: float) -> None:
         engine = self._consensus.engine
-        if now >= self._renewed_at + RENEWED_S and isinstance(engine, RaftConsensus | NonVoterConsensus):
-            self._renewed_at = now
+        if now >= self._resynced_at + RESYNC_INTERVAL_S and isinstance(engine, RaftConsensus | NonVoterConsensus):
+            self._resynced_at = now
             engine.renew()
 
 
-def differs_from_most(own: Mapping[int, str], votes: Sequence[Mapping[int, str]], voters: int) -> bool:
+def differs_from_majority(own: Mapping[int, str], votes: Sequence[Mapping[int, str]], voters: int) -> bool:
     """Whether most of all voters have another state than `own`, at the latest version of which most have a digest."""
     for version in sorted(own, reverse=True):
         ((digest, count),) = Counter(it[version] for it in votes if version in it).most_common(1) or [("", 0)]

@@ -10,10 +10,10 @@ from managers.state.learners import COUNTED_MAX
 from managers.state.members import MEMBERS_MAX, removal_advice
 from managers.state.untrue import find_implausible_records
 
-NEAR = 0.9  # share of a limit at which a warning is shown
+WARNING_SHARE = 0.9  # share of a limit at which a warning is shown
 
 
-def state_dangers(state: ClusterState, node: str, copies: Set[str], peers: Sequence[str]) -> Iterator[Condition]:
+def find_state_risks(state: ClusterState, node: str, copies: Set[str], peers: Sequence[str]) -> Iterator[Condition]:
     """What a person should change; nothing at a node that does not lead.
 
     `copies` are nodes that do not vote and have a copy of the state, `peers` the addresses of others that this node was
@@ -41,16 +41,16 @@ def state_dangers(state: ClusterState, node: str, copies: Set[str], peers: Seque
         text = f"{node} is the leader, but no other node can reach it directly"
         remedy = "open its port to the other nodes, or start a reachable node, which will take over after a minute"
         yield Condition(type=ConditionType.LEADER_UNREACHABLE, message=text, remedy=remedy)
-    yield from near_limits(state)
+    yield from check_state_limits(state)
     for it, reason in find_implausible_records(state).items():
         if members[it].is_real:  # else it is unfit
             text = f"{it} has reported implausible data, {reason}"
             yield Condition(type=ConditionType.IMPLAUSIBLE_DATA, message=text, remedy=removal_advice(it), node=it)
 
 
-def near_limits(state: ClusterState) -> Iterator[Condition]:
+def check_state_limits(state: ClusterState) -> Iterator[Condition]:
     """What the state will soon have no room for."""
-    if (count := state.used_name_count) > NEAR * MEMBERS_MAX:
+    if (count := state.used_name_count) > WARNING_SHARE * MEMBERS_MAX:
         text = f"the cluster has {count:,} members and invitations, and the maximum is {MEMBERS_MAX:,}"
         yield Condition(
             type=ConditionType.MEMBER_LIMIT_NEAR,
@@ -58,7 +58,7 @@ def near_limits(state: ClusterState) -> Iterator[Condition]:
             remedy="remove nodes that no longer exist (ringrift-p2p nodes remove)",
         )
     for game, learner in state.learners.items():
-        if (count := len(learner.data)) > NEAR * COUNTED_MAX:
+        if (count := len(learner.data)) > WARNING_SHARE * COUNTED_MAX:
             text = (
                 f"{count:,} machines have played {game}, but only the games of {COUNTED_MAX:,} machines can be counted"
             )

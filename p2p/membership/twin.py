@@ -10,21 +10,23 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from managers.runtime.node_store import Json
-from p2p.membership.reach import SELF, Dialling, answering
+from p2p.membership.reach import OWN_NONCE_PREFIX, KeyProver, find_proven_addresses
 from ringrift_core.errors import RingriftError
 
 ADDRESSES_FACT = "addresses"  # at which others reached the node in its last run
-TWIN = "twin"  # code of the leader's refusal
-INSTEAD = "to add another node, start it with an empty --data-dir; to move the node here, stop the original first"
+CLONE_CODE = "twin"  # code of the leader's refusal
+CLONE_ADVICE = "to add another node, start it with an empty --data-dir; to move the node here, stop the original first"
 
 
-def last_addresses(facts: Mapping[str, Json]) -> list[str]:
+def last_run_addresses(facts: Mapping[str, Json]) -> list[str]:
     """The addresses of a node's last run, from its stored facts."""
     stored = facts.get(ADDRESSES_FACT)
     return [str(it) for it in stored] if isinstance(stored, list) else []
 
 
-async def refuse_twin(addresses: Iterable[str], public_key: str, dialling: Dialling, data_dir: Path) -> None:
+async def require_no_running_clone(
+    addresses: Iterable[str], public_key: str, prover: KeyProver, data_dir: Path
+) -> None:
     """Raise a RingriftError if another process with the key of this node answers at one of these addresses."""
-    if found := await answering(dialling, public_key, addresses, SELF):
-        raise RingriftError(f"{data_dir} is a copy: its node is already running at {found[0]}; {INSTEAD}")
+    if found := await find_proven_addresses(prover, public_key, addresses, OWN_NONCE_PREFIX):
+        raise RingriftError(f"{data_dir} is a copy: its node is already running at {found[0]}; {CLONE_ADVICE}")

@@ -22,7 +22,7 @@ from p2p.membership.upgrade_status import (
     build_finalize_response,
     build_upgrade_status,
     describe_blockers,
-    select_members,
+    members_with_status,
 )
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import CallError, CallRefused
@@ -45,16 +45,16 @@ class ClusterUpgrade:
         self._support = local.membership.schemas
         self._probe_slots = asyncio.Semaphore(PROBES_MAX)
 
-    def record_support(self, node: str, schema: int) -> None:
+    def record_node_schema(self, node: str, schema: int) -> None:
         """Note the newest schema that a node supports."""
         self._support.record(self._local.state, node, schema, time.monotonic())
 
     async def status(self) -> UpgradeStatus:
         """The status of all members; queries those that have not called this node within a lease."""
         since = time.monotonic() - self._local.settings.jobs.lease_seconds
-        unknown = {node for node, schema in self._known_support(since).items() if schema is None}
-        await self._probe_all(unknown - self._local.silent_nodes.keys())
-        return build_upgrade_status(self._local.state.schema_version, self._known_support(since))
+        unknown = {node for node, schema in self._known_schemas(since).items() if schema is None}
+        await self._probe_schemas(unknown - self._local.silent_nodes.keys())
+        return build_upgrade_status(self._local.state.schema_version, self._known_schemas(since))
 
     async def require_ready(self, *, ignore_offline: bool) -> UpgradeStatus:
         """The status; RequestError, which names them, if members prevent finalizing."""
@@ -71,7 +71,7 @@ class ClusterUpgrade:
         result = await self._local.write(FinalizeUpgrade(schema_version=SCHEMA_NEWEST))
         if self._local.state.schema_version < SCHEMA_NEWEST:
             raise RequestError(f"the upgrade was not finalized: {result.reason}", 409)
-        return build_finalize_response(changed=result.accepted, ignored=select_members(status.members, "offline"))
+        return build_finalize_response(changed=result.accepted, ignored=members_with_status(status.members, "offline"))
 
     async def raise_when_outdated(self) -> None:
         """Raise RingriftError once a voter says that the cluster has been finalized by a later release."""
@@ -81,30 +81,30 @@ class ClusterUpgrade:
                 continue
             for voter in sorted({*self._local.state.acting_voters} - {self._local.name}):
                 try:
-                    await self._query(voter)
+                    await self._fetch_schema(voter)
                 except CallError as error:
                     if SCHEMA_TOO_OLD in error.codes:
                         raise RingriftError(f"refused by {error}") from None
 
-    def _known_support(self, since: float) -> dict[str, int | None]:
+    def _known_schemas(self, since: float) -> dict[str, int | None]:
         state = self._local.state
         supported = {node: self._support.newest_supported(state, node, since) for node in state.members}
         return supported | {self._local.name: SCHEMA_NEWEST}
 
-    async def _probe_all(self, nodes: Iterable[str]) -> None:
+    async def _probe_schemas(self, nodes: Iterable[str]) -> None:
         with suppress(TimeoutError):  # the remaining members are listed as offline
             async with asyncio.timeout(PROBE_S):
-                await asyncio.gather(*map(self._probe, nodes))
+                await asyncio.gather(*map(self._probe_schema, nodes))
 
-    async def _probe(self, node: str) -> None:
+    async def _probe_schema(self, node: str) -> None:
         try:
             async with self._probe_slots:
-                response = SupportedSchema.model_validate_json(await self._query(node), extra="ignore")
+                response = SupportedSchema.model_validate_json(await self._fetch_schema(node), extra="ignore")
         except (CallError, ValidationError) as error:
             if isinstance(error, CallRefused) and error.code == "not_found":  # the route came with schema 2
-                self.record_support(node, 1)
+                self.record_node_schema(node, 1)
             return
-        self.record_support(node, response.supported_schema)
+        self.record_node_schema(node, response.supported_schema)
 
-    async def _query(self, node: str) -> bytes:
+    async def _fetch_schema(self, node: str) -> bytes:
         return await self._calls.request(node, "GET", SCHEMA_ROUTE, timeout_s=PROBE_S, bytes_max=RESPONSE_BYTES_MAX)

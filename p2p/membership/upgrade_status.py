@@ -55,7 +55,7 @@ class FinalizeResponse(StateRecord):
 def build_upgrade_status(schema_version: int, supported: Mapping[str, int | None]) -> UpgradeStatus:
     """The status of a cluster; `supported` has each member's newest schema, or None if it is offline."""
     members = tuple(
-        MemberSchema(node=node, status=_readiness(schema), supported_schema=schema)
+        MemberSchema(node=node, status=_classify_readiness(schema), supported_schema=schema)
         for node, schema in sorted(supported.items())
     )
     finalized, blockers = schema_version >= SCHEMA_NEWEST, describe_blockers(members)
@@ -85,7 +85,7 @@ def build_finalize_response(*, changed: bool, ignored: Sequence[str] = ()) -> Fi
     return FinalizeResponse(changed=changed, schema_version=SCHEMA_NEWEST, ignored=tuple(ignored), text=text)
 
 
-def select_members(members: Sequence[MemberSchema], status: Readiness) -> list[str]:
+def members_with_status(members: Sequence[MemberSchema], status: Readiness) -> list[str]:
     """The names of the members with a status."""
     return [member.node for member in members if member.status == status]
 
@@ -93,9 +93,9 @@ def select_members(members: Sequence[MemberSchema], status: Readiness) -> list[s
 def describe_blockers(members: Sequence[MemberSchema], *, ignore_offline: bool = False) -> str:
     """Which members prevent finalizing, and what to do about them; "" if none does."""
     sentences = []
-    if too_old := select_members(members, "too_old"):
+    if too_old := members_with_status(members, "too_old"):
         sentences.append(f"Too old: {_join_names(too_old)}. Upgrade RingRift there first.")
-    if not ignore_offline and (offline := select_members(members, "offline")):
+    if not ignore_offline and (offline := members_with_status(members, "offline")):
         sentences.append(
             f"Offline, version unknown: {_join_names(offline)}. Start or remove offline members, or run "
             f"`{FINALIZE_COMMAND} --ignore-offline`."
@@ -103,7 +103,7 @@ def describe_blockers(members: Sequence[MemberSchema], *, ignore_offline: bool =
     return " ".join(sentences)
 
 
-def _readiness(schema: int | None) -> Readiness:
+def _classify_readiness(schema: int | None) -> Readiness:
     if schema is None:
         return "offline"
     return "ready" if schema >= SCHEMA_NEWEST else "too_old"

@@ -8,7 +8,7 @@ from pydantic import Field
 from managers.state.line import Line
 from managers.state.members import MEMBERS_MAX
 from managers.state.record import ClusterId, Count, Name, StateRecord
-from p2p.membership.bootstrap import CONTACTS_MAX, Contact
+from p2p.membership.bootstrap import CONTACTS_MAX, NodeContact
 from p2p.net.node_calls import CallError
 
 VOTERS_MAX = 64  # that are told of; there are never more than five, and those that are on their way
@@ -33,7 +33,7 @@ class VoterReport(StateRecord):
     trouble: Line  # why it cannot write to the state
     waits_for: Line  # what the choice of voters waits for; "" where it does not decide
     silent_s: Annotated[dict[Name, Seconds], Field(max_length=MEMBERS_MAX)]  # members that the leader does not hear
-    contacts: Annotated[tuple[Contact, ...], Field(max_length=CONTACTS_MAX)]  # where voters are reached
+    contacts: Annotated[tuple[NodeContact, ...], Field(max_length=CONTACTS_MAX)]  # where voters are reached
 
 
 class VoterRow(StateRecord):
@@ -64,7 +64,7 @@ class VotersResponse(StateRecord):
     voters: Annotated[tuple[VoterRow, ...], Field(max_length=VOTERS_MAX)]
 
 
-def put_together(
+def merge_voter_reports(
     own: VoterReport, others: Mapping[str, VoterReport | CallError], missing_s: dict[str, float]
 ) -> VotersResponse:
     """Combine this node's own status with those of other voters, or the reasons why they could not be asked.

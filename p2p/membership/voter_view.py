@@ -1,4 +1,4 @@
-"""VoterView: the status of the voters as this node sees it; asks the other voters when a user requests it.
+"""VoterMonitor: the status of the voters as this node sees it; asks the other voters when a user requests it.
 
 They are asked at the same time with a short timeout, so there is an answer even if most of them are gone.
 """
@@ -15,8 +15,8 @@ from managers.state.members import LEADER, Member
 from p2p.consensus.consensus_switch import ConsensusSwitch
 from p2p.consensus.following import NodeRequester, NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
-from p2p.membership.bootstrap import contacts_in
-from p2p.membership.voter_report import VOTERS_MAX, VoterReport, VotersResponse, put_together
+from p2p.membership.bootstrap import list_voter_contacts
+from p2p.membership.voter_report import VOTERS_MAX, VoterReport, VotersResponse, merge_voter_reports
 from p2p.net.member_keys import votes
 from p2p.net.node_calls import CallError
 
@@ -29,63 +29,65 @@ QUERIED_MAX = 16  # nodes at once
 REPORT_ROUTE = "/cluster/standing"
 
 
-class VoterView:
-    """The voters as one node sees them; call `update` each second, so it knows how long a voter has been missing."""
+class VoterMonitor:
+    """The voters as one node sees them; call `update_disconnected` each second, so it knows how long a voter has been missing."""
 
     def __init__(
         self,
         node: "LocalNode",
-        seat: ConsensusSwitch[ClusterState, CommandResult],
+        consensus: ConsensusSwitch[ClusterState, CommandResult],
         calls: NodeRequester,
         monotonic: Callable[[], float],
     ) -> None:
         self._node = node
-        self._seat = seat
+        self._consensus = consensus
         self._calls = calls
         self._monotonic = monotonic
         self._missing: dict[str, float] = {}  # since when, by voter
-        self.copies: set[str] = set()  # nodes that do not vote and have told of a copy of the state on their disk
+        self.copy_holders: set[str] = set()  # nodes that do not vote and have told of a copy of the state on their disk
 
     @property
     def is_voter(self) -> bool:
         """Whether this node votes now, so that it may admit nodes and serve the state to followers."""
-        return not isinstance(self._seat.engine, NonVoterConsensus) and votes(self._seat.state, self._node.name)
+        return not isinstance(self._consensus.engine, NonVoterConsensus) and votes(
+            self._consensus.state, self._node.name
+        )
 
     @property
     def voting(self) -> tuple[str, ...]:
         """The nodes that vote now, as far as this one knows; the voters in the state are those that should."""
-        engine = self._seat.engine
+        engine = self._consensus.engine
         if isinstance(engine, RaftConsensus):
             return () if engine.voter_status is None else engine.voter_status.voters
-        return self._seat.state.voters if isinstance(engine, NonVoterConsensus) else ()
+        return self._consensus.state.voters if isinstance(engine, NonVoterConsensus) else ()
 
     @property
     def leader(self) -> Member | None:
         """The leader, as far as this node knows."""
-        state = self._seat.state
+        state = self._consensus.state
         leadership = state.roles.get(LEADER)
         return None if leadership is None else state.members.get(leadership.node)
 
     @property
     def cluster_write_problem(self) -> str:
         """Why no node can write to the replicated state, as far as this one knows; "" if one may."""
-        engine = self._seat.engine
+        engine = self._consensus.engine
         is_local_problem = isinstance(engine, RaftConsensus) and engine.voter_status is None  # others may still work
-        return "" if is_local_problem else self._seat.write_problem
+        return "" if is_local_problem else self._consensus.write_problem
 
     def on_leader_unresponsive(self, leader: str) -> None:
         """The leader is not responding: ask another voter who the leader is now, if there is another."""
-        if isinstance(self._seat.engine, NonVoterConsensus) and len(self._seat.state.voters) > 1:
-            self._seat.engine.leave_voter(leader)
+        if isinstance(self._consensus.engine, NonVoterConsensus) and len(self._consensus.state.voters) > 1:
+            self._consensus.engine.leave_voter(leader)
 
     @property
     def missing(self) -> tuple[str, ...]:
         """Voters that this node is not connected to, as of the latest update."""
         return tuple(self._missing)
 
-    def update(self) -> None:
+    def update_disconnected(self) -> None:
         """Note which voters this node is not connected to."""
-        engine, now = self._seat.engine, self._monotonic()
+        engine, now = self._consensus.engine, self._monotonic()
         missing: set[str] = set()
         if isinstance(engine, RaftConsensus) and engine.voter_status is not None:
             missing = set(engine.voter_status.voters) - {self._node.name, *engine.connected_peers}
@@ -93,8 +95,8 @@ class VoterView:
 
     def own_report(self) -> VoterReport:
         """This node's own status; only for the event loop's thread."""
-        seat, node = self._seat, self._node
-        state, engine = seat.state, seat.engine
+        consensus, node = self._consensus, self._node
+        state, engine = consensus.state, consensus.engine
         leadership = state.roles.get(LEADER)
         voters, leader, term, serves = state.voters, None if leadership is None else leadership.node, None, False
         if isinstance(engine, RaftConsensus):
@@ -105,38 +107,38 @@ class VoterView:
             serves = found is not None and found.quorum and leader is not None and node.name in voters
         return VoterReport(
             node=node.name,
-            runs=_runs(engine),
+            runs=_consensus_mode(engine),
             cluster_id=state.cluster_id,
             epoch=state.epoch,
             seq=state.seq,
-            version=seat.version,
+            version=consensus.version,
             wanted=state.voters[:VOTERS_MAX],
             voters=voters[:VOTERS_MAX],
             leader=leader,
             term=term,
             serves=serves,
-            trouble=one_line(seat.write_problem),
-            waits_for=self._waits_for() if node.is_leader else "",
+            trouble=one_line(consensus.write_problem),
+            waits_for=self._describe_voter_wait() if node.is_leader else "",
             silent_s=dict(node.status.silent_s) if node.is_leader else {},
-            contacts=contacts_in(state),
+            contacts=list_voter_contacts(state),
         )
 
     async def collect_status(self) -> VotersResponse:
         """The status of all voters, from this node and from those that answer it now."""
         own, now = self.own_report(), self._monotonic()
-        others = await fetch_status(self._calls, sorted({*own.voters, *own.wanted} - {self._node.name}))
-        return put_together(own, others, {node: now - since for node, since in self._missing.items()})
+        others = await fetch_voter_reports(self._calls, sorted({*own.voters, *own.wanted} - {self._node.name}))
+        return merge_voter_reports(own, others, {node: now - since for node, since in self._missing.items()})
 
-    def _waits_for(self) -> str:
+    def _describe_voter_wait(self) -> str:
         """What the choice of voters waits for, and which members cannot vote because no other node can dial them."""
-        waits, members = self._node.status.voter_change_wait, self._seat.state.members.values()
+        waits, members = self._node.status.voter_change_wait, self._consensus.state.members.values()
         unreachable = ", ".join(it.node for it in members if not it.addresses)
         if not (waits and unreachable and len(members) > 1):
             return waits
         return f"{waits}; these nodes cannot vote, because no other node can connect to them: {unreachable}"
 
 
-async def fetch_status(calls: NodeRequester, nodes: Iterable[str]) -> dict[str, VoterReport | CallError]:
+async def fetch_voter_reports(calls: NodeRequester, nodes: Iterable[str]) -> dict[str, VoterReport | CallError]:
     """Ask nodes for their own status, or get the error if one does not respond. Only the first QUERIED_MAX, at once."""
     names = [*nodes][:QUERIED_MAX]
     return dict(zip(names, await asyncio.gather(*(_fetch_report(calls, node) for node in names)), strict=True))
@@ -157,7 +159,7 @@ async def _fetch_report(calls: NodeRequester, node: str) -> VoterReport | CallEr
     )
 
 
-def _runs(engine: object) -> Literal["alone", "voter", "follower"]:
+def _consensus_mode(engine: object) -> Literal["alone", "voter", "follower"]:
     if isinstance(engine, RaftConsensus):
         return "voter"
     return "follower" if isinstance(engine, NonVoterConsensus) else "alone"

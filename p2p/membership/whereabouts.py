@@ -16,15 +16,15 @@ from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.state.ports import StateSource
 from p2p.consensus.following import NodeRequester
-from p2p.membership.addresses import names_of
-from p2p.membership.reach import NAMED_MAX, DialBackRequest, Reached, reached_by
+from p2p.membership.addresses import candidate_addresses
+from p2p.membership.reach import NAMED_MAX, DialBackRequest, DialBackResponse, gather_reached_addresses
 from p2p.net.node_calls import CallError
 from p2p.net.relays import Relays
 
 POLL_S = 5.0  # between two looks while anything is in doubt
 HEALTHY_SKIPS = 12  # that are left out after one that found nothing wrong
 POLL_TIMEOUT_S = 60.0
-CERTAIN = 2  # looks in a row that must find the same fault
+FAILURES_NEEDED = 2  # looks in a row that must find the same fault
 QUERIED_MAX = 3  # members at once; one while nothing is in doubt
 REQUEST_S = 5.0
 RESPONSE_BYTES_MAX = 1 << 14
@@ -57,7 +57,7 @@ class AddressMonitor:
         self._pause = 0  # looks that are left out
         self._faults = 0  # looks in a row that found one
         self._silence = 0  # checks in a row in which no peer could run the test
-        self._is_sure = False  # whether the latest answer found nothing wrong
+        self._is_confirmed = False  # whether the latest answer found nothing wrong
         self.moved = asyncio.Event()
         self._unreached = set[str]()  # members that could not reach this node when they last tried
         self.conditions: tuple[Condition, ...] = ()
@@ -67,28 +67,30 @@ class AddressMonitor:
         own = self._source.state.members.get(self._node.node_id)
         return own is not None and (not own.addresses or bool(self._unreached & self._source.state.members.keys()))
 
-    async def check(self) -> None:
+    async def check_addresses(self) -> None:
         """Ask some members at which addresses they reach this node, and compare them with its record."""
         state, name = self._source.state, self._node.node_id
         own, others = state.members.get(name), sorted(state.members.keys() - {name})
         if self._pause or own is None or not others or not self._node.port:
             self._pause = max(0, self._pause - 1)
             return
-        names = tuple(dict.fromkeys((*own.addresses, *names_of(self._node, ()))))[:NAMED_MAX]
+        names = tuple(dict.fromkeys((*own.addresses, *candidate_addresses(self._node, ()))))[:NAMED_MAX]
         request = DialBackRequest(public_key=self._public_key, port=self._node.port, addresses=names)
-        reached = await reached_by(self._request_dial_back(member, request) for member in self._some(others))
-        self._is_sure = bool(set(reached or ()) & set(own.addresses))
+        reached = await gather_reached_addresses(
+            self._request_dial_back(member, request) for member in self._choose_members(others)
+        )
+        self._is_confirmed = bool(set(reached or ()) & set(own.addresses))
         if reached is None:  # they begin, or are of a version that cannot try: they are asked less and less often
             self._silence = self._pause = min(HEALTHY_SKIPS, self._silence + 1)
             return
-        if self._is_sure:
+        if self._is_confirmed:
             self._faults, self._silence, self._pause, self.conditions = 0, 0, HEALTHY_SKIPS, ()
             return
         self._faults += 1
-        if self._faults >= CERTAIN:
-            await self._act(own.addresses, reached, names)
+        if self._faults >= FAILURES_NEEDED:
+            await self._handle_mismatch(own.addresses, reached, names)
 
-    async def _act(self, recorded: Sequence[str], reached: tuple[str, ...], names: Sequence[str]) -> None:
+    async def _handle_mismatch(self, recorded: Sequence[str], reached: tuple[str, ...], names: Sequence[str]) -> None:
         if not reached:
             is_relayed = self._relays.parked > 0
             condition = unreachable_condition(self._node, names, is_relayed=is_relayed)
@@ -107,15 +109,15 @@ class AddressMonitor:
         await self._save_addresses(reached)
         self.moved.set()
 
-    def _some(self, others: Sequence[str]) -> list[str]:
+    def _choose_members(self, others: Sequence[str]) -> list[str]:
         """Choose the members to ask, different ones each time."""
-        count = 1 if self._is_sure else min(QUERIED_MAX, len(others))
+        count = 1 if self._is_confirmed else min(QUERIED_MAX, len(others))
         first = self._turn + bisect(others, self._node.node_id)  # so that not all nodes ask the same ones
         some = [others[(first + offset) % len(others)] for offset in range(count)]
         self._turn += count
         return some
 
-    async def _request_dial_back(self, member: str, request: DialBackRequest) -> Reached:
+    async def _request_dial_back(self, member: str, request: DialBackRequest) -> DialBackResponse:
         content = await self._calls.request(
             member,
             "POST",
@@ -125,7 +127,7 @@ class AddressMonitor:
             bytes_max=RESPONSE_BYTES_MAX,
         )
         try:
-            reached = Reached.model_validate_json(content)
+            reached = DialBackResponse.model_validate_json(content)
         except ValidationError:
             raise CallError(member, "it appears to run another version of RingRift") from None
         (self._unreached.discard if reached.addresses else self._unreached.add)(member)

@@ -20,11 +20,11 @@ from p2p.consensus.consensus_switch import ConsensusEngine, ConsensusSwitch
 from p2p.consensus.following import NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus, VoterConfig
 from p2p.exchange.rate_limiter import MBIT_BYTES, BandwidthLimiter
-from p2p.membership.bootstrap import CONTACTS_MAX, Contact
+from p2p.membership.bootstrap import CONTACTS_MAX, NodeContact
 from p2p.membership.gossip_service import GossipService
-from p2p.membership.peer_calls import ProofCalls
-from p2p.membership.peer_finder import PeerFinder
-from p2p.membership.reach import is_at
+from p2p.membership.peer_calls import KeyProofClient
+from p2p.membership.peer_finder import MovedVoterFinder
+from p2p.membership.reach import is_member_at_address
 from p2p.net.address_proofs import AddressProofs
 from p2p.net.key_pins import KeyPin
 from p2p.net.lanes import Lane
@@ -54,7 +54,7 @@ class ClusterLink:
         basics: NodeBasics,
         begin: Callable[["ClusterLink"], ClusterEngine],
         cluster_id: str = "",
-        contacts: Iterable[Contact] = (),
+        contacts: Iterable[NodeContact] = (),
     ) -> None:
         """`begin` creates the first consensus. `cluster_id` and `contacts` are known before there is a state."""
         self.basics = basics
@@ -65,7 +65,7 @@ class ClusterLink:
         self._gossip: GossipService | None = None
         self._listeners: list[Callable[[], None]] = []
         self.journal = EventJournal()
-        self.finder = PeerFinder(node.peers, ProofCalls(basics.tls), self)
+        self.finder = MovedVoterFinder(node.peers, KeyProofClient(basics.tls), self)
         caller = Caller(
             node.node_id,
             lambda: self.state.cluster_id or cluster_id,
@@ -76,14 +76,14 @@ class ClusterLink:
         self.breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=CONTROL_REST_S)
         trust = basics.tls.relayed if isinstance(basics.tls, ClientContext) else None
         pace = BandwidthLimiter(basics.settings.exchange.bandwidth_mbit * MBIT_BYTES)
-        proof_calls = ProofCalls(basics.tls, PROVE_S, self.find_key_pin)
-        prove = partial(is_at, proof_calls)
+        proof_calls = KeyProofClient(basics.tls, PROVE_S, self.find_key_pin)
+        prove = partial(is_member_at_address, proof_calls)
         proofs = AddressProofs(prove, self, time.monotonic, RNG, node.peers)
         self.relays = Relays(caller, self.addresses_of, self, trust, pace, proofs.is_there)
         create_calls = partial(
             NodeCalls, caller, self.addresses_of,
             tls=basics.tls, dialler=self.relays, is_there=proofs.is_there, find_pin=self.find_pin,
-            find_tls_fault=proof_calls.find_tls_fault,
+            find_tls_fault=proof_calls.find_tls_failure,
         )  # fmt: skip
         self.calls = create_calls(self.breaker, lane=Lane.CONTROL)
         file_breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=REST_S)
@@ -137,7 +137,7 @@ class ClusterLink:
 
     # ---- addresses ----
 
-    def learn(self, contacts: Iterable[Contact]) -> None:
+    def learn(self, contacts: Iterable[NodeContact]) -> None:
         """Remember addresses that other nodes have sent: those in this node's state may be outdated."""
         for it in contacts:
             known = (it.address, *self._learned.get(it.node, ()))
@@ -164,7 +164,7 @@ class ClusterLink:
         return (*self._node.peers, *(address for it in members for address in it.addresses))
 
     def _gossiped(self, node: str) -> tuple[str, ...]:
-        return () if self._gossip is None else self._gossip.addresses_of(node)
+        return () if self._gossip is None else self._gossip.get_addresses(node)
 
     def _joined(self, _before: ClusterState, _after: ClusterState, result: CommandResult) -> None:
         """Call a node that joins again at once, whatever failed before: jobs may wait for files that only it has."""

@@ -21,7 +21,7 @@ from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.machine import StateMachine
 from p2p.consensus.store import RaftStore
 from p2p.membership.recovery import RECOVERED
-from p2p.membership.resting import FOLLOWS_FACT
+from p2p.membership.resting import NON_VOTER_FACT
 from p2p.net.node_key import NodeKey
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, prepare_folder
@@ -113,7 +113,7 @@ def kind_of(folder: NodeFolder, known: Mapping[str, object]) -> ConsensusMode:
         )
     if has_group(folder):
         return ConsensusMode.VOTER
-    return ConsensusMode.FOLLOWER if known.get(FOLLOWS_FACT) and not has_local_log(folder) else ConsensusMode.ALONE
+    return ConsensusMode.FOLLOWER if known.get(NON_VOTER_FACT) and not has_local_log(folder) else ConsensusMode.ALONE
 
 
 def has_group(folder: NodeFolder) -> bool:

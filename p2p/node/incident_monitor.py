@@ -127,7 +127,7 @@ class IncidentMonitor:
 
     def _observe(self) -> Connectivity:
         local, contact, unfit = self._local, self._reachability, self._local.unfit_nodes
-        disconnected = self._voters.missing if self._gossip.peers() else local.state.members
+        disconnected = self._voters.missing if self._gossip.connected_peers() else local.state.members
         lease_s = local.settings.jobs.lease_seconds
         contact.update(local.state, time.monotonic(), lease_s, is_leader=local.is_leader, disconnected=disconnected)
         self._paused &= contact.unreachable  # a silent node no longer says that it is paused

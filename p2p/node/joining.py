@@ -30,12 +30,27 @@ from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerDependencies, open_listeners
 from p2p.api.upgrade_api import schema_version_handlers
 from p2p.consensus.following import NoVoterError
-from p2p.membership.addresses import chosen, names_of, own_addresses, published, raft_address, strangers
-from p2p.membership.adoption import FACT
-from p2p.membership.bootstrap import PROCESS_ID_BYTES, Adoption, Bootstrap, BootstrapInput, Contact, Entry, EntryKind
-from p2p.membership.join_service import JoinService, Newcomer
+from p2p.membership.addresses import (
+    advertised_addresses,
+    candidate_addresses,
+    configured_address,
+    exclude_own_addresses,
+    own_addresses,
+    own_raft_address,
+)
+from p2p.membership.adoption import CLUSTER_ID_FACT
+from p2p.membership.bootstrap import (
+    PROCESS_ID_BYTES,
+    AdoptedClusterId,
+    BootstrapInput,
+    BootstrapResult,
+    BootstrapRole,
+    ClusterBootstrap,
+    NodeContact,
+)
+from p2p.membership.join_service import JoiningNode, JoinService
 from p2p.membership.kept import (
-    Facts,
+    FactStore,
     load_adoption,
     load_contacts,
     load_last_session,
@@ -45,9 +60,9 @@ from p2p.membership.kept import (
     save_own_addresses,
 )
 from p2p.membership.membership_watch import UNKNOWN, describe_removed_guest
-from p2p.membership.peer_calls import PeerCalls, ProofCalls
-from p2p.membership.reach import DialBackRequest, ReachTrials, reached_by
-from p2p.membership.resting import FOLLOWS_FACT
+from p2p.membership.peer_calls import KeyProofClient, PreJoinClient
+from p2p.membership.reach import DialBackRequest, DialBackService, gather_reached_addresses
+from p2p.membership.resting import NON_VOTER_FACT
 from p2p.membership.whereabouts import unreachable_condition
 from p2p.net.envelope import NONCE_BYTES
 from p2p.net.node_key import NodeKey
@@ -61,7 +76,9 @@ from p2p.node.data_folder import (
 PEERS_QUERIED_MAX = 8  # peers that are asked at which addresses they reach this node
 PAUSES_S = (0.0, 0.5, 1.0)  # before each round of asking; the first success ends it
 ID_BYTES = 16  # of the random id of a new cluster
-Arrive = Callable[[NodeSettings, StateManager, NodeKey, Callable[[int], Awaitable[Join]], str], Awaitable[Entry]]
+Arrive = Callable[
+    [NodeSettings, StateManager, NodeKey, Callable[[int], Awaitable[Join]], str], Awaitable[BootstrapResult]
+]
 BEGINNINGS: dict[ConsensusMode, Callable[[ClusterLink], ClusterEngine]] = {
     ConsensusMode.ALONE: ClusterLink.alone,
     ConsensusMode.VOTER: ClusterLink.voter,
@@ -75,7 +92,7 @@ class Arrival:
 
     node: NodeSettings
     access: ListenerSecurity
-    facts: Facts
+    facts: FactStore
     key: NodeKey
     record: Callable[[int], Awaitable[Join]]  # makes the node's member record for a session number
     wall: Callable[[], float]  # unix seconds
@@ -99,7 +116,7 @@ async def linked(
             joins = arrive if await asyncio.to_thread(must_join, basics, kind, cluster_id) else None
             if joins is not None:
                 entry = await join(basics, joins, hindered)
-                kind = ConsensusMode.ALONE if entry.kind is EntryKind.FOUNDER else ConsensusMode.FOLLOWER
+                kind = ConsensusMode.ALONE if entry.kind is BootstrapRole.FOUNDER else ConsensusMode.FOLLOWER
                 cluster_id, contacts = entry.cluster_id, entry.contacts
             if basics.settings.node.non_voter and kind is not ConsensusMode.FOLLOWER:
                 raise ConfigError(
@@ -126,10 +143,10 @@ def must_join(basics: NodeBasics, kind: ConsensusMode, cluster_id: str) -> bool:
     node = basics.settings.node
     new = kind is ConsensusMode.ALONE and not cluster_id and not has_local_log(basics.folder)
     follows = kind is ConsensusMode.FOLLOWER and not basics.is_guest
-    return follows or (new and bool(strangers(node.peers, own_addresses(node))))
+    return follows or (new and bool(exclude_own_addresses(node.peers, own_addresses(node))))
 
 
-async def join(basics: NodeBasics, arrive: Arrive, hindered: str) -> Entry:
+async def join(basics: NodeBasics, arrive: Arrive, hindered: str) -> BootstrapResult:
     """Join or found a cluster; `hindered`: why the last attempt failed."""
     settings, store = basics.settings, basics.store
     resources = ResourceMonitor(settings, basics.folder.root, create_gpu_probe())
@@ -138,20 +155,20 @@ async def join(basics: NodeBasics, arrive: Arrive, hindered: str) -> Entry:
         return await asyncio.to_thread(build_join_command, settings, resources, await own_record(basics, session))
 
     entry = await arrive(settings.node, store, basics.key, record, hindered)
-    if entry.kind is not EntryKind.FOUNDER:
-        await store.save_state({FACT: entry.cluster_id, FOLLOWS_FACT: True})
+    if entry.kind is not BootstrapRole.FOUNDER:
+        await store.save_state({CLUSTER_ID_FACT: entry.cluster_id, NON_VOTER_FACT: True})
     return entry
 
 
 async def own_record(basics: NodeBasics, session: int, *, is_known_guest: bool = False) -> OwnMemberFields:
     """What this node says of itself in a session; its addresses are those at which others have reached it."""
     node = basics.settings.node
-    addresses = published(node, await load_own_addresses(basics.store))
+    addresses = advertised_addresses(node, await load_own_addresses(basics.store))
     return OwnMemberFields(
         session=session,
         public_key=basics.key.text,
         addresses=addresses,
-        raft_address="" if basics.is_guest else raft_address(node, addresses),
+        raft_address="" if basics.is_guest else own_raft_address(node, addresses),
         spot=node.spot or basics.is_guest,
         protocol=OWN_VERSIONS.protocol,
         rules=OWN_VERSIONS.rules,
@@ -159,7 +176,7 @@ async def own_record(basics: NodeBasics, session: int, *, is_known_guest: bool =
     )
 
 
-async def come_in(arrival: Arrival, note: Callable[[str], None]) -> Entry:
+async def come_in(arrival: Arrival, note: Callable[[str], None]) -> BootstrapResult:
     """Wait until the node has joined or founded a cluster; `note` is called with what it waits for.
 
     A node without peers, and without contacts from an earlier run, founds a single-node cluster at once. Raises what
@@ -169,12 +186,14 @@ async def come_in(arrival: Arrival, note: Callable[[str], None]) -> Entry:
     inputs = await _inputs_of(arrival)
     gate = access.build_auth_context(arrival.wall, time.monotonic)
     metrics = RequestMetrics(gate.refusals.counts)
-    async with PeerCalls(access.credentials, arrival.tls) as peers:
+    async with PreJoinClient(access.credentials, arrival.tls) as peers:
         newcomer = await _newcomer(arrival, peers, note)
-        service = JoinService(Bootstrap(inputs, await load_adoption(facts)), peers, newcomer, arrival.last_failure)
+        service = JoinService(
+            ClusterBootstrap(inputs, await load_adoption(facts)), peers, newcomer, arrival.last_failure
+        )
         if not (inputs.peers or inputs.contacts):
             return await service.run()
-        trials = ReachTrials(ProofCalls(arrival.tls), lambda _key: node.peers, time.monotonic)
+        trials = DialBackService(KeyProofClient(arrival.tls), lambda _key: node.peers, time.monotonic)
         handlers = {
             **service.handlers(),
             **reachability_handlers(arrival.key, trials),
@@ -185,7 +204,7 @@ async def come_in(arrival: Arrival, note: Callable[[str], None]) -> Entry:
             ServerDependencies(handlers, access, gate, metrics), node, note, must_listen=arrival.must_listen
         ):
             entry = await service.run()
-    note(f"{'founded' if entry.kind is EntryKind.FOUNDER else 'joined'} the cluster {entry.cluster_id}")
+    note(f"{'founded' if entry.kind is BootstrapRole.FOUNDER else 'joined'} the cluster {entry.cluster_id}")
     return entry
 
 
@@ -195,7 +214,7 @@ async def _inputs_of(arrival: Arrival) -> BootstrapInput:
     return BootstrapInput(
         node=node.node_id,
         process_id=secrets.token_hex(PROCESS_ID_BYTES),
-        peers=tuple(strangers(node.peers, own)),
+        peers=tuple(exclude_own_addresses(node.peers, own)),
         expect=0 if node.non_voter else node.bootstrap_expect,
         new_id=secrets.token_hex(ID_BYTES),
         jitter=secrets.randbelow(1 << 20) / (1 << 20),
@@ -204,36 +223,36 @@ async def _inputs_of(arrival: Arrival) -> BootstrapInput:
     )
 
 
-async def _newcomer(arrival: Arrival, peers: PeerCalls, note: Callable[[str], None]) -> Newcomer:
+async def _newcomer(arrival: Arrival, peers: PreJoinClient, note: Callable[[str], None]) -> JoiningNode:
     node, facts, key = arrival.node, arrival.facts, arrival.key
 
-    async def keep(adoption: Adoption) -> None:
+    async def keep(adoption: AdoptedClusterId) -> None:
         await save_adoption(facts, adoption)
 
-    async def admitted(found: tuple[Contact, ...], session: int) -> None:
+    async def admitted(found: tuple[NodeContact, ...], session: int) -> None:
         await save_contacts(facts, found, session)
 
     async def locate(own: Iterable[str], answering: Sequence[str]) -> bool:
-        request = DialBackRequest(public_key=key.text, port=node.port or 1, addresses=names_of(node, own))
+        request = DialBackRequest(public_key=key.text, port=node.port or 1, addresses=candidate_addresses(node, own))
         queried, reached = answering[:PEERS_QUERIED_MAX] if node.port else (), None
         for pause_s in PAUSES_S:  # a peer may be too busy to try at first
             await asyncio.sleep(pause_s)
-            reached = await reached_by(peers.reach(address, request) for address in queried)
-            if reached or not queried or chosen(node) is not None:
+            reached = await gather_reached_addresses(peers.check_reachability(address, request) for address in queried)
+            if reached or not queried or configured_address(node) is not None:
                 break
         await save_own_addresses(facts, reached)
         if reached == ():
             note(unreachable_condition(node, request.addresses).summary)
         return reached != ()
 
-    return Newcomer(
+    return JoiningNode(
         key=key,
-        record=arrival.record,
+        build_record=arrival.record,
         session=max(await load_last_session(facts) + 1, int(1000 * arrival.wall())),  # its record may be newer
         save_adoption=keep,
-        admitted=admitted,
-        locate=locate,
+        save_admission=admitted,
+        check_reachability=locate,
         wall=arrival.wall,
         nonce=lambda: secrets.token_bytes(NONCE_BYTES),
-        waits=lambda text: note(f"waiting {text}"),
+        on_waiting=lambda text: note(f"waiting {text}"),
     )

@@ -18,12 +18,17 @@ from managers.runtime.node_store import Json
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
 from p2p.exchange.exchange import PeerFileExchange
-from p2p.membership.heartbeat import Heartbeat
+from p2p.membership.heartbeat import HeartbeatSender
 from p2p.membership.member_orders import MemberResponse, SetPausedRequest
-from p2p.membership.membership_watch import MembershipStatus, MembershipWatch, describe_removed_guest, removed_text
-from p2p.membership.peer_calls import ProofCalls
+from p2p.membership.membership_watch import (
+    MembershipStatus,
+    RemovalDetector,
+    describe_removed_guest,
+    describe_removed_node,
+)
+from p2p.membership.peer_calls import KeyProofClient
 from p2p.membership.resting import REMOVED_FACT
-from p2p.membership.twin import ADDRESSES_FACT, INSTEAD, TWIN, last_addresses, refuse_twin
+from p2p.membership.twin import ADDRESSES_FACT, CLONE_ADVICE, CLONE_CODE, last_run_addresses, require_no_running_clone
 from p2p.membership.whereabouts import AddressMonitor
 from p2p.net.key_pins import KeyPin
 from p2p.node.cluster_link import ClusterLink, wall
@@ -49,16 +54,16 @@ class MemberLifecycle:
         link: ClusterLink,
         pipeline: Pipeline,
         exchange: PeerFileExchange,
-        heartbeat: Heartbeat,
+        heartbeat: HeartbeatSender,
         addresses: AddressMonitor,
     ) -> None:
         basics, is_spot = link.basics, pipeline.node.settings.node.spot
         self._store = basics.store
-        self._describe_removal = describe_removed_guest if basics.is_guest else removed_text
+        self._describe_removal = describe_removed_guest if basics.is_guest else describe_removed_node
         self._refuse_twin = partial(
-            refuse_twin,
+            require_no_running_clone,
             public_key=basics.key.text,
-            dialling=ProofCalls(basics.tls, find_pin=KeyPin),
+            prover=KeyProofClient(basics.tls, find_pin=KeyPin),
             data_dir=basics.folder.root,
         )
         self._local, self.node = pipeline.node, pipeline.node.name
@@ -66,7 +71,7 @@ class MemberLifecycle:
         self._exchange = exchange
         self._heartbeat = heartbeat
         self._addresses = addresses
-        self._watch = MembershipWatch(
+        self._watch = RemovalDetector(
             self.node, link.calls, lambda: forget_after_s(self._local.settings, spot=is_spot), wall
         )
         if basics.is_guest and self._local.state.find_node(self.node) is not None:
@@ -154,13 +159,13 @@ class MemberLifecycle:
         facts = await self._store.load_state()
         stored_at = time.monotonic()
         silence = SilenceAccumulator(self._local.live_settings, stored_at, _seconds(facts.get(SILENCES)))
-        former = last_addresses(facts)
+        former = last_run_addresses(facts)
         await self._store.save_state({ADDRESSES_FACT: [*self._local.own_record.addresses]})
 
         async def poll() -> None:
             nonlocal stored_at
             state, at = self._local.state, time.monotonic()
-            await self._watch_own(await self._watch.check(state, self._local.consensus.write_problem))
+            await self._watch_own(await self._watch.check_membership(state, self._local.consensus.write_problem))
             await self._watch_twin(state, former)
             silence.update(self._local.membership.silent_s(state, at), state.epoch, at)
             await self._forget(silence.silent_s)
@@ -188,8 +193,8 @@ class MemberLifecycle:
         except RingriftError as error:
             self._end(str(error))
         member, membership = state.members.get(self.node), self._local.membership
-        if TWIN in self._heartbeat.refusals:
-            self._end(f"{self._heartbeat.trouble}; {INSTEAD}")
+        if CLONE_CODE in self._heartbeat.refusals:
+            self._end(f"{self._heartbeat.trouble}; {CLONE_ADVICE}")
         elif member is not None and membership.is_replaced(member, self._local.session):
             self._addresses.moved.set()  # it joins again, in a new session
 

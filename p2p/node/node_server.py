@@ -75,10 +75,10 @@ from p2p.api.usage_api import ResourceUsageApi
 from p2p.client.attached import attach, detach
 from p2p.consensus.watch import WatchFeed
 from p2p.exchange.log_shipper import LogShipper
-from p2p.membership.admin_token import AdminToken
+from p2p.membership.admin_token import AdminTokenSync
 from p2p.membership.heartbeat import Clocks
-from p2p.membership.peer_calls import PeerCalls, ProofCalls
-from p2p.membership.reach import ReachTrials
+from p2p.membership.peer_calls import KeyProofClient, PreJoinClient
+from p2p.membership.reach import DialBackService
 from p2p.net.cluster_tokens import ClusterTokens
 from p2p.net.envelope import Verifier
 from p2p.net.expiry import token_conditions
@@ -170,7 +170,7 @@ class NodeServer:
         local, cluster = self._local, self._local.state.cluster_id
         keys = MemberKeys(lambda: local.state, local.name)
         verifier = Verifier(cluster, local.name, keys, since=wall()) if cluster else None
-        fence = SchemaFence(lambda: local.state.schema_version, self.node.upgrade.record_support)
+        fence = SchemaFence(lambda: local.state.schema_version, self.node.upgrade.record_node_schema)
         return self._access.build_auth_context(
             wall, time.monotonic, verifier=verifier, epoch=lambda: local.state.epoch, cluster=self._tokens, fence=fence
         )
@@ -231,8 +231,8 @@ class NodeServer:
 
     def _for_nodes(self) -> Handlers:
         node, link, exchange = self.node, self.node.link, self.node.exchange
-        trials = ReachTrials(
-            ProofCalls(link.basics.tls, find_pin=link.find_key_pin), link.addresses_of_key, time.monotonic
+        trials = DialBackService(
+            KeyProofClient(link.basics.tls, find_pin=link.find_key_pin), link.addresses_of_key, time.monotonic
         )
         return {
             **join_handlers(node.admission),
@@ -269,7 +269,7 @@ class NodeServer:
             self._log_shipper.service,
             *node.services,
             *self.incidents.services,
-            AdminToken(local, node.voters, self._tokens).service,
+            AdminTokenSync(local, node.voters, self._tokens).service,
         ]
         if local.settings.node.peers:
             services.append(Service(name="PEERS", run=self._watch_peers, progress_s=10 * REFRESH_TIMEOUT_S))
@@ -291,7 +291,7 @@ class NodeServer:
         await every(interval_s, refresh_status, timeout_s=REFRESH_TIMEOUT_S, beat=beat)
 
     async def _watch_peers(self, beat: Beat) -> None:
-        async with PeerCalls(self._access.credentials, self._access.client_tls) as calls:
+        async with PreJoinClient(self._access.credentials, self._access.client_tls) as calls:
             await self.node.peer_watch.run(calls, beat)
 
     def _list_secrets(self) -> list[str]:

@@ -39,26 +39,26 @@ from managers.state.proposer import Proposer
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.backup.external_sync import BackupScheduler
 from p2p.exchange.exchange import PeerFileExchange
-from p2p.membership.addresses import own_addresses, strangers
-from p2p.membership.admission import Admission
-from p2p.membership.adoption import FACT, adopt
-from p2p.membership.bootstrap import Contact, contacts_in
-from p2p.membership.event_seal import EventSeal
+from p2p.membership.addresses import exclude_own_addresses, own_addresses
+from p2p.membership.admission import JoinAdmission
+from p2p.membership.adoption import CLUSTER_ID_FACT, load_or_found_cluster
+from p2p.membership.bootstrap import NodeContact, list_voter_contacts
+from p2p.membership.event_seal import EventSigner
 from p2p.membership.event_spread import EventBroadcaster
-from p2p.membership.heartbeat import Clocks, Heartbeat
+from p2p.membership.heartbeat import Clocks, HeartbeatSender
 from p2p.membership.invitation import collect_pins
-from p2p.membership.kept import add_reached, save_contacts
+from p2p.membership.kept import add_own_addresses, save_contacts
 from p2p.membership.member_orders import MemberAdmin
-from p2p.membership.membership_watch import refuse_removed
-from p2p.membership.peer_calls import ProofCalls
-from p2p.membership.peer_watch import PeerWatch
-from p2p.membership.removal import Removal
+from p2p.membership.membership_watch import require_not_removed
+from p2p.membership.peer_calls import KeyProofClient
+from p2p.membership.peer_watch import ForeignPeerMonitor
+from p2p.membership.removal import DemotionDetector
 from p2p.membership.resting import GUEST_FACT, NAME_FACT, SCHEMA_FACT
-from p2p.membership.state_check import StateCheck
-from p2p.membership.state_dangers import state_dangers
-from p2p.membership.twin import last_addresses, refuse_twin
+from p2p.membership.state_check import DivergenceChecker
+from p2p.membership.state_dangers import find_state_risks
+from p2p.membership.twin import last_run_addresses, require_no_running_clone
 from p2p.membership.upgrade import ClusterUpgrade
-from p2p.membership.voter_view import VoterView
+from p2p.membership.voter_view import VoterMonitor
 from p2p.membership.whereabouts import POLL_S, POLL_TIMEOUT_S, AddressMonitor
 from p2p.net.key_pins import KeyPin
 from p2p.net.node_key import node_key
@@ -130,17 +130,19 @@ async def opened(
     await asyncio.to_thread(prepare_folder, folder.root)
     async with owned(folder), StateManager(folder.node_state, SteadyClock()) as state_manager:
         known = await state_manager.load_state()
-        refuse_removed(known, folder.root)
+        require_not_removed(known, folder.root)
         kind = await asyncio.to_thread(kind_of, folder, known)
         if kind is not ConsensusMode.ALONE and duty != EVERYTHING:
             raise StorageError(f"{folder.root}: {NOT_ALONE}")
         settings = named_as_before(settings, known.get(NAME_FACT))
         key, is_guest = await asyncio.to_thread(node_key, folder.root), bool(known.get(GUEST_FACT))
-        await refuse_twin(last_addresses(known), key.text, ProofCalls(tls, find_pin=KeyPin), folder.root)
+        await require_no_running_clone(
+            last_run_addresses(known), key.text, KeyProofClient(tls, find_pin=KeyPin), folder.root
+        )
         pins = await asyncio.to_thread(load_pins, folder.root)
         schema = stored if isinstance(stored := known.get(SCHEMA_FACT), int) else 1
         basics = NodeBasics(settings, folder, state_manager, key, tls, is_guest, pins, schema)
-        yield basics, kind, str(known.get(FACT) or "")
+        yield basics, kind, str(known.get(CLUSTER_ID_FACT) or "")
 
 
 @asynccontextmanager
@@ -169,7 +171,9 @@ async def working(link: ClusterLink, duty: frozenset[str], paths: PathWatch | No
         if isinstance(consensus.engine, LocalConsensus):
             founder = Proposer(consensus, f"{name}/{own.session}/FOUND", clock)
             new_id = link.cluster_id or secrets.token_hex(ID_BYTES)
-            await adopt(consensus, basics.store, founder, folder, new_id, settings.node.initial_schema or SCHEMA_NEWEST)
+            await load_or_found_cluster(
+                consensus, basics.store, founder, folder, new_id, settings.node.initial_schema or SCHEMA_NEWEST
+            )
         await basics.store.save_state({NAME_FACT: name})
         node = Node(link, live, NodeSession(own, clock, router), launcher, duty, paths)
         node.local.machine.pause.load(await basics.store.load_state())
@@ -196,7 +200,7 @@ class Node:
         # this node, and what it knows of the others
         self.gossip = link.gossip(run.own.session)
         self.local = local = LocalNode(live, folder, run, consensus, launcher, self.gossip, link.breaker)
-        self.voters = VoterView(local, consensus, calls, time.monotonic)
+        self.voters = VoterMonitor(local, consensus, calls, time.monotonic)
 
         # files between nodes, and the learning loop that works on them
         downloads = NetImporter(folder, run.clock, is_read=lambda sha256: is_trusted_net(local.state, sha256))
@@ -205,30 +209,32 @@ class Node:
 
         # what it tells the others
         self._report = report = OwnReport(pipeline, exchange, time.monotonic)
-        self._heartbeat = Heartbeat(
+        self._heartbeat = HeartbeatSender(
             name, calls, consensus, report.heartbeat, Clocks(wall, time.monotonic),
             lambda: live.current.jobs.lease_seconds,
             hear=lambda *answer: local.membership.record_leader_response(local.state, *answer), is_calm=report.is_calm,
         )  # fmt: skip
         self.event_broadcast = EventBroadcaster(
-            run.router, calls, self.gossip, local, EventSeal(name, basics.key, local), wall
+            run.router, calls, self.gossip, local, EventSigner(name, basics.key, local), wall
         )
 
         # members: how they come in, where they are reached, how they pause and leave
-        self.admission = Admission(local, self.voters, wall, time.monotonic)
-        keep = partial(add_reached, basics.store)
+        self.admission = JoinAdmission(local, self.voters, wall, time.monotonic)
+        keep = partial(add_own_addresses, basics.store)
         self.addresses = AddressMonitor(settings.node, basics.key.text, calls, local, keep, link.relays)
         self.lifecycle = MemberLifecycle(link, pipeline, exchange, self._heartbeat, self.addresses)
         self.member_admin = MemberAdmin(local, self.voters, exchange, calls)
         self.upgrade = ClusterUpgrade(local, calls)
-        self._peers = strangers(settings.node.peers, own_addresses(settings.node))
-        self.peer_watch = PeerWatch(name, self._peers, local)
+        self._peers = exclude_own_addresses(settings.node.peers, own_addresses(settings.node))
+        self.peer_watch = ForeignPeerMonitor(name, self._peers, local)
 
         # voters: who votes, how they are, and whether the state here is theirs
-        self._voter_sync = VoterSync(local, link, Removal(name, calls, self.voters, link.learn, time.monotonic))
+        self._voter_sync = VoterSync(
+            local, link, DemotionDetector(name, calls, self.voters, link.learn, time.monotonic)
+        )
         self._voter_checks = VoterChecks(local, calls, consensus, self._heartbeat)
-        self.state_check = StateCheck(name, consensus, calls, StateMachine().dump, time.monotonic)
-        self._saved_contacts: tuple[Contact, ...] = ()
+        self.state_check = DivergenceChecker(name, consensus, calls, StateMachine().dump, time.monotonic)
+        self._saved_contacts: tuple[NodeContact, ...] = ()
         self._stored_schema = basics.last_schema
 
         # cluster-wide settings: what this start changes, and which local values differ
@@ -294,9 +300,11 @@ class Node:
     async def _vote(self, beat: Beat) -> None:
         async def poll() -> None:
             local = self.local
-            self.voters.update()
+            self.voters.update_disconnected()
             self._voter_checks.update_may_lead()
-            local.status.state_risks = tuple(state_dangers(local.state, local.name, self.voters.copies, self._peers))
+            local.status.state_risks = tuple(
+                find_state_risks(local.state, local.name, self.voters.copy_holders, self._peers)
+            )
             await self._voter_sync.reconcile()
 
         await every(VOTING_S, poll, timeout_s=VOTING_TIMEOUT_S, beat=beat)
@@ -305,7 +313,7 @@ class Node:
         """Store for the next start the schema, and whom to contact: the voters, or the leader if there are none."""
 
         async def poll() -> None:
-            found = tuple(it for it in contacts_in(self.local.state) if it.node != self.local.name)
+            found = tuple(it for it in list_voter_contacts(self.local.state) if it.node != self.local.name)
             if found and found != self._saved_contacts:
                 if self.link.basics.pins is not None:
                     await asyncio.to_thread(save_pins, self.local.folder.root, collect_pins(self.local.state, found))
@@ -319,8 +327,8 @@ class Node:
 
     async def _check_addresses(self, beat: Beat) -> None:
         async def poll() -> None:
-            await self.link.finder.find(self.voters.missing)
-            await self.addresses.check()
+            await self.link.finder.locate_voters(self.voters.missing)
+            await self.addresses.check_addresses()
             await self._voter_checks.check()
             await self.state_check.compare_with_voters()
 

@@ -25,9 +25,9 @@ from managers.state.commands import Join
 from managers.state.ports import JobProcess
 from managers.state.tally import count_promotions
 from p2p.api.access import load_listener_security
-from p2p.membership.addresses import own_addresses, strangers
-from p2p.membership.bootstrap import Entry
-from p2p.membership.kept import Facts, load_contacts
+from p2p.membership.addresses import exclude_own_addresses, own_addresses
+from p2p.membership.bootstrap import BootstrapResult
+from p2p.membership.kept import FactStore, load_contacts
 from p2p.net.node_key import NodeKey
 from p2p.node.cluster_link import wall
 from p2p.node.coordination_log import hide_secrets
@@ -102,9 +102,11 @@ async def _run_until(
     access = await asyncio.to_thread(load_listener_security, settings.node, process_environment())
     access.reloader.listeners.append(lambda: hide_secrets(access.credentials.secret_texts()))
     stop.reload = access.reloader.request
-    paths = PathWatch(strangers(settings.node.peers, own_addresses(settings.node)), access.client_tls)
+    paths = PathWatch(exclude_own_addresses(settings.node.peers, own_addresses(settings.node)), access.client_tls)
 
-    async def arrive(node: NodeSettings, facts: Facts, key: NodeKey, record: Record, last_failure: str) -> Entry:
+    async def arrive(
+        node: NodeSettings, facts: FactStore, key: NodeKey, record: Record, last_failure: str
+    ) -> BootstrapResult:
         paths.peers |= {it.address for it in await load_contacts(facts)}
         arrival = Arrival(
             node,

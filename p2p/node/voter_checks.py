@@ -14,9 +14,9 @@ from managers.state.cluster_state import ClusterState, CommandResult
 from p2p.consensus.consensus_switch import ConsensusSwitch
 from p2p.consensus.following import NodeRequester, NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
-from p2p.membership.heartbeat import BEATS_PER_LEASE, Heartbeat
+from p2p.membership.heartbeat import BEATS_PER_LEASE, HeartbeatSender
 from p2p.membership.voter_report import VoterReport
-from p2p.membership.voter_view import fetch_status
+from p2p.membership.voter_view import fetch_voter_reports
 from p2p.net.envelope import SKEW_S
 from p2p.net.node_calls import CallError
 from p2p.net.unreached import EXPIRED, TLS_FAULTS
@@ -36,7 +36,7 @@ class VoterChecks:
         local: LocalNode,
         calls: NodeRequester,
         consensus: ConsensusSwitch[ClusterState, CommandResult],
-        heartbeat: Heartbeat,
+        heartbeat: HeartbeatSender,
         monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
         self._local = local
@@ -113,9 +113,9 @@ class VoterChecks:
         state, engine = self._consensus.state, self._consensus.engine
         connected = engine.connected_peers if isinstance(engine, RaftConsensus) else ()
         voters = sorted({*state.voters} - {self._node})
-        responses = await fetch_status(self._calls, self._doubtful(voters, connected))
+        responses = await fetch_voter_reports(self._calls, self._doubtful(voters, connected))
         if any(isinstance(it, CallError) or it.trouble for it in responses.values()):  # perhaps the trouble is our own
-            responses |= await fetch_status(self._calls, [it for it in voters if it not in responses])
+            responses |= await fetch_voter_reports(self._calls, [it for it in voters if it not in responses])
         ahead_s = self._clocks()
         ahead_s |= {node: FAR_S for node, it in responses.items() if isinstance(it, CallError) and CLOCK in it.codes}
         self._is_outvoted = is_outvoted(ahead_s.values())

@@ -20,9 +20,9 @@ from managers.state.members import LEADER
 from p2p.consensus.effects import VoterStatus
 from p2p.consensus.pipe import RaftPeer
 from p2p.consensus.raft_consensus import RaftConsensus
-from p2p.membership.addresses import raft_addresses
-from p2p.membership.removal import Removal
-from p2p.membership.resting import FOLLOWS_FACT
+from p2p.membership.addresses import member_raft_addresses
+from p2p.membership.removal import DemotionDetector
+from p2p.membership.resting import NON_VOTER_FACT
 from p2p.net.node_key import decode_base64url
 from p2p.node.cluster_link import ClusterLink
 from ringrift_core.errors import RulesError, StorageError
@@ -34,7 +34,7 @@ logger = logging.getLogger(__name__)
 class VoterSync:
     """Keeps a node's consensus, and the Raft group that it leads, in line with the state; call `reconcile` often."""
 
-    def __init__(self, local: LocalNode, link: ClusterLink, removal: Removal) -> None:
+    def __init__(self, local: LocalNode, link: ClusterLink, removal: DemotionDetector) -> None:
         self._local, self._node, self._folder = local, local.name, local.folder
         self._link, self._consensus = link, link.consensus
         self._removal = removal
@@ -60,7 +60,7 @@ class VoterSync:
 
     async def _removed(self, status: VoterStatus | None, state: ClusterState) -> bool:
         """Whether the group removed this voter while it was disconnected."""
-        removed = await self._removal.check(state, lonely=status is not None and status.leader is None)
+        removed = await self._removal.check_demoted(state, lonely=status is not None and status.leader is None)
         self._consensus.problem_hint = self._removal.message
         return removed
 
@@ -116,7 +116,7 @@ class VoterSync:
 
     async def _follow(self) -> None:
         async def ready() -> None:
-            await self._link.basics.store.save_state({FOLLOWS_FACT: True})  # for the next start
+            await self._link.basics.store.save_state({NON_VOTER_FACT: True})  # for the next start
             await asyncio.to_thread(remove_group, self._folder)
 
         await self._consensus.switch_engine(self._link.create_non_voter, ready)
@@ -136,7 +136,7 @@ def peers_of(state: ClusterState, nodes: set[str], moved_addresses: Mapping[str,
     peers = []
     for member in (state.members[node] for node in sorted(nodes) if node in state.members):
         if member.public_key:
-            addresses = raft_addresses(member, moved_addresses.get(member.node))
+            addresses = member_raft_addresses(member, moved_addresses.get(member.node))
             peers.append(RaftPeer(member.node, addresses, decode_base64url(member.public_key)))
     return tuple(peers)
 

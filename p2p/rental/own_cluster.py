@@ -12,8 +12,8 @@ from managers.rental.cluster_view import ClusterView
 from managers.rental.view_builder import RenterObservations, build_cluster_view
 from managers.state.commands import CommandPayload, Drain
 from managers.state.members import RENTER
-from p2p.membership.bootstrap import Contact, contacts_in
-from p2p.membership.invitation import invite
+from p2p.membership.bootstrap import NodeContact, list_voter_contacts
+from p2p.membership.invitation import create_join_token
 from p2p.membership.member_orders import MemberAdmin
 from p2p.net.errors import RequestError
 from p2p.rental.own_package import Package
@@ -58,7 +58,9 @@ class OwnCluster:
         if problem := self._find_join_problem():
             raise RingriftError(problem)
         tls = self._node.settings.node.tls_cert is not None
-        record, token = invite(self._node.state, self._contacts(), self._node.clock() + for_s, rented=True, tls=tls)
+        record, token = create_join_token(
+            self._node.state, self._contacts(), self._node.clock() + for_s, rented=True, tls=tls
+        )
         await self._do(record)
         return record.node, token
 
@@ -86,13 +88,15 @@ class OwnCluster:
             return ""
         return f"http://{addresses[0]}/package/{self._package.digest}#sha256={self._package.digest}"
 
-    def _contacts(self) -> tuple[Contact, ...]:
-        return tuple(it for it in contacts_in(self._node.state) if is_reached(it.address, self._apis))[:CONTACTS_MAX]
+    def _contacts(self) -> tuple[NodeContact, ...]:
+        return tuple(it for it in list_voter_contacts(self._node.state) if is_reached(it.address, self._apis))[
+            :CONTACTS_MAX
+        ]
 
     def _find_join_problem(self) -> str:
         """Why a new machine could not join; "" if nothing is known to prevent it."""
         if not self._contacts():
-            known = ", ".join(it.address for it in contacts_in(self._node.state))
+            known = ", ".join(it.address for it in list_voter_contacts(self._node.state))
             return f"no rented machine could reach this cluster{f' at {known}' if known else ''}: {ADVERTISE}"
         if not self.source:
             return NO_SOURCE.format(why="the node has no public address" if self._package else "see its log")

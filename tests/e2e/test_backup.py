@@ -19,8 +19,8 @@ from p2p.backup.contents import verify_backup
 from p2p.backup.head import read_backup_header
 from p2p.backup.restore import restore
 from p2p.consensus.state_copy import write_state_copy
-from p2p.membership.recovery import recover, recoverable
-from p2p.membership.resting import FOLLOWS_FACT, write_node_facts
+from p2p.membership.recovery import prepare_recovery, recover_as_new_cluster
+from p2p.membership.resting import NON_VOTER_FACT, write_node_facts
 from p2p.node.running import running_node
 from ringrift_core.registry.model_files import digest_of
 from ringrift_core.selfplay.manifest import ARRAYS
@@ -104,13 +104,13 @@ def test_stopped_voters_and_non_voters_are_backed_up_even_after_a_recovery(old: 
     assert restore(backup, NodeFolder(tmp_path / "new")).games == (GAME,)
 
     non_voter.node_state.parent.mkdir(parents=True)
-    write_node_facts(non_voter, {FOLLOWS_FACT: True})
+    write_node_facts(non_voter, {NON_VOTER_FACT: True})
     assert "start its node" in typed("backup", backup, "--data-dir", non_voter.root).stderr
     write_state_copy(non_voter.state_copy, 1, (backup / "state.json").read_bytes(), ("node-1",))
     assert backed_up(non_voter.root, backup, "--verify")["cluster_id"] == first["cluster_id"]
 
-    with recoverable(voter) as member:
-        recovered = recover(member, datetime.now(UTC))
+    with prepare_recovery(voter) as member:
+        recovered = recover_as_new_cluster(member, datetime.now(UTC))
     assert backed_up(voter, backup, "--verify")["cluster_id"] == recovered.cluster_id
 
 

@@ -19,10 +19,10 @@ from p2p.api.cluster_reach_api import reachability_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerDependencies, open_listeners
 from p2p.doctor.peer_probe import probe_peers
-from p2p.membership.bootstrap import Entry, EntryKind
+from p2p.membership.bootstrap import BootstrapResult, BootstrapRole
 from p2p.membership.kept import load_own_addresses
-from p2p.membership.peer_calls import ProofCalls
-from p2p.membership.reach import ReachTrials
+from p2p.membership.peer_calls import KeyProofClient
+from p2p.membership.reach import DialBackService
 from p2p.net.credentials import Credentials, Token
 from p2p.node.cluster_link import wall
 from p2p.node.joining import Arrival, come_in
@@ -47,7 +47,7 @@ def settings(folder: Path, name: str, port: int, *peers: int) -> NodeSettings:
     return NodeSettings(node_id=name, data_dir=folder / name, port=port, peers=addresses, metrics_port=0, health_port=0)
 
 
-async def entering(node: NodeSettings, said: list[str], token: str | None = TOKEN) -> Entry:
+async def entering(node: NodeSettings, said: list[str], token: str | None = TOKEN) -> BootstrapResult:
     key = key_of(node.node_id)
 
     async def record(session: int) -> Join:
@@ -73,7 +73,7 @@ async def member(stack: AsyncExitStack, node: NodeSettings, cluster_id: str, *, 
     gate = access().build_auth_context(wall, time.monotonic)
     handlers = join_handlers(admission_of(cluster, node.node_id, wall))
     if tries:
-        trials = ReachTrials(ProofCalls(), lambda _key: (), time.monotonic)
+        trials = DialBackService(KeyProofClient(), lambda _key: (), time.monotonic)
         handlers = {**handlers, **reachability_handlers(key_of(node.node_id), trials)}
     node.data_dir.mkdir(exist_ok=True)
     answering = ServerDependencies(handlers, access(), gate, RequestMetrics(gate.refusals.counts))
@@ -88,12 +88,12 @@ def test_three_nodes_found_one_cluster_and_the_others_are_let_in(tmp_path: Path)
         said: list[str] = []
         others = [asyncio.ensure_future(entering(node, said)) for node in nodes[1:]]
         first = await entering(nodes[0], said)
-        assert first.kind is EntryKind.FOUNDER
+        assert first.kind is BootstrapRole.FOUNDER
         async with AsyncExitStack() as stack:
             cluster = await member(stack, nodes[0], first.cluster_id)
             found = await asyncio.gather(*others)
             for entry in found:
-                assert (entry.kind, entry.cluster_id) == (EntryKind.FOLLOWER, first.cluster_id)
+                assert (entry.kind, entry.cluster_id) == (BootstrapRole.FOLLOWER, first.cluster_id)
                 assert [it.node for it in entry.contacts] == ["a"]
             assert sorted(cluster.state.members) == ["a", "b", "c"]
             again = await entering(nodes[1], said)
@@ -119,7 +119,7 @@ def test_a_node_that_listens_everywhere_learns_where_it_is_reached_from_members_
             await member(stack, there, "c" * 32, tries=tries)
             told = {"host": everywhere, "peers": (f"{here}:{there.port}",)}
             node = settings(tmp_path, "n", free_port()).model_copy(update=told)
-            assert (await entering(node, [])).kind is EntryKind.FOLLOWER
+            assert (await entering(node, [])).kind is BootstrapRole.FOLLOWER
             assert await reached(node) == ((f"{here}:{node.port}",) if tries else None)
 
     asyncio.run(run())
@@ -142,7 +142,7 @@ def test_nodes_find_themselves_in_the_list_and_each_other_before_there_is_a_clus
             for name, port in zip("abc", ports, strict=True)
         ]
         others = [asyncio.ensure_future(entering(node, [])) for node in nodes[1:]]
-        assert (await entering(nodes[0], [])).kind is EntryKind.FOUNDER
+        assert (await entering(nodes[0], [])).kind is BootstrapRole.FOUNDER
         for task in others:
             task.cancel()
         await asyncio.gather(*others, return_exceptions=True)

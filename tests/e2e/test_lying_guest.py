@@ -27,7 +27,7 @@ from p2p.api.cluster_reach_api import reachability_handlers
 from p2p.api.guard import AuthContext
 from p2p.api.node_api import build_node_app
 from p2p.api.request_metrics import RequestMetrics
-from p2p.membership.invitation import accept
+from p2p.membership.invitation import redeem_join_token
 from p2p.net.credentials import Credentials
 from p2p.net.envelope import Verifier
 from p2p.net.member_keys import MemberKeys
@@ -129,7 +129,7 @@ async def joined(cluster: Cluster, folder: Path) -> AsyncIterator[Liar]:
     printed = cluster.command("tokens", "create", "--url", f"http://127.0.0.1:{cluster.ports['own']}").stdout
     token = re.search(r"rr1[.]\S+", printed)
     assert token is not None, printed
-    name = await asyncio.to_thread(accept, folder, token[0])
+    name = await asyncio.to_thread(redeem_join_token, folder, token[0])
     key, status = node_key(folder), cluster.request("own")
     own = next(it for it in cluster.request("own", "GET", "/nodes")["nodes"] if it["node_id"] == "own")
     known = Commanded()

@@ -6,7 +6,7 @@ from time import monotonic, sleep
 
 import pytest
 
-from p2p.membership.invitation import accept
+from p2p.membership.invitation import redeem_join_token
 from tests.e2e.test_faulty_nodes import COMPUTES, ODD, processes_of
 from tests.mesh_cluster import SETTINGS, WAIT_S, Cluster, JsonResponse, agreed
 
@@ -37,7 +37,7 @@ def invited(cluster: Cluster, at: str) -> str:
     """Start a node with a token of its own; its name."""
     (row,) = cluster.request(at, "POST", "/admin/tokens", {})["tokens"]  # type: ignore[misc]
     name: str = row["node"]
-    assert accept(cluster.folder / name, row["token"]) == name
+    assert redeem_join_token(cluster.folder / name, row["token"]) == name
     cluster.ports[name] = cluster.ports["g"]
     cluster.start(name)
     return name

@@ -25,7 +25,7 @@ def test_the_next_record_of_a_node_names_where_it_was_reached(tmp_path: Path, mo
         own = whereabouts._source.state.members["here"]
         records[own.session] = own.addresses, own.raft_address
         if len(records) == 1:
-            await whereabouts._act(own.addresses, (f"{ELSEWHERE}:{port}",), ())
+            await whereabouts._handle_mismatch(own.addresses, (f"{ELSEWHERE}:{port}",), ())
         else:
             os.kill(os.getpid(), signal.SIGTERM)
 
@@ -33,7 +33,7 @@ def test_the_next_record_of_a_node_names_where_it_was_reached(tmp_path: Path, mo
         async with asyncio.timeout(SOON_S):
             return await run_node(settings, NodeRunOptions(must_listen=True), NullDisplay())
 
-    monkeypatch.setattr(AddressMonitor, "check", look)
+    monkeypatch.setattr(AddressMonitor, "check_addresses", look)
     monkeypatch.setenv("RINGRIFT_ADMIN_TOKEN", "admin-token-of-the-test")
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = int(listener.getsockname()[1])

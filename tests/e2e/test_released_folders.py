@@ -12,7 +12,7 @@ import pytest
 
 from managers.state.cluster_state import ClusterState
 from p2p.cli.report import report
-from p2p.membership.recovery import recoverable
+from p2p.membership.recovery import prepare_recovery
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.registry.model_files import digest_of
 from ringrift_core.training.train_state import read_state
@@ -63,7 +63,7 @@ class ThisProcess:
 
 
 def state_of(node: Path) -> ClusterState:
-    with recoverable(node) as found:
+    with prepare_recovery(node) as found:
         return found.state
 
 

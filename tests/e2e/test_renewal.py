@@ -15,7 +15,7 @@ from time import monotonic
 import psutil
 import pytest
 
-from p2p.membership.invitation import accept
+from p2p.membership.invitation import redeem_join_token
 from p2p.net.expiry import DAY_S
 from tests.certificates import Issued, mount_secret
 from tests.e2e.test_tokens import FAR, ask
@@ -144,7 +144,7 @@ def test_a_removed_guest_is_told_to_take_a_new_token_and_rejoins_from_its_folder
     folder = cluster.folder / "guest"
     for is_running in (True, False):
         (row,) = cluster.request("a", "POST", "/admin/tokens", {})["tokens"]
-        name = accept(folder, row["token"])
+        name = redeem_join_token(folder, row["token"])
         (cluster.folder / name).symlink_to(folder)
         cluster.ports[name] = cluster.ports["b"]
         cluster.start(name)

@@ -47,8 +47,8 @@ from p2p.api.heartbeat_api import heartbeat_handlers
 from p2p.api.metrics import NodeMetricsCollector
 from p2p.api.request_metrics import NO_REQUESTS
 from p2p.api.routes import find_route
-from p2p.membership.admission import Admission, AdmissionRefused, sealed
-from p2p.membership.event_seal import EventSeal
+from p2p.membership.admission import JoinAdmission, JoinRefusedError, sign_join_request
+from p2p.membership.event_seal import EventSigner
 from p2p.membership.event_spread import EventBroadcaster
 from p2p.membership.heartbeat import Clocks
 from p2p.net.errors import RequestError
@@ -158,15 +158,15 @@ class Leader:
             record_heartbeat=membership.record_heartbeat,
             leader_summary=membership.leader_summary,
         )
-        voters: Any = SimpleNamespace(is_voter=True, copies=set())
-        alone: Any = SimpleNamespace(peers=tuple)
-        self.spread = EventBroadcaster(router, gossip, alone, node, EventSeal("v", key_of("v"), node), clock)
+        voters: Any = SimpleNamespace(is_voter=True, copy_holders=set())
+        alone: Any = SimpleNamespace(connected_peers=tuple)
+        self.spread = EventBroadcaster(router, gossip, alone, node, EventSigner("v", key_of("v"), node), clock)
         self._handlers = {
             **non_voter_handlers(node, voters, feed, clock),
             **heartbeat_handlers(node, Clocks(clock, clock)),
             **gossip_handlers(gossip, self.spread),
         }
-        self._admission = Admission(node, voters, clock, clock)
+        self._admission = JoinAdmission(node, voters, clock, clock)
         self._deciders = self._all_deciders()
         self.do(FoundCluster(cluster_id=CLUSTER))
         self.do(Join(node="v", session=SESSION, cores=8, public_key=key_of("v").text, raft_address="v:1"))
@@ -226,10 +226,10 @@ class Leader:
     async def join(self, record: Join, nonce: int) -> bool:
         """A node with the cluster's token wants to join; whether it may."""
         self.at += STEP_S
-        form = sealed(record, "v", key_of(record.node), now=self.at, nonce=nonce.to_bytes(12))
+        form = sign_join_request(record, "v", key_of(record.node), now=self.at, nonce=nonce.to_bytes(12))
         try:
             await self._admission.admit(form, "10.0.0.1")
-        except AdmissionRefused:
+        except JoinRefusedError:
             return False
         return True
 

@@ -22,7 +22,7 @@ from managers.state.learners import DataCount
 from managers.state.members import RENTER, NodeOrigin
 from managers.state.schema import SCHEMA_NEWEST
 from managers.state.tasks import GauntletPartOutcome, JobOutcome, TrainingOutcome
-from p2p.membership.event_spread import SharedEvent
+from p2p.membership.event_spread import BroadcastEvent
 from tests.commanded import canary_outcome, digest, gauntlet_outcome, rating, selfplay_outcome
 from tests.mesh_nodes import key_of
 from tests.property.deceived_cluster import GAME, SESSION, STEP_S, Leader
@@ -246,9 +246,9 @@ class Member:
             machine=MachineReport(processor="x86", cores=4, boot_id="b", lacks=(lack,), unreached={"h": "it is down"}),
         )  # fmt: skip
 
-    def _event(self) -> SharedEvent:
+    def _event(self) -> BroadcastEvent:
         payload: dict[str, object] = {"config_key": GAME, "model_id": digest(5), "new_elo": 1200.0}
-        return SharedEvent(
+        return BroadcastEvent(
             type="ELO_UPDATED", payload=payload, source=self.name, at=self._leader.at, event_id=f"w/b/{self._turns}"
         )
 

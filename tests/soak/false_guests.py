@@ -19,7 +19,7 @@ from typing import Any
 import psutil
 
 from managers.runtime.node_folder import NodeFolder
-from p2p.membership.invitation import accept
+from p2p.membership.invitation import redeem_join_token
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net
 from tests.mesh_cluster import SETTINGS, Cluster, agreed
@@ -64,7 +64,7 @@ def invited(cluster: Cluster) -> str:
     """The name of a new guest, whose folder is ready."""
     (row,) = cluster.request("a", "POST", "/admin/tokens", {})["tokens"]  # type: ignore[misc]
     name: str = row["node"]
-    accept(cluster.folder / name, row["token"])
+    redeem_join_token(cluster.folder / name, row["token"])
     return name
 
 

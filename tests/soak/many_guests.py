@@ -39,8 +39,8 @@ from managers.state.machine import StateMachine
 from managers.state.members import NodeOrigin
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.consensus.following import NonVoterConsensus, NonVoterTiming
-from p2p.membership.heartbeat import BEATS_PER_LEASE, Clocks, Heartbeat
-from p2p.membership.invitation import Invitation
+from p2p.membership.heartbeat import BEATS_PER_LEASE, Clocks, HeartbeatSender
+from p2p.membership.invitation import JoinTokenContent
 from p2p.net.envelope import HEADER, Address, Call, seal
 from p2p.net.http_client import HEADERS
 from p2p.net.node_calls import CallError
@@ -95,7 +95,7 @@ class Fleet:
 
 class Guest:
     def __init__(self, fleet: Fleet, token: str) -> None:
-        invitation = Invitation.model_validate_json(decode_base64url(token.partition(".")[2]))
+        invitation = JoinTokenContent.model_validate_json(decode_base64url(token.partition(".")[2]))
         self.fleet, self.name, self.key = fleet, invitation.node, NodeKey(decode_base64url(invitation.key))
         self.session, self.sequence = int(1000 * wall()), 0
         self.http = aiohttp.ClientSession(fleet.url, headers=HEADERS)
@@ -148,7 +148,7 @@ class Guest:
         )  # fmt: skip
 
     async def send_heartbeats(self) -> None:
-        heartbeat = Heartbeat(self.name, self, self.fleet, self.report, Clocks(wall, monotonic), LEASE_S)
+        heartbeat = HeartbeatSender(self.name, self, self.fleet, self.report, Clocks(wall, monotonic), LEASE_S)
         while True:  # not `run`: the periodic loops of one process all beat at the same moment
             await asyncio.gather(heartbeat.send(), asyncio.sleep(LEASE_S / BEATS_PER_LEASE))
 

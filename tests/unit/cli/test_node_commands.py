@@ -23,7 +23,7 @@ from p2p.cli.node import app
 from p2p.cli.node import main as node_main
 from p2p.cli.node_questions import watch_status
 from p2p.cli.options import parse_peers_option
-from p2p.membership.addresses import own_addresses, strangers
+from p2p.membership.addresses import exclude_own_addresses, own_addresses
 from p2p.membership.voter_report import VoterRow, VotersResponse
 from p2p.net.node_errors import NodeUnreachable
 from ringrift_core.errors import RingriftError
@@ -314,7 +314,7 @@ def test_peers_are_a_list_and_the_node_itself_is_no_stranger():
     assert parse_peers_option("gpu-1:8770, gpu-2:8770,,gpu-1:8770") == ("gpu-1:8770", "gpu-2:8770")
     own = own_addresses(SETTINGS.node)
     port = SETTINGS.node.port
-    assert strangers((f"localhost:{port}", f"here:{port}", "gpu-2:8770"), own) == ["gpu-2:8770"]
+    assert exclude_own_addresses((f"localhost:{port}", f"here:{port}", "gpu-2:8770"), own) == ["gpu-2:8770"]
 
 
 def test_doctor_ends_with_1_when_a_check_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):

@@ -8,7 +8,7 @@ from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.trust import TrustPolicy, is_trusted_net
 from managers.state.commands import AddNet, Assign, Complete
 from managers.state.tasks import GateOptions, TrainingOutcome
-from p2p.membership.invitation import invite
+from p2p.membership.invitation import create_join_token
 from tests.commanded import A, B, Commanded, selfplay, training
 from tests.game_settings import settings_of
 
@@ -38,8 +38,8 @@ def gauntlet_of_a_net_made_by(cluster: Commanded, node: str) -> str:
 
 def test_in_schema_1_the_name_of_a_guest_shows_whether_its_machine_is_rented():
     state = Commanded("a", schema=1).state.model_copy(update={"cluster_id": "c" * 32})
-    people = {invite(state, (), until=1e9)[0].node[:8] for _ in range(300)}
-    rented = {invite(state, (), until=1e9, rented=True)[0].node[:8] for _ in range(300)}
+    people = {create_join_token(state, (), until=1e9)[0].node[:8] for _ in range(300)}
+    rented = {create_join_token(state, (), until=1e9, rented=True)[0].node[:8] for _ in range(300)}
     assert people == {"guest.00"}
     assert "guest.00" not in rented
 

@@ -40,7 +40,7 @@ async def voter(
         node = SimpleNamespace(
             local=SimpleNamespace(consensus=consensus, observe_peer_time=clock.catch_up), clock=clock
         )
-        handlers = non_voter_handlers(node, SimpleNamespace(is_voter=serves, copies=set()), feed, lambda: WALL)
+        handlers = non_voter_handlers(node, SimpleNamespace(is_voter=serves, copy_holders=set()), feed, lambda: WALL)
         async with mesh.serving("v", handlers), mesh.calls("w") as calls:
             yield consensus, calls
 

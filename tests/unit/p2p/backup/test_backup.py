@@ -53,12 +53,12 @@ def source(tmp_path: Path) -> Source:
 
 def test_a_shard_that_vanishes_after_the_listing_is_the_only_one_skipped(source):
     def delete_one():
-        if source.copies.exists():
+        if source.copy_holders.exists():
             for path in source.shards.glob(f"{sorted(source.stems)[1]}.*"):
                 path.unlink()
 
     source.back_up(progress=delete_one)
-    assert sorted(path.stem for path in source.copies.glob("*.json")) == sorted(source.stems)[::2]
+    assert sorted(path.stem for path in source.copy_holders.glob("*.json")) == sorted(source.stems)[::2]
     assert verify_backup(source.target).problems == ()
 
 
@@ -66,7 +66,7 @@ def test_the_size_limit_ranks_games_by_when_they_were_played(source):
     for written_at, stem in enumerate(source.stems):
         os.utime(source.shards / f"{stem}.npz", (written_at, written_at))
     source.back_up(games_bytes=2 * len(b"shard 0"))
-    assert {path.stem for path in source.copies.iterdir()} == set(source.stems[:2])
+    assert {path.stem for path in source.copy_holders.iterdir()} == set(source.stems[:2])
 
 
 @pytest.mark.parametrize("is_damaged", [False, True])
@@ -79,7 +79,7 @@ def test_games_are_restored_once_from_the_merged_shard_or_else_from_its_parts(so
     assert source.back_up(games_bytes=10**9).copied == 3, "the net, the merged shard and the newest one"
     source.back_up()
     if is_damaged:
-        (source.copies / merged.name).write_bytes(b"")
+        (source.copy_holders / merged.name).write_bytes(b"")
     restore(source.target, NodeFolder(tmp_path / "new"))
     assert count_games(tmp_path / "new") == expected
 

@@ -34,7 +34,7 @@ from p2p.consensus.state_copy import read_state_copy
 from p2p.consensus.watch import WatchFeed, WatchFeedLimits, WatchRequest
 from p2p.consensus.watch_form import RecordBatch, WatchSnapshotChunk, decode_response
 from p2p.consensus.watch_form import encode_response as form_of
-from p2p.membership.voter_view import VoterView
+from p2p.membership.voter_view import VoterMonitor
 from p2p.net.node_calls import CallRefused, Unreachable
 from ringrift_core.errors import StorageError
 
@@ -179,9 +179,9 @@ def test_a_slow_request_does_not_cut_a_follower_off_from_the_only_voter(monkeypa
         async with voters("v1") as group, following(group, replace(TIMING, wait_s=SOON_S)) as follower:
             await caught_up(follower, group)
             await until(lambda: group.at_once == 1)
-            VoterView(None, SimpleNamespace(engine=follower, state=follower.state), None, float).on_leader_unresponsive(
-                "v1"
-            )
+            VoterMonitor(
+                None, SimpleNamespace(engine=follower, state=follower.state), None, float
+            ).on_leader_unresponsive("v1")
             await asyncio.sleep(0.01)
             assert not follower.write_problem
 

@@ -5,26 +5,26 @@ from dataclasses import dataclass, field
 import numpy as np
 
 from p2p.membership.bootstrap import (
-    Adoption,
+    AdoptedClusterId,
     AdoptionSaved,
-    Bootstrap,
+    BootstrapEffect,
+    BootstrapEvent,
     BootstrapInput,
+    BootstrapResult,
+    BootstrapRole,
+    BootstrapTick,
     BootstrapTiming,
-    Effect,
-    Enter,
-    Entry,
-    EntryKind,
-    Event,
-    Heard,
-    Locate,
-    Located,
-    Missed,
+    CheckReachability,
+    ClusterBootstrap,
+    FinishBootstrap,
     NodeInfo,
+    PeerQueryFailed,
+    PeerResponded,
     ProposalReceived,
     QueryPeer,
+    ReachabilityChecked,
     SaveAdoption,
     SendNodeInfo,
-    TimePassed,
 )
 
 TIMING = BootstrapTiming()
@@ -39,8 +39,8 @@ class World:
     rng: np.random.Generator
     loss: float = 0.0
     now: float = 0.0
-    disks: dict[str, Adoption] = field(default_factory=dict)
-    lives: dict[str, Bootstrap] = field(default_factory=dict)
+    disks: dict[str, AdoptedClusterId] = field(default_factory=dict)
+    lives: dict[str, ClusterBootstrap] = field(default_factory=dict)
     members: dict[str, str] = field(default_factory=dict)  # nodes in a cluster
     founded: dict[str, str] = field(default_factory=dict)  # by whom, by id
     founders_list: dict[str, set[str]] = field(default_factory=dict)
@@ -59,19 +59,19 @@ class World:
             new_id=self.rng.bytes(16).hex(),
             jitter=float(self.rng.random()),
         )
-        self.lives[name] = Bootstrap(wish, self.disks.get(name), TIMING)
+        self.lives[name] = ClusterBootstrap(wish, self.disks.get(name), TIMING)
 
     def reach(self, one: str, other: str) -> bool:
         """Whether a message comes through now."""
         apart = self.parts and not any({one, other} <= part for part in self.parts)
         return not apart and self.rng.random() >= self.loss
 
-    def step(self, name: str, event: Event) -> None:
+    def step(self, name: str, event: BootstrapEvent) -> None:
         """Give an event to a node and do what it says."""
         if name in self.lives:
             self.do(name, self.lives[name].step(self.now, event))
 
-    def do(self, name: str, effects: list[Effect]) -> None:
+    def do(self, name: str, effects: list[BootstrapEffect]) -> None:
         life = self.lives[name]
         for effect in effects:
             if self.lives.get(name) is not life:
@@ -90,15 +90,15 @@ class World:
                     self.ask(name, address, adoption)
                 case SendNodeInfo(ticket, card):
                     self.responses[ticket] = card
-                case Locate():
-                    self.step(name, Located(name not in self.hidden))
-                case Enter(entry):
+                case CheckReachability():
+                    self.step(name, ReachabilityChecked(name not in self.hidden))
+                case FinishBootstrap(entry):
                     self.enter(name, entry)
 
     responses: dict[int, NodeInfo] = field(default_factory=dict)
     tickets: int = 0
 
-    def ask(self, name: str, at: str, adoption: Adoption | None) -> None:
+    def ask(self, name: str, at: str, adoption: AdoptedClusterId | None) -> None:
         address = at.removesuffix(":1")
         asks = address != name and address not in self.hidden and self.reach(name, address)
         card = self.card(name, address, adoption) if asks else None
@@ -108,11 +108,11 @@ class World:
             ids = (card.cluster_id, card.adopted and card.adopted.cluster_id)
             self.told.setdefault(address, set()).update(it for it in ids if it)
         if card is None or not (address == name or self.reach(address, name)):
-            self.step(name, Missed(at, "silent"))
+            self.step(name, PeerQueryFailed(at, "silent"))
         else:
-            self.step(name, Heard(at, card))
+            self.step(name, PeerResponded(at, card))
 
-    def card(self, name: str, address: str, adoption: Adoption | None) -> NodeInfo | None:
+    def card(self, name: str, address: str, adoption: AdoptedClusterId | None) -> NodeInfo | None:
         """What the node at an address answers to another one."""
         if address in self.members:
             return NodeInfo(
@@ -127,9 +127,9 @@ class World:
         self.step(address, ProposalReceived(adoption, ticket, f"{name}:1"))
         return self.responses.pop(ticket, None)
 
-    def enter(self, name: str, entry: Entry) -> None:
+    def enter(self, name: str, entry: BootstrapResult) -> None:
         del self.lives[name]
-        if entry.kind is EntryKind.FOUNDER:
+        if entry.kind is BootstrapRole.FOUNDER:
             if self.rng.random() < self.crash:
                 return  # before its log was written
             assert self.founded.setdefault(entry.cluster_id, name) == name, "founded by two"
@@ -150,7 +150,7 @@ class World:
                     continue
                 if name not in self.lives and self.rng.random() < restarts:
                     self.start(name)
-                self.step(name, TimePassed())
+                self.step(name, BootstrapTick())
 
     def check(self) -> None:
         """What must hold, whatever was lost."""

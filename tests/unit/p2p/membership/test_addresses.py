@@ -3,7 +3,7 @@
 import pytest
 
 from config.node_section import NodeSettings, default_node_id
-from p2p.membership.addresses import names_of, own_addresses, published, raft_address
+from p2p.membership.addresses import advertised_addresses, candidate_addresses, own_addresses, own_raft_address
 
 IP, OTHER = "198.51.100.11:8770", "10.0.0.1:8770"
 
@@ -29,15 +29,15 @@ def test_a_record_names_what_was_chosen_and_where_others_have_reached_the_node(
     said: dict[str, object], reached: tuple[str, ...] | None, addresses: tuple[str, ...], raft: str
 ):
     node = NodeSettings.model_validate(said)
-    assert published(node, reached) == addresses
-    assert raft_address(node, addresses) == raft
+    assert advertised_addresses(node, reached) == addresses
+    assert own_raft_address(node, addresses) == raft
 
 
 def test_a_node_names_the_entries_of_its_list_that_lead_to_itself():
     node = NodeSettings(host="0.0.0.0", node_id="gpu-1", peers=("gpu-1:8770", IP, "gpu-2:8770"))
-    assert names_of(node, ()) == ("gpu-1:8770",)
-    assert names_of(node, {IP}) == ("gpu-1:8770", IP)
-    assert names_of(node.model_copy(update={"advertise": "x:1"}), ()) == ("x:1", "gpu-1:8770")
+    assert candidate_addresses(node, ()) == ("gpu-1:8770",)
+    assert candidate_addresses(node, {IP}) == ("gpu-1:8770", IP)
+    assert candidate_addresses(node.model_copy(update={"advertise": "x:1"}), ()) == ("x:1", "gpu-1:8770")
 
 
 @pytest.mark.parametrize(
@@ -55,11 +55,11 @@ def test_a_rented_container_has_the_others_try_what_its_provider_says(
     for name, value in variables.items():
         monkeypatch.setenv(name, value)
     node = NodeSettings(host="0.0.0.0", node_id="gpu-1", peers=("198.51.100.7:33526",))
-    assert names_of(node, ()) == (() if address is None else (address,))
-    assert published(node, None) == (address or f"{default_node_id()}:8770",)
-    assert published(node, ()) == ()
+    assert candidate_addresses(node, ()) == (() if address is None else (address,))
+    assert advertised_addresses(node, None) == (address or f"{default_node_id()}:8770",)
+    assert advertised_addresses(node, ()) == ()
     assert (address in own_addresses(node)) == (address is not None)
 
 
 def test_a_non_voter_has_no_raft_address():
-    assert [raft_address(NodeSettings(non_voter=non_voter), (IP,)) for non_voter in (False, True)] == [IP, ""]
+    assert [own_raft_address(NodeSettings(non_voter=non_voter), (IP,)) for non_voter in (False, True)] == [IP, ""]

@@ -4,7 +4,7 @@ import asyncio
 from types import SimpleNamespace
 
 from managers.state.commands import FoundCluster, Join, Leave
-from p2p.membership.admin_token import AdminToken
+from p2p.membership.admin_token import AdminTokenSync
 from p2p.net.cluster_tokens import ClusterTokens
 from p2p.net.credentials import Credentials, Token
 from p2p.net.principals import Principal
@@ -34,7 +34,7 @@ class Cluster(Commanded):
             return self.submit(body, client=node)
 
         local = StandIn(self, node, write=write, leads=self.leader == node)
-        await AdminToken(local, SimpleNamespace(is_voter=True), self.tokens(node, own)).check()
+        await AdminTokenSync(local, SimpleNamespace(is_voter=True), self.tokens(node, own)).sync_token()
 
     async def obeys(self, node: str, own: str | None, *shown: str | None) -> list[bool]:
         """Whether a leader takes orders with these tokens."""

@@ -8,8 +8,8 @@ import pytest
 
 from managers.cluster.versions import OWN_VERSIONS, PROTOCOL
 from managers.state.commands import FoundCluster, Join, SetVoters
-from p2p.membership.admission import SITE, AdmissionRefused, Admitted, JoinRequest, sealed
-from p2p.membership.bootstrap import Contact
+from p2p.membership.admission import PEER_RATE, JoinRefusedError, JoinRequest, JoinResponse, sign_join_request
+from p2p.membership.bootstrap import NodeContact
 from p2p.net.node_key import NodeKey
 from p2p.net.refusal import Refusal
 from tests.admitting import admission_of
@@ -52,14 +52,14 @@ class Cluster:
         self, body: Join | None = None, *, key: NodeKey = KEY, audience: str = "v", at: float = WALL
     ) -> JoinRequest:
         self.nonces += 1
-        return sealed(body or record(), audience, key, now=at, nonce=self.nonces.to_bytes(12, "big"))
+        return sign_join_request(body or record(), audience, key, now=at, nonce=self.nonces.to_bytes(12, "big"))
 
-    def admit(self, form: JoinRequest | None = None, address: str = "10.0.0.1") -> Admitted:
+    def admit(self, form: JoinRequest | None = None, address: str = "10.0.0.1") -> JoinResponse:
         return asyncio.run(self.admission.admit(form or self.wish(), address))
 
     def refused(self, form: JoinRequest, address: str = "10.0.0.1") -> Refusal:
         before = self.commanded.state.members
-        with pytest.raises(AdmissionRefused) as caught:
+        with pytest.raises(JoinRefusedError) as caught:
             self.admit(form, address)
         assert self.commanded.state.members == before
         return caught.value.refusal
@@ -82,7 +82,7 @@ def test_a_card_names_the_voters():
     cluster.commanded.do(SetVoters(voters=("v",)))
     cluster.admit()
     card = cluster.admission.node_info()
-    assert (card.node, card.cluster_id, card.contacts) == ("v", "c" * 32, (Contact(node="v", address="v:8770"),))
+    assert (card.node, card.cluster_id, card.contacts) == ("v", "c" * 32, (NodeContact(node="v", address="v:8770"),))
 
 
 def test_other_rules_are_let_in_and_told():
@@ -142,7 +142,7 @@ def test_who_does_not_vote_lets_nobody_in():
 
 def test_wishes_of_one_peer_are_bounded():
     cluster = Cluster()
-    for number in range(int(SITE.burst)):
+    for number in range(int(PEER_RATE.burst)):
         cluster.admit(cluster.wish(record(session=number + 1)))
     assert cluster.refused(cluster.wish(record(session=99))).code == "too_many_wishes"
     assert cluster.admit(cluster.wish(record(session=99)), "10.0.0.2").session == 99

@@ -12,7 +12,7 @@ from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
 from managers.state.cluster_state import ClusterState
-from p2p.membership.adoption import FACT
+from p2p.membership.adoption import CLUSTER_ID_FACT
 from p2p.net.node_key import node_key
 from p2p.node.data_folder import opened_state
 from p2p.node.orchestrator import whole_node
@@ -55,7 +55,7 @@ def facts(folder: Path, change: dict[str, str | None] | None = None) -> dict[str
 def test_a_node_founds_its_cluster_once_and_keeps_its_key(tmp_path: Path):
     first, second = life(tmp_path), life(tmp_path)
     assert len(first.cluster_id) == 32
-    assert second.cluster_id == first.cluster_id == facts(tmp_path)[FACT]
+    assert second.cluster_id == first.cluster_id == facts(tmp_path)[CLUSTER_ID_FACT]
     keys = [it.members["here"].public_key for it in (first, second)]
     assert keys == [node_key(tmp_path).text] * 2
     assert life(tmp_path / "another").cluster_id != first.cluster_id
@@ -63,13 +63,13 @@ def test_a_node_founds_its_cluster_once_and_keeps_its_key(tmp_path: Path):
 
 def test_an_id_that_was_founded_before_a_crash_is_kept_at_the_next_start(tmp_path: Path):
     founded = life(tmp_path).cluster_id
-    facts(tmp_path, {FACT: None})
-    assert life(tmp_path).cluster_id == founded == facts(tmp_path)[FACT]
+    facts(tmp_path, {CLUSTER_ID_FACT: None})
+    assert life(tmp_path).cluster_id == founded == facts(tmp_path)[CLUSTER_ID_FACT]
 
 
 def test_a_node_whose_log_is_of_another_cluster_refuses_and_writes_nothing(tmp_path: Path):
     founded = life(tmp_path)
-    facts(tmp_path, {FACT: "d" * 32})
+    facts(tmp_path, {CLUSTER_ID_FACT: "d" * 32})
     before = recovered(tmp_path)
     with pytest.raises(StorageError) as refused:
         life(tmp_path)

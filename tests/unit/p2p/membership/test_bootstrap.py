@@ -7,47 +7,47 @@ from hypothesis import strategies as st
 
 from p2p.membership.bootstrap import (
     NOBODY_REACHED,
-    Adoption,
+    AdoptedClusterId,
     AdoptionSaved,
-    Bootstrap,
     BootstrapInput,
-    Contact,
-    Enter,
-    Entry,
-    EntryKind,
-    Heard,
-    Locate,
-    Located,
-    Missed,
+    BootstrapResult,
+    BootstrapRole,
+    BootstrapTick,
+    CheckReachability,
+    ClusterBootstrap,
+    FinishBootstrap,
+    NodeContact,
     NodeInfo,
+    PeerQueryFailed,
+    PeerResponded,
     ProposalReceived,
     QueryPeer,
+    ReachabilityChecked,
     SaveAdoption,
     SendNodeInfo,
-    TimePassed,
-    expected,
+    bootstrap_quorum,
 )
 from tests.unit.p2p.membership.bootstrap_world import World
 
 NAMES = ("a", "b", "c", "d", "e")
-X, Y = Adoption(cluster_id="1" * 32, proposer="p"), Adoption(cluster_id="2" * 32, proposer="q")
+X, Y = AdoptedClusterId(cluster_id="1" * 32, proposer="p"), AdoptedClusterId(cluster_id="2" * 32, proposer="q")
 LIFE = "f" * 16
 
 
 def world(names: tuple[str, ...] = NAMES, seed: int = 0, *, loss: float = 0.0, crash: float = 0.0) -> World:
-    number, rng = expected(len(names) - 1, None), np.random.default_rng(seed)
+    number, rng = bootstrap_quorum(len(names) - 1, None), np.random.default_rng(seed)
     made = World(dict.fromkeys(names, names), dict.fromkeys(names, number), rng, loss=loss, crash=crash)
     for name in names:
         made.start(name)
     return made
 
 
-def blank(*peers: str, node: str = "b", expect: int = 2, adopted: Adoption | None = None) -> Bootstrap:
-    return Bootstrap(BootstrapInput(node, "0" * 16, peers, expect, "9" * 32, 0.0), adopted, reached=True)
+def blank(*peers: str, node: str = "b", expect: int = 2, adopted: AdoptedClusterId | None = None) -> ClusterBootstrap:
+    return ClusterBootstrap(BootstrapInput(node, "0" * 16, peers, expect, "9" * 32, 0.0), adopted, reached=True)
 
 
-def heard(node: str, adopted: Adoption | None = None, cluster: str | None = None) -> Heard:
-    return Heard(f"{node}:1", NodeInfo(node=node, life=LIFE, adopted=adopted, cluster_id=cluster))
+def heard(node: str, adopted: AdoptedClusterId | None = None, cluster: str | None = None) -> PeerResponded:
+    return PeerResponded(f"{node}:1", NodeInfo(node=node, life=LIFE, adopted=adopted, cluster_id=cluster))
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -109,7 +109,7 @@ def test_no_list_ever_agrees_on_two_clusters_and_no_node_answers_two_that_are_fo
     seed: int, loss: float, crash: float, cuts: list[list[set[str]]], lists: dict[str, set[str]], hidden: frozenset[str]
 ):
     peers = {name: tuple(sorted(found - {name})) for name, found in lists.items()}
-    expect = {name: expected(len(found), None) for name, found in peers.items()}
+    expect = {name: bootstrap_quorum(len(found), None) for name, found in peers.items()}
     made = World(peers, expect, np.random.default_rng(seed), loss=loss, crash=crash, hidden=hidden)
     for parts in [*cuts, []]:
         made.parts = parts
@@ -149,18 +149,21 @@ def test_when_the_faults_end_all_come_in_without_a_person(
     assert set(made.members) == set(NAMES)
 
 
-OWN = Adoption(cluster_id="9" * 32, proposer="b")
+OWN = AdoptedClusterId(cluster_id="9" * 32, proposer="b")
 
 
 def test_a_proposer_gives_its_id_up_for_a_cluster_that_there_is():
     node = blank("a:1", adopted=OWN)
-    kept = Adoption(cluster_id="1" * 32, proposer="a")
+    kept = AdoptedClusterId(cluster_id="1" * 32, proposer="a")
     assert node.step(0.0, heard("a", cluster="1" * 32)) == [SaveAdoption(kept)]
-    assert isinstance(node.step(0.1, AdoptionSaved(kept))[0], Enter)
+    assert isinstance(node.step(0.1, AdoptionSaved(kept))[0], FinishBootstrap)
 
 
 def test_of_two_proposers_the_one_with_the_larger_name_gives_up():
-    smaller, larger = Adoption(cluster_id="1" * 32, proposer="a"), Adoption(cluster_id="2" * 32, proposer="c")
+    smaller, larger = (
+        AdoptedClusterId(cluster_id="1" * 32, proposer="a"),
+        AdoptedClusterId(cluster_id="2" * 32, proposer="c"),
+    )
     assert blank("a:1", expect=3, adopted=OWN).step(0.0, heard("a", smaller)) == [SaveAdoption(smaller)]
     assert not [
         it for it in blank("c:1", expect=3, adopted=OWN).step(0.0, heard("c", larger)) if isinstance(it, SaveAdoption)
@@ -168,26 +171,28 @@ def test_of_two_proposers_the_one_with_the_larger_name_gives_up():
 
 
 def test_an_id_that_is_founded_with_this_answer_is_not_given_up():
-    smaller = Adoption(cluster_id="1" * 32, proposer="a")
+    smaller = AdoptedClusterId(cluster_id="1" * 32, proposer="a")
     node = blank("a:1", "d:1", expect=2, adopted=OWN)
-    assert node.step(0.0, heard("d", OWN)) == [Enter(Entry(EntryKind.FOUNDER, "9" * 32))]
+    assert node.step(0.0, heard("d", OWN)) == [FinishBootstrap(BootstrapResult(BootstrapRole.FOUNDER, "9" * 32))]
     assert not [it for it in node.step(0.1, heard("a", smaller)) if isinstance(it, SaveAdoption)]
 
 
 def test_whoever_adopted_an_id_that_its_proposer_gave_up_is_free():
-    other = Adoption(cluster_id="3" * 32, proposer="a")
+    other = AdoptedClusterId(cluster_id="3" * 32, proposer="a")
     node = blank("p:1", adopted=X)
     assert node.step(0.0, heard("p", other)) == [SaveAdoption(other)]
     joins = blank("p:1", adopted=X)
-    assert joins.step(0.0, heard("p", cluster="3" * 32)) == [SaveAdoption(Adoption(cluster_id="3" * 32, proposer="p"))]
+    assert joins.step(0.0, heard("p", cluster="3" * 32)) == [
+        SaveAdoption(AdoptedClusterId(cluster_id="3" * 32, proposer="p"))
+    ]
     silent = blank("p:1", "a:1", adopted=X)
     assert not [it for it in silent.step(0.0, heard("a", cluster="3" * 32)) if isinstance(it, SaveAdoption)]
 
 
 def test_who_has_not_heard_all_its_peers_waits_before_it_proposes():
     node = blank("c:1", "a:1")
-    node.step(0.0, TimePassed())
-    node.step(0.1, Missed("a:1", "down"))
+    node.step(0.0, BootstrapTick())
+    node.step(0.1, PeerQueryFailed("a:1", "down"))
     assert not [it for it in node.step(0.2, heard("c")) if isinstance(it, SaveAdoption)]
     node.step(4.0, heard("c"))
     assert [it for it in node.step(5.3, heard("c")) if isinstance(it, SaveAdoption)]
@@ -195,10 +200,12 @@ def test_who_has_not_heard_all_its_peers_waits_before_it_proposes():
 
 def test_alone_a_node_founds_at_once_after_its_id_is_kept():
     node = blank(expect=1)
-    assert node.step(0.0, TimePassed()) == [SaveAdoption(Adoption(cluster_id="9" * 32, proposer="b"))]
-    assert node.step(0.0, TimePassed()) == []
-    adoption = Adoption(cluster_id="9" * 32, proposer="b")
-    assert node.step(0.0, AdoptionSaved(adoption)) == [Enter(Entry(EntryKind.FOUNDER, "9" * 32))]
+    assert node.step(0.0, BootstrapTick()) == [SaveAdoption(AdoptedClusterId(cluster_id="9" * 32, proposer="b"))]
+    assert node.step(0.0, BootstrapTick()) == []
+    adoption = AdoptedClusterId(cluster_id="9" * 32, proposer="b")
+    assert node.step(0.0, AdoptionSaved(adoption)) == [
+        FinishBootstrap(BootstrapResult(BootstrapRole.FOUNDER, "9" * 32))
+    ]
 
 
 def test_an_id_is_kept_before_it_is_answered_and_the_second_one_is_not_taken():
@@ -215,12 +222,14 @@ def test_an_id_is_kept_before_it_is_answered_and_the_second_one_is_not_taken():
 
 def test_a_cluster_that_a_peer_is_in_is_joined_and_not_another_one_founded():
     node = blank("a:1", "c:1")
-    node.step(0.0, TimePassed())
-    node.step(0.1, Missed("c:1", "down"))
-    kept = Adoption(cluster_id="1" * 32, proposer="a")
+    node.step(0.0, BootstrapTick())
+    node.step(0.1, PeerQueryFailed("c:1", "down"))
+    kept = AdoptedClusterId(cluster_id="1" * 32, proposer="a")
     assert node.step(0.2, heard("a", cluster="1" * 32)) == [SaveAdoption(kept)]
-    contact = Contact(node="a", address="a:1")
-    assert node.step(0.3, AdoptionSaved(kept)) == [Enter(Entry(EntryKind.FOLLOWER, "1" * 32, (contact,)))]
+    contact = NodeContact(node="a", address="a:1")
+    assert node.step(0.3, AdoptionSaved(kept)) == [
+        FinishBootstrap(BootstrapResult(BootstrapRole.FOLLOWER, "1" * 32, (contact,)))
+    ]
 
 
 def test_two_clusters_or_another_one_than_was_adopted_are_for_a_person():
@@ -236,71 +245,73 @@ def test_two_clusters_or_another_one_than_was_adopted_are_for_a_person():
 
 
 def test_a_node_that_nobody_reaches_proposes_in_the_name_of_a_peer_and_tells_it():
-    node = Bootstrap(BootstrapInput("b", "0" * 16, ("c:1", "d:1"), 2, "9" * 32, 0.0), None)
+    node = ClusterBootstrap(BootstrapInput("b", "0" * 16, ("c:1", "d:1"), 2, "9" * 32, 0.0), None)
     node.step(0.0, heard("d"))
-    assert node.step(0.1, heard("c")) == [Locate()]
-    assert not [it for it in node.step(0.2, TimePassed()) if not isinstance(it, QueryPeer)], "it is tried once"
-    theirs = Adoption(cluster_id="9" * 32, proposer="c")
-    assert node.step(0.3, Located(reached=False)) == [SaveAdoption(theirs)]
+    assert node.step(0.1, heard("c")) == [CheckReachability()]
+    assert not [it for it in node.step(0.2, BootstrapTick()) if not isinstance(it, QueryPeer)], "it is tried once"
+    theirs = AdoptedClusterId(cluster_id="9" * 32, proposer="c")
+    assert node.step(0.3, ReachabilityChecked(reached=False)) == [SaveAdoption(theirs)]
     node.step(0.4, AdoptionSaved(theirs))
-    assert node.step(2.0, TimePassed()) == [QueryPeer("c:1", theirs), QueryPeer("d:1")]
+    assert node.step(2.0, BootstrapTick()) == [QueryPeer("c:1", theirs), QueryPeer("d:1")]
 
 
 def test_who_asks_for_the_proposed_id_counts_although_it_is_not_reached():
     node = blank("a:1")
-    theirs = Adoption(cluster_id="1" * 32, proposer="b")
+    theirs = AdoptedClusterId(cluster_id="1" * 32, proposer="b")
     assert node.step(0.0, ProposalReceived(theirs, 1, "a:1")) == [SaveAdoption(theirs)]
-    assert not [it for it in node.step(0.1, AdoptionSaved(theirs)) if isinstance(it, Enter)]
+    assert not [it for it in node.step(0.1, AdoptionSaved(theirs)) if isinstance(it, FinishBootstrap)]
     for address in ("", "x:1"):
-        assert not [it for it in node.step(1.0, ProposalReceived(theirs, 2, address)) if isinstance(it, Enter)], (
-            "not in the list"
-        )
-    assert node.step(1.1, ProposalReceived(theirs, 3, "a:1"))[-1] == Enter(Entry(EntryKind.FOUNDER, "1" * 32))
+        assert not [
+            it for it in node.step(1.0, ProposalReceived(theirs, 2, address)) if isinstance(it, FinishBootstrap)
+        ], "not in the list"
+    assert node.step(1.1, ProposalReceived(theirs, 3, "a:1"))[-1] == FinishBootstrap(
+        BootstrapResult(BootstrapRole.FOUNDER, "1" * 32)
+    )
 
 
 def test_nobody_proposes_before_every_peer_has_answered_or_was_missed():
     node = blank("c:1", "d:1")
-    node.step(0.0, TimePassed())
+    node.step(0.0, BootstrapTick())
     assert not [it for it in node.step(0.1, heard("c")) if isinstance(it, SaveAdoption)]
     assert [it for it in node.step(0.2, heard("d")) if isinstance(it, SaveAdoption)]
 
 
 def test_what_is_waited_for_is_said():
     node = blank("c:1", expect=2)
-    node.step(0.0, TimePassed())
-    node.step(0.1, Missed("c:1", "c:1 is down"))
+    node.step(0.0, BootstrapTick())
+    node.step(0.1, PeerQueryFailed("c:1", "c:1 is down"))
     found = "for 2 nodes that are not in a cluster yet; found 1: b"
     assert node.waits_for == f"{found}; {NOBODY_REACHED}; not reached: c:1 is down"
     node = blank("c:1", "d:1", expect=3)
-    node.step(0.0, TimePassed())
+    node.step(0.0, BootstrapTick())
     node.step(0.1, heard("d"))
-    node.step(0.2, Missed("c:1", "c:1 is down"))
+    node.step(0.2, PeerQueryFailed("c:1", "c:1 is down"))
     assert node.waits_for.endswith("found 2: b, d; not reached: c:1 is down")
     waiting = blank("c:1", adopted=X)
-    waiting.step(0.0, TimePassed())
+    waiting.step(0.0, BootstrapTick())
     assert "for p to create the cluster 1111" in waiting.waits_for
     assert "voters forget-id" in waiting.waits_for
 
 
 def test_a_node_of_the_same_name_is_found_out_and_counts_for_nobody():
     node = blank("x:1", expect=2)
-    node.step(0.0, TimePassed())
+    node.step(0.0, BootstrapTick())
     assert not [
-        it for it in node.step(0.1, Heard("x:1", NodeInfo(node="b", life=LIFE))) if isinstance(it, SaveAdoption)
+        it for it in node.step(0.1, PeerResponded("x:1", NodeInfo(node="b", life=LIFE))) if isinstance(it, SaveAdoption)
     ]
-    assert node.namesake == "x:1"
-    assert blank("b:1").namesake is None
+    assert node.name_conflict_address == "x:1"
+    assert blank("b:1").name_conflict_address is None
 
 
 def test_a_node_that_finds_itself_in_the_list_does_not_count_itself_twice():
-    node = Bootstrap(BootstrapInput("b", "0" * 16, ("a:1", "b:1", "c:1"), None, "9" * 32, 0.0, ("d:1",)), None)
-    assert node.expect == 3
+    node = ClusterBootstrap(BootstrapInput("b", "0" * 16, ("a:1", "b:1", "c:1"), None, "9" * 32, 0.0, ("d:1",)), None)
+    assert node.quorum == 3
     node.step(0.0, heard("a"))
-    assert node.expect == 3
-    node.step(0.1, Heard("b:1", node.node_info))
-    assert (node.expect, node.own, node.answering) == (2, {"b:1"}, ("a:1",))
-    node.step(0.2, Missed("c:1", "down"))
-    node.step(0.2, Missed("d:1", "down"))
+    assert node.quorum == 3
+    node.step(0.1, PeerResponded("b:1", node.node_info))
+    assert (node.quorum, node.own, node.responsive_peers) == (2, {"b:1"}, ("a:1",))
+    node.step(0.2, PeerQueryFailed("c:1", "down"))
+    node.step(0.2, PeerQueryFailed("d:1", "down"))
     assert "b:1" not in [it.address for it in node.step(9.0, heard("a")) if isinstance(it, QueryPeer)]
 
 
@@ -308,17 +319,17 @@ def test_a_node_that_finds_itself_in_the_list_does_not_count_itself_twice():
     ("peers", "said", "nodes"), [(0, None, 1), (1, None, 2), (2, None, 2), (4, None, 3), (4, 1, 1)]
 )
 def test_a_majority_of_the_list_and_this_node_is_expected(peers: int, said: int | None, nodes: int):
-    assert expected(peers, said) == nodes
+    assert bootstrap_quorum(peers, said) == nodes
 
 
 def test_a_node_that_expects_zero_joins_a_cluster_but_never_helps_to_found_one():
     worker = blank("p:1", "q:1", node="a", expect=0)
-    events = (heard("p"), heard("q"), ProposalReceived(X, 1), TimePassed())
+    events = (heard("p"), heard("q"), ProposalReceived(X, 1), BootstrapTick())
     effects = [effect for second in range(60) for event in events for effect in worker.step(second, event)]
     assert {type(effect) for effect in effects} == {QueryPeer, SendNodeInfo}
     assert worker.step(60, heard("p", cluster=X.cluster_id)) == [SaveAdoption(X)]
     worker.step(60, AdoptionSaved(X))
-    assert worker.entered.kind is EntryKind.FOLLOWER
+    assert worker.result.kind is BootstrapRole.FOLLOWER
 
 
 @pytest.mark.parametrize("seed", range(10))

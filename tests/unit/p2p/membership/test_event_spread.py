@@ -10,7 +10,7 @@ import pytest
 from managers.events.event_router import EventRouter
 from managers.events.events import make_event
 from managers.state.ports import BusyError
-from p2p.membership.event_seal import EventSeal, SharedEvent
+from p2p.membership.event_seal import BroadcastEvent, EventSigner
 from p2p.membership.event_spread import EVENTS_PER_NODE_MAX, EventBroadcaster
 from p2p.net.node_calls import Unreachable
 from ringrift_core.errors import RulesError
@@ -26,9 +26,9 @@ class Receiver:
         self.mesh = Mesh()
         self.mesh.join("a", "b", "c")
         self.router = EventRouter("c", "1", lambda: WALL)
-        self.old: dict[str, SharedEvent] = {}  # what nodes of an earlier version have published
+        self.old: dict[str, BroadcastEvent] = {}  # what nodes of an earlier version have published
         self.spread = EventBroadcaster(
-            self.router, self, SimpleNamespace(peers=tuple), self.mesh, self.seal("c"), lambda: WALL
+            self.router, self, SimpleNamespace(connected_peers=tuple), self.mesh, self.seal("c"), lambda: WALL
         )  # type: ignore[arg-type]
 
     async def request(self, node: str, method: str, path: str, body: bytes = b"", **_: float) -> bytes:
@@ -38,13 +38,13 @@ class Receiver:
         row = {"seq": 1, "type": it.type, "timestamp": it.at, "source": it.source, "payload": it.payload}
         return json.dumps({"events": [row | {"event_id": it.event_id}], "next": "1", "gap": False}).encode()
 
-    def seal(self, node: str) -> EventSeal:
-        return EventSeal(node, key_of(node), self.mesh)
+    def seal(self, node: str) -> EventSigner:
+        return EventSigner(node, key_of(node), self.mesh)
 
-    def event(self, node: str, number: int = 1, *, source: str = "", at: float = WALL) -> SharedEvent:
+    def event(self, node: str, number: int = 1, *, source: str = "", at: float = WALL) -> BroadcastEvent:
         """What a node sends that has published an event."""
         event = make_event("LOOP_HALTED", {"reason": "a test", "by": node}, source or node, at)
-        return self.seal(node).seal(event.model_copy(update={"event_id": f"{node}/1700000000000/{number}"}))
+        return self.seal(node).sign_event(event.model_copy(update={"event_id": f"{node}/1700000000000/{number}"}))
 
     @property
     def got(self) -> list[str]:
@@ -58,16 +58,16 @@ def run(test: Callable[[Receiver], Awaitable[None]]) -> None:
     asyncio.run(body())
 
 
-def unsigned(event: SharedEvent) -> SharedEvent:
+def unsigned(event: BroadcastEvent) -> BroadcastEvent:
     """As a node of an earlier version sends it."""
-    return event.model_copy(update={"event_id": event.plain_id})
+    return event.model_copy(update={"event_id": event.unsigned_id})
 
 
 def test_an_event_comes_from_whoever_has_signed_it_through_whomever():
     async def test(c: Receiver) -> None:
         event = c.event("a", source="my-script")
         for sender in ("b", "a"):
-            await c.spread.take(sender, event)
+            await c.spread.handle_remote_event(sender, event)
         assert c.got == ["a/1700000000000/1"]
         (entry,) = c.router.journal.latest(9)
         assert (entry.event.source, entry.row.text) == ("my-script", "a reports: a halted all jobs: a test.")
@@ -89,7 +89,7 @@ def test_nobody_speaks_in_the_name_of_another_or_for_another_time():
         ]
         for event in forged:
             with pytest.raises(RulesError):
-                await c.spread.take("b", event)
+                await c.spread.handle_remote_event("b", event)
         assert c.got == []
 
     run(test)
@@ -103,10 +103,10 @@ def test_no_event_has_a_date_that_pages_cannot_show():
 def test_events_of_nodes_of_an_earlier_version_arrive():
     async def test(c: Receiver) -> None:
         first, second = unsigned(c.event("a", 1)), unsigned(c.event("a", 2))
-        await c.spread.take("a", first)
+        await c.spread.handle_remote_event("a", first)
         c.old["a"] = second
         changed = second.model_copy(update={"payload": {"reason": "b has changed it"}})
-        await c.spread.take("b", changed)
+        await c.spread.handle_remote_event("b", changed)
         assert c.got == [first.event_id, second.event_id]
         assert c.router.get_recent_events()[1].payload["reason"] == "a test"
 
@@ -115,15 +115,15 @@ def test_events_of_nodes_of_an_earlier_version_arrive():
 
 def test_a_node_that_publishes_endlessly_does_not_displace_the_others():
     async def test(c: Receiver) -> None:
-        await c.spread.take("a", c.event("a"))
+        await c.spread.handle_remote_event("a", c.event("a"))
         refused = 0
         for number in range(3 * EVENTS_PER_NODE_MAX):
             try:
-                await c.spread.take("b", c.event("b", number))
+                await c.spread.handle_remote_event("b", c.event("b", number))
             except BusyError:
                 refused += 1
         assert refused
-        await c.spread.take("a", c.event("a", 2))
+        await c.spread.handle_remote_event("a", c.event("a", 2))
         assert len(c.got) <= EVENTS_PER_NODE_MAX + 2
         assert [it for it in c.got if it.startswith("a/")] == ["a/1700000000000/1", "a/1700000000000/2"]
 

@@ -10,13 +10,13 @@ from typer.testing import CliRunner, Result
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
 from p2p.cli.node import app
-from p2p.membership.adoption import FACT
-from p2p.membership.bootstrap import Adoption
-from p2p.membership.forgetting import adopted
+from p2p.membership.adoption import CLUSTER_ID_FACT
+from p2p.membership.bootstrap import AdoptedClusterId
+from p2p.membership.forgetting import lock_pending_adoption
 from p2p.membership.kept import save_adoption
 from ringrift_core.errors import RingriftError
 
-ADOPTION = Adoption(cluster_id="d" * 32, proposer="p")
+ADOPTION = AdoptedClusterId(cluster_id="d" * 32, proposer="p")
 
 
 def with_id(root: Path, **facts: str) -> NodeFolder:
@@ -36,8 +36,8 @@ def typed(root: Path, *options: str, text: str | None = None) -> Result:
     return CliRunner().invoke(app, ["voters", "forget-id", "--data-dir", str(root), *options], input=text)
 
 
-def known(root: Path) -> Adoption | None:
-    with adopted(root) as found:
+def known(root: Path) -> AdoptedClusterId | None:
+    with lock_pending_adoption(root) as found:
         return None if found is None else found.adoption
 
 
@@ -73,7 +73,7 @@ def test_where_there_is_a_log_or_was_one_it_stays(tmp_path: Path):
 
 
 def test_where_the_log_is_lost_it_stays(tmp_path: Path):
-    with_id(tmp_path, **{FACT: "d" * 32})
+    with_id(tmp_path, **{CLUSTER_ID_FACT: "d" * 32})
     with pytest.raises(RingriftError, match="its id cannot be forgotten"):
         known(tmp_path)
 

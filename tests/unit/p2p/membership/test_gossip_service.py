@@ -13,7 +13,7 @@ from managers.state.commands import Leave
 from p2p.api.gossip_api import gossip_handlers
 from p2p.gossip.member import MemberHealth, NodeMetadata
 from p2p.gossip.profile import LAN
-from p2p.membership.event_seal import EventSeal
+from p2p.membership.event_seal import EventSigner
 from p2p.membership.event_spread import EventBroadcaster
 from p2p.membership.gossip_service import GossipService, dial_probability
 from tests import waiting
@@ -37,7 +37,7 @@ class Node:
             identity = NodeIdentity(self.name, 1)
             self.gossip = GossipService(identity, key_of(self.name), self.mesh, calls, QUICK)
             self.router = EventRouter(self.name, "1", lambda: 1.0)
-            seal = EventSeal(self.name, key_of(self.name), self.mesh)
+            seal = EventSigner(self.name, key_of(self.name), self.mesh)
             spread = EventBroadcaster(self.router, calls, self.gossip, self.mesh, seal, lambda: 1.0)
             async with self.router, self.mesh.serving(self.name, gossip_handlers(self.gossip, spread)):
                 self.begin()
@@ -84,7 +84,7 @@ def run(test: Callable[[Node, list[Node]], Awaitable[None]]) -> None:
 
 def test_members_find_each_other_and_hear_what_is_new():
     async def test(one: Node, others: list[Node]) -> None:
-        assert all(it.gossip.addresses_of("a") == ("a:8770",) for it in others)
+        assert all(it.gossip.get_addresses("a") == ("a:8770",) for it in others)
         one.about = replace(one.about, health=MemberHealth.DEGRADED, cause="paused")
         await until(lambda: all(it.gossip.observations()["a"].health_text == "degraded: paused" for it in others))
 
@@ -125,9 +125,9 @@ def test_an_event_that_a_program_publishes_reaches_subscribers_on_all_nodes_once
 
 def test_who_is_removed_is_left_by_all():
     async def test(one: Node, others: list[Node]) -> None:
-        assert one.gossip.peers()
+        assert one.gossip.connected_peers()
         one.mesh.cluster.do(Leave(node="a"))
-        await until(lambda: not any("a" in it.gossip.peers() for it in others))
+        await until(lambda: not any("a" in it.gossip.connected_peers() for it in others))
 
     run(test)
 
@@ -145,7 +145,7 @@ def test_a_service_that_ends_says_so_and_may_begin_again():
 
 def test_a_node_that_answers_no_more_is_not_heard():
     async def test(one: Node, others: list[Node]) -> None:
-        one.gossip._carry_out = one.gossip._receive = lambda *_: None
+        one.gossip._execute_effect = one.gossip._on_frame = lambda *_: None
         await until(lambda: all("a" not in it.heard for it in others))
 
     run(test)

@@ -22,7 +22,7 @@ from managers.state.machine import StateMachine
 from managers.state.members import LEADER
 from managers.state.settings import ClusterSettings
 from p2p.api.heartbeat_api import heartbeat_handlers
-from p2p.membership.heartbeat import BAD_BODY, PATH, Clocks, Heartbeat, HeartbeatResponse, HeartbeatTimes
+from p2p.membership.heartbeat import BAD_BODY, PATH, Clocks, HeartbeatResponse, HeartbeatSender, HeartbeatTimes
 from p2p.net.node_calls import CallRefused, Unreachable
 from tests.lone_node import StandIn
 from tests.mesh_nodes import WALL, Mesh
@@ -105,7 +105,7 @@ def leads(node: str, term: int) -> TakeRole:
     return TakeRole(role=LEADER, node=node, session=1, lease_s=60.0, term=term)
 
 
-def run(test: Callable[[Cluster, Heartbeat], Awaitable[None]]) -> None:
+def run(test: Callable[[Cluster, HeartbeatSender], Awaitable[None]]) -> None:
     async def body() -> None:
         async with LocalConsensus(StateMachine(), None) as consensus:
             cluster, loop = Cluster(consensus), asyncio.get_running_loop()
@@ -123,7 +123,7 @@ def run(test: Callable[[Cluster, Heartbeat], Awaitable[None]]) -> None:
                 )
 
             clocks = Clocks(lambda: WALL + loop.time(), loop.time)
-            heartbeat = Heartbeat(
+            heartbeat = HeartbeatSender(
                 "w", cluster, consensus, report, clocks, 40.0, hear=cluster.hear, is_calm=lambda: cluster.calm
             )
             await cluster.do(
@@ -135,7 +135,7 @@ def run(test: Callable[[Cluster, Heartbeat], Awaitable[None]]) -> None:
 
 
 def test_a_node_tells_the_leader_four_times_per_lease_and_at_once_when_it_changes():
-    async def test(cluster: Cluster, heartbeat: Heartbeat) -> None:
+    async def test(cluster: Cluster, heartbeat: HeartbeatSender) -> None:
         task = asyncio.ensure_future(heartbeat.run(lambda: None))
         await asyncio.sleep(15.0)
         assert cluster.asked == []
@@ -157,7 +157,7 @@ def test_a_node_tells_the_leader_four_times_per_lease_and_at_once_when_it_change
 
 
 def test_a_node_that_has_something_to_tell_tells_it_soon():
-    async def test(cluster: Cluster, heartbeat: Heartbeat) -> None:
+    async def test(cluster: Cluster, heartbeat: HeartbeatSender) -> None:
         await cluster.do(leads("v", 1))
         task = asyncio.ensure_future(heartbeat.run(lambda: None))
         await asyncio.sleep(1.0)
@@ -173,7 +173,7 @@ def test_a_node_that_has_something_to_tell_tells_it_soon():
 
 
 def test_a_calm_node_tells_the_leader_half_as_often_and_at_once_when_it_is_calm_no_more():
-    async def test(cluster: Cluster, heartbeat: Heartbeat) -> None:
+    async def test(cluster: Cluster, heartbeat: HeartbeatSender) -> None:
         await cluster.do(leads("v", 1))
         task = asyncio.ensure_future(heartbeat.run(lambda: None))
         await asyncio.sleep(1.0)
@@ -196,7 +196,7 @@ def test_a_calm_node_tells_the_leader_half_as_often_and_at_once_when_it_is_calm_
 
 
 def test_a_leader_that_says_that_it_does_not_lead_is_there_all_the_same():
-    async def test(cluster: Cluster, heartbeat: Heartbeat) -> None:
+    async def test(cluster: Cluster, heartbeat: HeartbeatSender) -> None:
         await cluster.do(leads("v", 1))
         await heartbeat.send()
         cluster.refuses = True
@@ -210,7 +210,7 @@ def test_a_leader_that_says_that_it_does_not_lead_is_there_all_the_same():
 
 
 def test_the_way_to_the_leader_is_measured_and_told_with_the_next_one():
-    async def test(cluster: Cluster, heartbeat: Heartbeat) -> None:
+    async def test(cluster: Cluster, heartbeat: HeartbeatSender) -> None:
         await cluster.do(leads("v", 1))
         await heartbeat.send()
         await heartbeat.send()
@@ -222,7 +222,7 @@ def test_the_way_to_the_leader_is_measured_and_told_with_the_next_one():
 
 
 def test_a_node_whose_clock_has_no_battery_is_heard_all_the_same():
-    async def test(cluster: Cluster, heartbeat: Heartbeat) -> None:
+    async def test(cluster: Cluster, heartbeat: HeartbeatSender) -> None:
         cluster.wall = 2 * WALL
         await cluster.do(leads("v", 1))
         await heartbeat.send()
@@ -234,7 +234,7 @@ def test_a_node_whose_clock_has_no_battery_is_heard_all_the_same():
 
 
 def test_a_slip_of_a_driver_costs_one_report_of_the_gpus():
-    async def test(cluster: Cluster, heartbeat: Heartbeat) -> None:
+    async def test(cluster: Cluster, heartbeat: HeartbeatSender) -> None:
         cluster.slips = 1
         await cluster.do(leads("v", 1))
         await heartbeat.send()
@@ -245,7 +245,7 @@ def test_a_slip_of_a_driver_costs_one_report_of_the_gpus():
 
 
 def test_a_leader_whose_answer_is_not_true_has_not_answered():
-    async def test(cluster: Cluster, heartbeat: Heartbeat) -> None:
+    async def test(cluster: Cluster, heartbeat: HeartbeatSender) -> None:
         cluster.wall = 1e300
         await cluster.do(leads("v", 1))
         await heartbeat.send()
@@ -255,7 +255,7 @@ def test_a_leader_whose_answer_is_not_true_has_not_answered():
 
 
 def test_a_released_leader_gets_what_it_can_read_and_the_next_one_everything():
-    async def test(cluster: Cluster, heartbeat: Heartbeat) -> None:
+    async def test(cluster: Cluster, heartbeat: HeartbeatSender) -> None:
         cluster.released = {"v"}
         await cluster.do(leads("v", 1))
         await heartbeat.send()
@@ -277,7 +277,7 @@ def test_a_released_leader_gets_what_it_can_read_and_the_next_one_everything():
 
 
 def test_gauges_go_only_to_a_leader_that_has_said_that_it_reads_them():
-    async def test(cluster: Cluster, heartbeat: Heartbeat) -> None:
+    async def test(cluster: Cluster, heartbeat: HeartbeatSender) -> None:
         cluster.without_gauges = {"u"}
         for term, leader in enumerate("vu", start=1):
             await cluster.do(leads(leader, term))
@@ -328,7 +328,7 @@ def test_a_released_node_reads_the_answer_and_is_read():
 
 
 def test_a_leader_that_does_not_hear_is_trouble_until_it_does():
-    async def test(cluster: Cluster, heartbeat: Heartbeat) -> None:
+    async def test(cluster: Cluster, heartbeat: HeartbeatSender) -> None:
         await cluster.do(leads("v", 1))
         cluster.down = True
         await heartbeat.send()
@@ -341,7 +341,7 @@ def test_a_leader_that_does_not_hear_is_trouble_until_it_does():
 
 
 def test_a_refusal_is_known_by_its_code_whatever_the_leader_is_called():
-    async def test(cluster: Cluster, heartbeat: Heartbeat) -> None:
+    async def test(cluster: Cluster, heartbeat: HeartbeatSender) -> None:
         await cluster.do(Join(node="twin", session=1, cores=1), leads("twin", 1))
         cluster.down = True
         await heartbeat.send()
@@ -391,12 +391,12 @@ def test_the_leader_takes_reports_of_members_in_their_session(session: int, know
 
 
 def test_a_shorter_lease_does_not_wait_for_the_end_of_the_old_interval():
-    async def test(cluster: Cluster, heartbeat: Heartbeat) -> None:
+    async def test(cluster: Cluster, heartbeat: HeartbeatSender) -> None:
         await cluster.do(leads("v", 1))
         task = asyncio.ensure_future(heartbeat.run(lambda: None))
         await asyncio.sleep(1.2)
         heartbeat._get_lease_s, state = lambda: 8.0, cluster.consensus.state
-        heartbeat._applied(state, state.model_copy(update={"settings": ClusterSettings()}), None)
+        heartbeat._on_applied(state, state.model_copy(update={"settings": ClusterSettings()}), None)
         await asyncio.sleep(6.0)
         assert len(cluster.asked) == 5
         task.cancel()
@@ -406,7 +406,7 @@ def test_a_shorter_lease_does_not_wait_for_the_end_of_the_old_interval():
 
 
 def test_conditions_go_only_to_a_leader_that_has_said_that_it_reads_them():
-    async def test(cluster: Cluster, heartbeat: Heartbeat) -> None:
+    async def test(cluster: Cluster, heartbeat: HeartbeatSender) -> None:
         cluster.extended = {"v"}
         for term, leader in enumerate("vu", 1):
             await cluster.do(leads(leader, term))

@@ -7,73 +7,80 @@ import pytest
 from managers.log.log_files import FolderInUseError
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import FoundCluster
-from p2p.membership.bootstrap import Contact
-from p2p.membership.invitation import accept, invitations, invite
-from p2p.membership.kept import CONTACTS
-from p2p.membership.leaving import leavable
-from p2p.membership.resting import GUEST_FACT, NAME_FACT, REMOVED_FACT, facts_of, resting, write_node_facts
+from p2p.membership.bootstrap import NodeContact
+from p2p.membership.invitation import create_join_token, list_tokens, redeem_join_token
+from p2p.membership.kept import CONTACTS_FACT
+from p2p.membership.leaving import prepare_leave
+from p2p.membership.resting import (
+    GUEST_FACT,
+    NAME_FACT,
+    REMOVED_FACT,
+    lock_stopped_node,
+    read_node_facts,
+    write_node_facts,
+)
 from p2p.net.node_key import decode_base64url, node_key
 from p2p.net.pin_file import load_pins, save_pins
 from ringrift_core.errors import RingriftError
 from tests.commanded import Commanded
 
 ID = "c" * 32
-CONTACT = Contact(node="a", address="198.51.100.7:8770")
+CONTACT = NodeContact(node="a", address="198.51.100.7:8770")
 
 
 def test_a_token_is_good_for_one_member(tmp_path: Path):
     cluster = Commanded()
     cluster.do(FoundCluster(cluster_id=ID))
-    record, token = invite(cluster.state, [CONTACT], until=cluster.now + 60)
+    record, token = create_join_token(cluster.state, [CONTACT], until=cluster.now + 60)
     cluster.do(record)
-    assert [(it.node, it.until, it.token) for it in invitations(cluster.state).tokens] == [
+    assert [(it.node, it.until, it.token) for it in list_tokens(cluster.state).tokens] == [
         (record.node, cluster.now + 60, "")
     ]
 
-    assert accept(tmp_path, f" {token}\n") == record.node
-    facts = facts_of(NodeFolder(tmp_path))
-    assert (facts[NAME_FACT], facts[CONTACTS]) == (record.node, [CONTACT.model_dump()])
+    assert redeem_join_token(tmp_path, f" {token}\n") == record.node
+    facts = read_node_facts(NodeFolder(tmp_path))
+    assert (facts[NAME_FACT], facts[CONTACTS_FACT]) == (record.node, [CONTACT.model_dump()])
     assert node_key(tmp_path).text == record.public_key
 
     cluster.join(record.node, public_key=record.public_key)
-    assert invitations(cluster.state).tokens == ()
+    assert list_tokens(cluster.state).tokens == ()
     with pytest.raises(RingriftError, match="has already used this folder"):
-        accept(tmp_path, token)
-    with leavable(tmp_path) as found:
+        redeem_join_token(tmp_path, token)
+    with prepare_leave(tmp_path) as found:
         assert found.cluster_id == ID
     assert facts[GUEST_FACT]
 
 
 @pytest.mark.parametrize("change", [lambda it: it[:-5], lambda it: "", lambda it: "rr1.e30", lambda it: f"{it}é"])
 def test_what_is_no_whole_token_changes_nothing(tmp_path: Path, change):
-    _, token = invite(Commanded().state.model_copy(update={"cluster_id": ID}), [CONTACT], until=1e9)
+    _, token = create_join_token(Commanded().state.model_copy(update={"cluster_id": ID}), [CONTACT], until=1e9)
     with pytest.raises(RingriftError, match="not a valid token from `ringrift-p2p tokens create`"):
-        accept(tmp_path / "new", change(token))
+        redeem_join_token(tmp_path / "new", change(token))
     assert not (tmp_path / "new").exists()
 
 
 def test_tokens_have_no_expiry_field_while_released_versions_may_use_them():
-    _, token = invite(Commanded(schema=1).state.model_copy(update={"cluster_id": ID}), [CONTACT], until=1e9)
+    _, token = create_join_token(Commanded(schema=1).state.model_copy(update={"cluster_id": ID}), [CONTACT], until=1e9)
     assert b"expires_at" not in decode_base64url(token.removeprefix("rr1."))
 
 
 def test_only_the_folder_of_a_stopped_guest_takes_a_new_token(tmp_path: Path):
     state, folder = Commanded().state.model_copy(update={"cluster_id": ID}), NodeFolder(tmp_path)
-    (_, old_token), (new, new_token) = (invite(state, [CONTACT], until=1e9) for _ in range(2))
-    accept(tmp_path, old_token)
+    (_, old_token), (new, new_token) = (create_join_token(state, [CONTACT], until=1e9) for _ in range(2))
+    redeem_join_token(tmp_path, old_token)
     write_node_facts(folder, {REMOVED_FACT: True})
     save_pins(tmp_path, {})
     folder.shard_index.write_text("games of the old name")
-    with resting(tmp_path), pytest.raises(FolderInUseError):
-        accept(tmp_path, new_token)
+    with lock_stopped_node(tmp_path), pytest.raises(FolderInUseError):
+        redeem_join_token(tmp_path, new_token)
 
-    assert accept(tmp_path, new_token) == new.node
+    assert redeem_join_token(tmp_path, new_token) == new.node
     assert (node_key(tmp_path).text, load_pins(tmp_path)) == (new.public_key, None)
-    assert REMOVED_FACT not in facts_of(folder)
+    assert REMOVED_FACT not in read_node_facts(folder)
     (index,) = tmp_path.rglob(folder.shard_index.name)
     assert index.match("previous-guest-*/data/*")
 
     write_node_facts(folder, {GUEST_FACT: None})
     with pytest.raises(RingriftError, match="a node has already used this folder"):
-        accept(tmp_path, old_token)
+        redeem_join_token(tmp_path, old_token)
     assert node_key(tmp_path).text == new.public_key

@@ -8,18 +8,18 @@ import pytest
 
 from managers.cluster.versions import OWN_VERSIONS, PROTOCOL
 from managers.state.commands import FoundCluster, Join
-from p2p.membership.admission import Admission, AdmissionRefused, Admitted, JoinRequest
+from p2p.membership.admission import JoinAdmission, JoinRefusedError, JoinRequest, JoinResponse
 from p2p.membership.bootstrap import (
-    Adoption,
-    Bootstrap,
+    AdoptedClusterId,
     BootstrapInput,
+    BootstrapResult,
+    BootstrapRole,
     BootstrapTiming,
-    Contact,
-    Entry,
-    EntryKind,
+    ClusterBootstrap,
+    NodeContact,
     NodeInfo,
 )
-from p2p.membership.join_service import HINDERED_S, JoinService, Newcomer
+from p2p.membership.join_service import RETRY_AFTER_FAILURE_S, JoiningNode, JoinService
 from p2p.membership.peer_calls import PeerError
 from p2p.net.node_key import NodeKey
 from p2p.net.refusal import Refusal
@@ -39,9 +39,9 @@ class Net:
     """Lobbies and members by address, asked without a network."""
 
     services: dict[str, JoinService] = field(default_factory=dict)
-    members: dict[str, Admission] = field(default_factory=dict)
-    disks: dict[str, Adoption] = field(default_factory=dict)
-    admitted: dict[str, tuple[tuple[Contact, ...], int]] = field(default_factory=dict)
+    members: dict[str, JoinAdmission] = field(default_factory=dict)
+    disks: dict[str, AdoptedClusterId] = field(default_factory=dict)
+    admitted: dict[str, tuple[tuple[NodeContact, ...], int]] = field(default_factory=dict)
     located: dict[str, tuple[list[str], list[str]]] = field(default_factory=dict)
     refusals: list[Refusal] = field(default_factory=list)  # that the next wishes get
     said: list[str] = field(default_factory=list)
@@ -56,19 +56,19 @@ class Net:
             raise PeerError(f"{address} is down")
         return self.services[address]._core.node_info
 
-    async def adopt(self, address: str, adoption: Adoption, own: str) -> NodeInfo:
+    async def adopt(self, address: str, adoption: AdoptedClusterId, own: str) -> NodeInfo:
         if address not in self.services or address[:-2] in self.hidden:
             return await self.who(address)
-        return await self.services[address].proposed(adoption, own)
+        return await self.services[address].handle_proposal(adoption, own)
 
-    async def join(self, address: str, form: JoinRequest) -> Admitted:
+    async def join(self, address: str, form: JoinRequest) -> JoinResponse:
         if address not in self.members:
             raise PeerError(f"{address} is down")
         if self.refusals:
             raise refused(address, self.refusals.pop(0))
         try:
             return await self.members[address].admit(form, "10.0.0.1")
-        except AdmissionRefused as error:
+        except JoinRefusedError as error:
             raise refused(address, error.refusal) from None
 
     def member(self, name: str) -> Commanded:
@@ -79,7 +79,9 @@ class Net:
         self.members[f"{name}:1"] = admission_of(cluster, name, lambda: WALL)
         return cluster
 
-    async def enter(self, name: str, *peers: str, expect: int = 2, session: int = 1, hindered: str = "") -> Entry:
+    async def enter(
+        self, name: str, *peers: str, expect: int = 2, session: int = 1, hindered: str = ""
+    ) -> BootstrapResult:
         """One node until it is in."""
         key: NodeKey = key_of(name)
 
@@ -88,13 +90,13 @@ class Net:
                 node=name, session=number, cores=1, public_key=key.text, protocol=PROTOCOL, rules=OWN_VERSIONS.rules
             )
 
-        async def keep(adoption: Adoption) -> None:
+        async def keep(adoption: AdoptedClusterId) -> None:
             await asyncio.sleep(0.05)
             if name in self.full:
                 raise StorageError("the disk is full")
             self.disks[name] = adoption
 
-        async def admitted(contacts: tuple[Contact, ...], number: int) -> None:
+        async def admitted(contacts: tuple[NodeContact, ...], number: int) -> None:
             self.admitted[name] = contacts, number
 
         async def locate(own: Iterable[str], answering: Sequence[str]) -> bool:
@@ -102,21 +104,21 @@ class Net:
             return name not in self.hidden
 
         nonces = iter(range(1, 1000))
-        newcomer = Newcomer(
+        newcomer = JoiningNode(
             key=key,
-            record=record,
+            build_record=record,
             session=session,
             save_adoption=keep,
-            admitted=admitted,
-            locate=locate,
+            save_admission=admitted,
+            check_reachability=locate,
             wall=lambda: WALL,
             nonce=lambda: next(nonces).to_bytes(12, "big"),
-            waits=self.said.append,
+            on_waiting=self.said.append,
         )
         wish = BootstrapInput(
             name, name[:1].encode().hex() * 8, peers, expect, name[:1].encode().hex() * 16, 0.0, address=f"{name}:1"
         )
-        service = JoinService(Bootstrap(wish, self.disks.get(name), TIMING), self, newcomer, hindered)
+        service = JoinService(ClusterBootstrap(wish, self.disks.get(name), TIMING), self, newcomer, hindered)
         self.services[f"{name}:1"] = service
         try:
             async with asyncio.timeout(FAR_S):
@@ -137,7 +139,7 @@ def test_three_nodes_agree_on_one_id_and_the_first_one_founds():
         net = Net()
         others = [asyncio.ensure_future(net.enter(name, *PEERS)) for name in ("b", "c")]
         entry = await net.enter("a", *PEERS)
-        assert (entry.kind, entry.cluster_id) == (EntryKind.FOUNDER, "61" * 16)
+        assert (entry.kind, entry.cluster_id) == (BootstrapRole.FOUNDER, "61" * 16)
         assert net.disks["a"].cluster_id == entry.cluster_id
         assert any(net.disks[name].cluster_id == entry.cluster_id for name in ("b", "c") if name in net.disks)
         for task in others:
@@ -152,8 +154,8 @@ def test_a_server_founds_the_cluster_with_a_laptop_that_it_does_not_reach():
         net = Net(hidden={"a"})
         laptop = asyncio.ensure_future(net.enter("a", "a:1", "s:1"))
         entry = await net.enter("s", "a:1", "s:1")
-        assert entry.kind is EntryKind.FOUNDER
-        assert net.disks["a"] == net.disks["s"] == Adoption(cluster_id=entry.cluster_id, proposer="s")
+        assert entry.kind is BootstrapRole.FOUNDER
+        assert net.disks["a"] == net.disks["s"] == AdoptedClusterId(cluster_id=entry.cluster_id, proposer="s")
         laptop.cancel()
         await asyncio.gather(laptop, return_exceptions=True)
 
@@ -165,8 +167,8 @@ def test_a_node_is_let_in_by_the_cluster_that_it_finds():
         net = Net()
         cluster = net.member("m")
         entry = await net.enter("a", "m:1", "x:1")
-        contact = Contact(node="m", address="m:1")
-        assert entry == Entry(EntryKind.FOLLOWER, "c" * 32, (contact,), 1)
+        contact = NodeContact(node="m", address="m:1")
+        assert entry == BootstrapResult(BootstrapRole.FOLLOWER, "c" * 32, (contact,), 1)
         assert net.disks["a"].cluster_id == "c" * 32
         assert net.admitted["a"] == ((contact,), 1)
         assert cluster.state.members["a"].public_key == key_of("a").text
@@ -190,7 +192,7 @@ def test_what_passes_is_waited_for_and_what_does_not_ends_the_node_with_the_reas
         net = Net()
         net.member("m")
         net.refusals = [Refusal("too_many_wishes", 503, "try again later"), Refusal("clock_off", 401, "60 s apart")]
-        assert (await net.enter("a", "m:1")).kind is EntryKind.FOLLOWER
+        assert (await net.enter("a", "m:1")).kind is BootstrapRole.FOLLOWER
         assert "for a member to admit it: m:1: try again later" in net.said
         net.refusals = [Refusal("other_key", 409, "another node is also called b: --node-id")]
         with pytest.raises(PeerError, match="--node-id"):
@@ -214,11 +216,11 @@ def test_a_proposal_is_answered_when_it_is_on_the_disk():
         net = Net()
         waiting = asyncio.ensure_future(net.enter("b", "a:1"))
         await asyncio.sleep(1.0)
-        adoption = Adoption(cluster_id="d" * 32, proposer="a")
+        adoption = AdoptedClusterId(cluster_id="d" * 32, proposer="a")
         assert "b" not in net.disks
-        card = await net.services["b:1"].proposed(adoption)
+        card = await net.services["b:1"].handle_proposal(adoption)
         assert card.adopted == net.disks["b"] == adoption
-        other = await net.services["b:1"].proposed(Adoption(cluster_id="e" * 32, proposer="c"))
+        other = await net.services["b:1"].handle_proposal(AdoptedClusterId(cluster_id="e" * 32, proposer="c"))
         assert other.adopted == adoption
         waiting.cancel()
         await asyncio.gather(waiting, return_exceptions=True)
@@ -232,7 +234,9 @@ def test_a_namesake_is_told():
         first = asyncio.ensure_future(net.enter("a", "b:1"))
         await asyncio.sleep(1.0)
         net.services["other:1"] = JoinService(
-            Bootstrap(BootstrapInput("a", "9" * 16, (), 2, "9" * 32, 0.0), None), net, net.services["a:1"]._newcomer
+            ClusterBootstrap(BootstrapInput("a", "9" * 16, (), 2, "9" * 32, 0.0), None),
+            net,
+            net.services["a:1"]._newcomer,
         )
         second = asyncio.ensure_future(net.enter("c", "b:1"))
         net.services["a:1"]._core._peers["b:1"].info = net.services["other:1"]._core.node_info
@@ -250,9 +254,9 @@ def test_who_was_let_in_in_vain_says_why_and_waits_before_it_asks_again():
         net = Net()
         net.member("m")
         entering = asyncio.ensure_future(net.enter("n", "m:1", hindered="no voter tells the state: m: down"))
-        await asyncio.sleep(HINDERED_S / 2)
+        await asyncio.sleep(RETRY_AFTER_FAILURE_S / 2)
         assert net.said == [net.services["n:1"].waits_for] == ["no voter tells the state: m: down"]
         assert net.admitted == {}
-        assert (await entering).kind is EntryKind.FOLLOWER
+        assert (await entering).kind is BootstrapRole.FOLLOWER
 
     run_virtual(run())

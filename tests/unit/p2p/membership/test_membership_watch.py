@@ -7,7 +7,7 @@ import pytest
 
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Leave, SetVoters
-from p2p.membership.membership_watch import MembershipStatus, MembershipWatch
+from p2p.membership.membership_watch import MembershipStatus, RemovalDetector
 from p2p.net.node_calls import CallRefused, Unreachable
 from tests.commanded import Commanded
 
@@ -31,8 +31,8 @@ class Others:
             raise CallRefused(node, 401, self.codes[node], "no", {})
         raise Unreachable(node, "it is down")
 
-    def watch(self, forget_after_s: float = HOUR_S) -> MembershipWatch:
-        return MembershipWatch("n", self, lambda: forget_after_s, lambda: self.now)
+    def watch(self, forget_after_s: float = HOUR_S) -> RemovalDetector:
+        return RemovalDetector("n", self, lambda: forget_after_s, lambda: self.now)
 
 
 def state(*, member: bool = True) -> ClusterState:
@@ -45,8 +45,8 @@ def state(*, member: bool = True) -> ClusterState:
     return cluster.state
 
 
-def looks(watch: MembershipWatch, found: ClusterState, trouble: str = "") -> MembershipStatus:
-    return asyncio.run(watch.check(found, trouble))
+def looks(watch: RemovalDetector, found: ClusterState, trouble: str = "") -> MembershipStatus:
+    return asyncio.run(watch.check_membership(found, trouble))
 
 
 def test_a_member_asks_nobody():

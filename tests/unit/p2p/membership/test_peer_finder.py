@@ -4,8 +4,8 @@ import asyncio
 
 from managers.state.commands import Join
 from p2p.membership.peer_calls import PeerError
-from p2p.membership.peer_finder import PeerFinder
-from p2p.membership.reach import KeyProofRequest, Proof, proof_of
+from p2p.membership.peer_finder import MovedVoterFinder
+from p2p.membership.reach import KeyProof, KeyProofRequest, sign_key_proof
 from p2p.node.voter_sync import peers_of
 from tests.commanded import Commanded
 from tests.mesh_nodes import key_of
@@ -18,11 +18,11 @@ class Network:
     def __init__(self) -> None:
         self.dialled: list[str] = []
 
-    async def prove(self, address: str, asked: KeyProofRequest) -> Proof:
+    async def prove(self, address: str, asked: KeyProofRequest) -> KeyProof:
         self.dialled.append(address)
         if address not in THERE:
             raise PeerError(f"{address} is down")
-        return proof_of(key_of(THERE[address]), asked)
+        return sign_key_proof(key_of(THERE[address]), asked)
 
 
 def joined(cluster: Commanded, name: str, session: int, host: str) -> None:
@@ -43,10 +43,10 @@ def test_a_voter_is_found_by_its_key_and_counts_as_there_until_its_record_names_
     cluster, network = Commanded(), Network()
     joined(cluster, "a", 1, "a")
     joined(cluster, "b", 1, "b")
-    finder = PeerFinder(PEERS, network, cluster)
-    asyncio.run(finder.find(()))
+    finder = MovedVoterFinder(PEERS, network, cluster)
+    asyncio.run(finder.locate_voters(()))
     assert network.dialled == []
-    asyncio.run(finder.find(("b",)))
+    asyncio.run(finder.locate_voters(("b",)))
     assert sorted(network.dialled) == ["down:8770", "x:8770", "y:8770"], "where its record says it is not"
     assert finder.new_addresses == {"b": "x:8770"}
     assert [it.addresses[0] for it in peers_of(cluster.state, {"b"}, finder.new_addresses)] == ["x:8770"]

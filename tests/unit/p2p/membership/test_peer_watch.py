@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 from managers.state.cluster_state import ClusterState
 from p2p.membership.bootstrap import NodeInfo
-from p2p.membership.peer_watch import SETTLED_POLLS, PeerWatch
+from p2p.membership.peer_watch import SETTLED_POLLS, ForeignPeerMonitor
 
 OWN, OTHER = "a" * 32, "b" * 32
 
@@ -24,7 +24,7 @@ class Peers:
 
 def test_a_peer_of_this_cluster_is_asked_again_after_a_while_and_any_other_at_each_look():
     peers = Peers(here=OWN, there=OTHER, new=None)
-    watch = PeerWatch("me", tuple(peers.clusters), SimpleNamespace(state=ClusterState(cluster_id=OWN)))
+    watch = ForeignPeerMonitor("me", tuple(peers.clusters), SimpleNamespace(state=ClusterState(cluster_id=OWN)))
     for _ in range(SETTLED_POLLS):
         asyncio.run(watch.check_peers(peers))
         (remark,) = (condition.summary for condition in watch.conditions)

@@ -7,17 +7,17 @@ import pytest
 from managers.state.ports import BusyError
 from p2p.membership.peer_calls import PeerError
 from p2p.membership.reach import (
-    SITE,
+    PEER_RATE,
     DialBackRequest,
+    DialBackResponse,
+    DialBackService,
+    KeyProof,
     KeyProofRequest,
-    Proof,
-    Reached,
-    ReachTrials,
-    by_votes,
-    candidates,
-    proof_of,
-    proves,
-    reached_by,
+    gather_reached_addresses,
+    is_valid_proof,
+    list_dial_candidates,
+    rank_by_frequency,
+    sign_key_proof,
 )
 from tests.mesh_nodes import key_of
 
@@ -36,15 +36,15 @@ class Network:
         self.nodes = {address.replace("_", "."): node for address, node in nodes.items()}
         self.dialled: list[str] = []
 
-    async def prove(self, address: str, asked: KeyProofRequest, _public_key: str = "") -> Proof:
+    async def prove(self, address: str, asked: KeyProofRequest, _public_key: str = "") -> KeyProof:
         self.dialled.append(address)
         if address not in self.nodes:
             raise PeerError(f"{address} is down")
-        return proof_of(key_of(self.nodes[address]), asked)
+        return sign_key_proof(key_of(self.nodes[address]), asked)
 
 
-def trials(network: Network, *known: str) -> ReachTrials:
-    return ReachTrials(network, lambda _key: known, lambda: 0.0)
+def trials(network: Network, *known: str) -> DialBackService:
+    return DialBackService(network, lambda _key: known, lambda: 0.0)
 
 
 @pytest.mark.parametrize(
@@ -64,22 +64,22 @@ def trials(network: Network, *known: str) -> ReachTrials:
 def test_nobody_is_sent_elsewhere_than_to_the_caller_and_to_known_addresses(
     caller: str, named: tuple[str, ...], known: tuple[str, ...], tried: tuple[str, ...]
 ):
-    assert candidates(form(*named), caller, known) == tried
+    assert list_dial_candidates(form(*named), caller, known) == tried
 
 
 def test_a_proof_is_good_for_one_nonce_and_one_key():
-    proof = proof_of(key_of("a"), NONCE)
-    assert proves(KEY, NONCE, proof)
-    assert not proves(KEY, KeyProofRequest(nonce="ac" * 16), proof)
-    assert not proves(key_of("b").text, NONCE, proof)
-    assert not proves(KEY, NONCE, Proof(signature="no base64url!"))
+    proof = sign_key_proof(key_of("a"), NONCE)
+    assert is_valid_proof(KEY, NONCE, proof)
+    assert not is_valid_proof(KEY, KeyProofRequest(nonce="ac" * 16), proof)
+    assert not is_valid_proof(key_of("b").text, NONCE, proof)
+    assert not is_valid_proof(KEY, NONCE, KeyProof(signature="no base64url!"))
 
 
 def test_an_address_counts_where_the_key_of_the_caller_answers():
     async def run() -> None:
         network = Network(**{"10_0_0_7:8770": "a", "gpu-1:8770": "b"})
-        found = await trials(network, "gpu-1:8770").reached(form("gpu-1:8770", "10.0.0.7:1"), "10.0.0.7")
-        assert found == Reached(addresses=("10.0.0.7:8770",))
+        found = await trials(network, "gpu-1:8770").dial_back(form("gpu-1:8770", "10.0.0.7:1"), "10.0.0.7")
+        assert found == DialBackResponse(addresses=("10.0.0.7:8770",))
         assert sorted(network.dialled) == ["10.0.0.7:1", "10.0.0.7:8770", "gpu-1:8770"]
 
     asyncio.run(run())
@@ -88,31 +88,33 @@ def test_an_address_counts_where_the_key_of_the_caller_answers():
 def test_a_caller_that_asks_too_often_is_refused_and_others_are_not():
     async def run() -> None:
         asked = trials(network := Network())
-        for _ in range(int(SITE.burst)):
-            await asked.reached(form(), "10.0.0.7")
+        for _ in range(int(PEER_RATE.burst)):
+            await asked.dial_back(form(), "10.0.0.7")
         with pytest.raises(BusyError):
-            await asked.reached(form(), "10.0.0.7")
-        assert len(network.dialled) == SITE.burst
-        await asked.reached(form(), "10.0.0.8")
+            await asked.dial_back(form(), "10.0.0.7")
+        assert len(network.dialled) == PEER_RATE.burst
+        await asked.dial_back(form(), "10.0.0.8")
 
     asyncio.run(run())
 
 
 def test_what_most_have_reached_comes_first_and_who_cannot_try_does_not_count():
-    async def answer(*addresses: str) -> Reached:
-        return Reached(addresses=addresses)
+    async def answer(*addresses: str) -> DialBackResponse:
+        return DialBackResponse(addresses=addresses)
 
-    async def older() -> Reached:
+    async def older() -> DialBackResponse:
         raise PeerError("it runs another version of RingRift", "not_found")
 
     async def run() -> None:
-        assert await reached_by([answer("x:1"), older(), answer("y:1", "x:1"), answer("y:1"), answer("y:1")]) == (
+        assert await gather_reached_addresses(
+            [answer("x:1"), older(), answer("y:1", "x:1"), answer("y:1"), answer("y:1")]
+        ) == (
             "y:1",
             "x:1",
         )
-        assert await reached_by([answer(), older()]) == ()
-        assert await reached_by([older()]) is None
-        assert await reached_by([]) is None
+        assert await gather_reached_addresses([answer(), older()]) == ()
+        assert await gather_reached_addresses([older()]) is None
+        assert await gather_reached_addresses([]) is None
 
     asyncio.run(run())
-    assert by_votes([("x:1", "y:1"), ("y:1", "x:1")]) == ("x:1", "y:1")
+    assert rank_by_frequency([("x:1", "y:1"), ("y:1", "x:1")]) == ("x:1", "y:1")

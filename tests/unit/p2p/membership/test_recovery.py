@@ -30,11 +30,11 @@ from p2p.consensus.requests import TAG_BYTES
 from p2p.consensus.state_copy import write_state_copy
 from p2p.consensus.store import RaftStore
 from p2p.membership import recovery
-from p2p.membership.adoption import FACT
-from p2p.membership.kept import ADOPTED, CONTACTS
-from p2p.membership.leaving import leavable
-from p2p.membership.recovery import LOST, SEQ_LEAP, recover, recoverable, state_of
-from p2p.membership.resting import FOLLOWS_FACT, NAME_FACT, facts_of, write_node_facts
+from p2p.membership.adoption import CLUSTER_ID_FACT
+from p2p.membership.kept import ADOPTED_FACT, CONTACTS_FACT
+from p2p.membership.leaving import prepare_leave
+from p2p.membership.recovery import LOST, SEQ_LEAP, prepare_recovery, recover_as_new_cluster, replay_log
+from p2p.membership.resting import NAME_FACT, NON_VOTER_FACT, read_node_facts, write_node_facts
 from p2p.node.data_folder import ConsensusMode, kind_of
 from ringrift_core.errors import RingriftError, StorageError
 from tests.commanded import GAME, Commanded, digest
@@ -75,7 +75,9 @@ def voter(root: Path, *wishes: CommandPayload, agreed: int = 0) -> NodeFolder:
     store.setRaftCommitIndex(4 + agreed)
     store.sync()
     store.close()
-    write_node_facts(folder, {NAME_FACT: "b", FACT: OLD, FOLLOWS_FACT: True, ADOPTED: {"x": 1}, CONTACTS: []})
+    write_node_facts(
+        folder, {NAME_FACT: "b", CLUSTER_ID_FACT: OLD, NON_VOTER_FACT: True, ADOPTED_FACT: {"x": 1}, CONTACTS_FACT: []}
+    )
     return folder
 
 
@@ -88,16 +90,16 @@ def check_alone(folder: NodeFolder, cluster_id: str) -> None:
     store = RaftStore(DiskFolder(folder.group))
     store.load_read_only()
     assert store.voters == ("b",)
-    state, version, uncertain = state_of(store)
+    state, version, uncertain = replay_log(store)
     assert (state.cluster_id, state.voters, dict(state.roles)) == (cluster_id, ("b",), {})
     assert (version, uncertain, sorted(state.members)) == (42, 0, ["a", "b", "c"])
     assert state.halt is not None
     assert state.halt.reason == "late"
     assert state.learner(GAME).champion == NET
     assert state.seq == led().state.seq + 1 + SEQ_LEAP
-    facts = facts_of(folder)
-    assert {name: facts.get(name) for name in (FACT, NAME_FACT, FOLLOWS_FACT, ADOPTED, CONTACTS)} == {
-        FACT: cluster_id, NAME_FACT: "b", FOLLOWS_FACT: None, ADOPTED: None, CONTACTS: None,
+    facts = read_node_facts(folder)
+    assert {name: facts.get(name) for name in (CLUSTER_ID_FACT, NAME_FACT, NON_VOTER_FACT, ADOPTED_FACT, CONTACTS_FACT)} == {
+        CLUSTER_ID_FACT: cluster_id, NAME_FACT: "b", NON_VOTER_FACT: None, ADOPTED_FACT: None, CONTACTS_FACT: None,
     }  # fmt: skip
 
 
@@ -107,22 +109,22 @@ LATE = (HaltAll(by="admin", reason="late"), SetVoters(voters=("a", "b", "c")))  
 def test_everything_in_the_log_counts_and_the_old_one_is_kept(tmp_path: Path):
     folder = voter(tmp_path, *LATE, agreed=1)
     before = {path.name: path.read_bytes() for path in folder.group.iterdir()}
-    with recoverable(tmp_path) as found:
+    with prepare_recovery(tmp_path) as found:
         assert (found.node, found.version, found.uncertain, found.voters) == ("b", 42, 1, ("a", "b", "c"))
-        text = "\n".join(found.lines())
+        text = "\n".join(found.summary_lines())
         assert f"{GAME} {NET[:10]}" in text
         assert "the last 1 commands may not have been committed" in text
         assert {path.name: path.read_bytes() for path in folder.group.iterdir() if path.name != "lock"} == {
             name: content for name, content in before.items() if name != "lock"
         }, "it was only read"
-        done = recover(found, AT)
+        done = recover_as_new_cluster(found, AT)
     assert done.cluster_id != OLD
     assert names(folder) == ["group", "group.lost-20260131T120005Z"]
     assert {path.name for path in done.archived.iterdir()} == set(before)
     check_alone(folder, done.cluster_id)
 
 
-@pytest.mark.parametrize("step", ["set_aside", "write_node_facts", "sync_folder"])
+@pytest.mark.parametrize("step", ["archive_folder", "write_node_facts", "sync_folder"])
 def test_a_recovery_that_was_cut_off_is_finished_by_the_next_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: str
 ):
@@ -131,18 +133,18 @@ def test_a_recovery_that_was_cut_off_is_finished_by_the_next_one(
     def cut(*_: object) -> None:
         raise StorageError("cut")
 
-    with monkeypatch.context() as patch, recoverable(tmp_path) as found:
+    with monkeypatch.context() as patch, prepare_recovery(tmp_path) as found:
         patch.setattr(recovery, step, cut)
         with pytest.raises(StorageError, match="cut"):
-            recover(found, AT)
+            recover_as_new_cluster(found, AT)
     if step == "write_node_facts":
         with pytest.raises(StorageError, match="complete it with: ringrift-p2p voters recover"):
-            kind_of(folder, facts_of(folder))
+            kind_of(folder, read_node_facts(folder))
     else:
-        assert kind_of(folder, facts_of(folder)) is ConsensusMode.VOTER
-    with recoverable(tmp_path) as found:
+        assert kind_of(folder, read_node_facts(folder)) is ConsensusMode.VOTER
+    with prepare_recovery(tmp_path) as found:
         assert found.interrupted == (step == "write_node_facts")
-        done = recover(found, AT)
+        done = recover_as_new_cluster(found, AT)
     assert f"group.{LOST}-20260131T120005Z" in names(folder)
     assert done.archived.name.startswith(f"group.{LOST}-")
     check_alone(folder, done.cluster_id)
@@ -153,25 +155,25 @@ def test_the_node_and_its_raft_process_must_have_ended(tmp_path: Path):
     for place in (folder.lock_folder, folder.group):
         files = DiskFolder(place)
         files.lock()
-        with pytest.raises(FolderInUseError), recoverable(tmp_path):
+        with pytest.raises(FolderInUseError), prepare_recovery(tmp_path):
             pass
         files.unlock()
-    with recoverable(tmp_path):
+    with prepare_recovery(tmp_path):
         pass
 
 
 def test_who_has_no_state_of_its_own_recovers_nothing(tmp_path: Path):
-    with pytest.raises(RingriftError, match="--data-dir"), recoverable(tmp_path):
+    with pytest.raises(RingriftError, match="--data-dir"), prepare_recovery(tmp_path):
         pass
     folder = NodeFolder(tmp_path)
     folder.node_state.parent.mkdir()
-    write_node_facts(folder, {FOLLOWS_FACT: True})
-    with pytest.raises(RingriftError, match="has no state to recover from"), recoverable(tmp_path):
+    write_node_facts(folder, {NON_VOTER_FACT: True})
+    with pytest.raises(RingriftError, match="has no state to recover from"), prepare_recovery(tmp_path):
         pass
     store = RaftStore(DiskFolder(folder.group))
     store.open()
     store.close()
-    with pytest.raises(RingriftError, match="has no state to recover from"), recoverable(tmp_path):
+    with pytest.raises(RingriftError, match="has no state to recover from"), prepare_recovery(tmp_path):
         pass
 
 
@@ -179,22 +181,22 @@ def test_who_has_no_state_of_its_own_recovers_nothing(tmp_path: Path):
 def test_a_node_that_did_not_vote_goes_on_from_its_copy(tmp_path: Path, joining: bool):
     folder, cluster = NodeFolder(tmp_path), led()
     folder.node_state.parent.mkdir()
-    write_node_facts(folder, {NAME_FACT: "b", FACT: OLD, FOLLOWS_FACT: True})
+    write_node_facts(folder, {NAME_FACT: "b", CLUSTER_ID_FACT: OLD, NON_VOTER_FACT: True})
     write_state_copy(folder.state_copy, 42, cluster.machine.dump(cluster.state), ("a",))
-    assert kind_of(folder, facts_of(folder)) is ConsensusMode.FOLLOWER, "the copy is no log of its own"
+    assert kind_of(folder, read_node_facts(folder)) is ConsensusMode.FOLLOWER, "the copy is no log of its own"
     if joining:  # it was to vote, and had not got the state
         store = RaftStore(DiskFolder(folder.group))
         store.open()
         store.close()
-    with recoverable(tmp_path) as found:
+    with prepare_recovery(tmp_path) as found:
         assert (found.node, found.version, found.voters, found.copied) == ("b", 42, ("a",), True)
-        assert "run the recovery there instead" in "\n".join(found.lines())
-        done = recover(found, AT)
+        assert "run the recovery there instead" in "\n".join(found.summary_lines())
+        done = recover_as_new_cluster(found, AT)
     assert done.archived.name == "copy.lost-20260131T120005Z"
-    assert kind_of(folder, facts_of(folder)) is ConsensusMode.VOTER
+    assert kind_of(folder, read_node_facts(folder)) is ConsensusMode.VOTER
     store = RaftStore(DiskFolder(folder.group))
     store.load_read_only()
-    state, version, _ = state_of(store)
+    state, version, _ = replay_log(store)
     assert (version, store.voters, state.voters, state.cluster_id) == (42, ("b",), ("b",), done.cluster_id)
     assert state.learner(GAME).champion == NET
 
@@ -207,7 +209,7 @@ def test_a_damaged_copy_is_not_used(tmp_path: Path):
     content = bytearray(folder.state_copy.read_bytes())
     content[len(content) // 2] ^= 1
     folder.state_copy.write_bytes(content)
-    with pytest.raises(StorageError, match="damaged"), recoverable(tmp_path):
+    with pytest.raises(StorageError, match="damaged"), prepare_recovery(tmp_path):
         pass
 
 
@@ -217,10 +219,10 @@ def test_a_person_has_to_type_the_name(tmp_path: Path):
         done = CliRunner().invoke(app, ["voters", command, "--data-dir", str(tmp_path)], input="a\n")
         assert isinstance(done.exception, RingriftError)
         assert names(folder) == ["group"]
-        assert facts_of(folder)[FACT] == OLD
+        assert read_node_facts(folder)[CLUSTER_ID_FACT] == OLD
     done = CliRunner().invoke(app, ["voters", "recover", "--data-dir", str(tmp_path)], input="b\n")
     assert done.exit_code == 0, done.output
-    assert facts_of(folder)[FACT] != OLD
+    assert read_node_facts(folder)[CLUSTER_ID_FACT] != OLD
 
 
 def test_who_leaves_keeps_name_and_log_and_is_in_no_cluster(tmp_path: Path):
@@ -232,17 +234,20 @@ def test_who_leaves_keeps_name_and_log_and_is_in_no_cluster(tmp_path: Path):
     (kept,) = tmp_path.glob("raft.left-*")
     assert (kept / "group").exists()
     assert not folder.log.exists()
-    facts = facts_of(folder)
-    assert [facts.get(name) for name in (NAME_FACT, FACT, FOLLOWS_FACT, ADOPTED, CONTACTS)] == ["b", *[None] * 4]
+    facts = read_node_facts(folder)
+    assert [facts.get(name) for name in (NAME_FACT, CLUSTER_ID_FACT, NON_VOTER_FACT, ADOPTED_FACT, CONTACTS_FACT)] == [
+        "b",
+        *[None] * 4,
+    ]
     assert folder.key.read_text() == "key"
-    with pytest.raises(RingriftError, match="is not in a cluster"), leavable(tmp_path):
+    with pytest.raises(RingriftError, match="is not in a cluster"), prepare_leave(tmp_path):
         pass
 
 
 def test_a_follower_leaves_too(tmp_path: Path):
     folder = NodeFolder(tmp_path)
     folder.node_state.parent.mkdir()
-    write_node_facts(folder, {NAME_FACT: "w", FACT: OLD, FOLLOWS_FACT: True})
+    write_node_facts(folder, {NAME_FACT: "w", CLUSTER_ID_FACT: OLD, NON_VOTER_FACT: True})
     done = CliRunner().invoke(app, ["voters", "leave", "--data-dir", str(tmp_path)], input="w\n")
     assert done.exit_code == 0, done.output
     assert "its old log is kept" not in done.output
@@ -251,11 +256,11 @@ def test_a_follower_leaves_too(tmp_path: Path):
 def test_the_last_command_decides_of_a_client_as_it_did_before(tmp_path: Path):
     """What was answered is answered again: nothing takes effect twice in the recovered cluster."""
     folder = voter(tmp_path, *LATE)
-    with recoverable(tmp_path) as found:
-        recover(found, AT)
+    with prepare_recovery(tmp_path) as found:
+        recover_as_new_cluster(found, AT)
     store = RaftStore(DiskFolder(folder.group))
     store.load_read_only()
-    state, _, _ = state_of(store)
+    state, _, _ = replay_log(store)
     again, result = StateMachine().apply(
         state, encode(Command(client="late", sequence=1, at=2e3, body=ResumeAll(by="admin")))
     )
@@ -272,4 +277,4 @@ def test_facts_are_kept_by_the_same_file_that_a_node_has(tmp_path: Path):
         async with StateManager(folder.node_state, time.monotonic) as kept:
             return await kept.load_state()
 
-    assert asyncio.run(read()) == facts_of(folder) == {"a": 1}
+    assert asyncio.run(read()) == read_node_facts(folder) == {"a": 1}

@@ -9,9 +9,9 @@ import pytest
 
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import SetVoters
-from p2p.membership.bootstrap import Contact
-from p2p.membership.removal import LONELY_S, PAUSE_S, Removal, gone_on
-from p2p.membership.voter_report import VoterReport, put_together
+from p2p.membership.bootstrap import NodeContact
+from p2p.membership.removal import LEADERLESS_S, PAUSE_S, DemotionDetector, proves_demotion
+from p2p.membership.voter_report import VoterReport, merge_voter_reports
 from p2p.net.node_calls import Unreachable
 from tests.commanded import Commanded
 
@@ -47,7 +47,7 @@ C = standing("c", "abc", leader=None, serves=False)
 def test_only_a_voter_that_serves_and_knows_as_much_shows_that_the_others_have_gone_on(
     told: VoterReport, expected: bool
 ):
-    assert gone_on(C, told) is expected
+    assert proves_demotion(C, told) is expected
 
 
 @dataclass
@@ -57,7 +57,7 @@ class Others:
     standings: dict[str, VoterReport]
     codes: dict[str, str] = field(default_factory=dict)  # of what refuses at the addresses of the others
     asked: list[str] = field(default_factory=list)
-    merged_with: list[Contact] = field(default_factory=list)
+    merged_with: list[NodeContact] = field(default_factory=list)
     now: float = 100.0
 
     async def request(
@@ -69,11 +69,11 @@ class Others:
             raise Unreachable(node, "it is down", frozenset({self.codes.get(node, "")}))
         return self.standings[node].model_dump_json().encode()
 
-    def learn(self, contacts: Iterable[Contact]) -> None:
+    def learn(self, contacts: Iterable[NodeContact]) -> None:
         self.merged_with += contacts
 
-    def removal(self, own: VoterReport = C) -> Removal:
-        return Removal("c", self, SimpleNamespace(own_report=lambda: own), self.learn, lambda: self.now)
+    def removal(self, own: VoterReport = C) -> DemotionDetector:
+        return DemotionDetector("c", self, SimpleNamespace(own_report=lambda: own), self.learn, lambda: self.now)
 
 
 def state() -> ClusterState:
@@ -84,16 +84,16 @@ def state() -> ClusterState:
     return cluster.state
 
 
-def looks(others: Others, removal: Removal, *, lonely: bool = True, later_s: float = 0.0) -> bool:
+def looks(others: Others, removal: DemotionDetector, *, lonely: bool = True, later_s: float = 0.0) -> bool:
     others.now += later_s
-    return asyncio.run(removal.check(state(), lonely=lonely))
+    return asyncio.run(removal.check_demoted(state(), lonely=lonely))
 
 
 def test_nobody_is_asked_before_an_election_would_be_over_nor_again_at_once():
     others = Others({"a": standing("a", "abc")})
     removal = others.removal()
     assert not looks(others, removal)
-    assert not looks(others, removal, later_s=LONELY_S - 0.1)
+    assert not looks(others, removal, later_s=LEADERLESS_S - 0.1)
     assert others.asked == []
     assert not looks(others, removal, later_s=0.2)
     assert sorted(others.asked) == ["a", "b", "w"]
@@ -105,35 +105,35 @@ def test_nobody_is_asked_before_an_election_would_be_over_nor_again_at_once():
 
 
 def test_one_of_the_present_voters_says_it_and_where_they_are():
-    where = (Contact(node="d", address="d:1"),)
+    where = (NodeContact(node="d", address="d:1"),)
     others = Others({"b": standing("b", "abd", contacts=where)})
     removal = others.removal()
     looks(others, removal)
-    assert looks(others, removal, later_s=LONELY_S)
+    assert looks(others, removal, later_s=LEADERLESS_S)
     assert "b reports that the voters are a, b, d" in removal.message
     assert where[0] in others.merged_with
 
 
 def test_voters_that_are_new_to_it_are_named_by_another_member_and_asked_themselves():
-    where = tuple(Contact(node=node, address=f"{node}:1") for node in "def")
+    where = tuple(NodeContact(node=node, address=f"{node}:1") for node in "def")
     worker = standing("w", "def", runs="follower", serves=False, contacts=where)
     others = Others({"w": worker, "e": standing("e", "def")})
     removal = others.removal()
     looks(others, removal)
-    assert looks(others, removal, later_s=LONELY_S)
+    assert looks(others, removal, later_s=LEADERLESS_S)
     assert sorted(others.asked) == ["a", "b", "d", "e", "f", "w"]
     assert others.merged_with[:3] == [*where]
     liar = Others({"w": worker})
     removal = liar.removal()
     looks(liar, removal)
-    assert not looks(liar, removal, later_s=LONELY_S), "its word alone does not count"
+    assert not looks(liar, removal, later_s=LEADERLESS_S), "its word alone does not count"
 
 
 def test_where_a_former_voter_is_of_another_cluster_a_person_is_told_what_to_do():
     others = Others({}, {"a": "other_cluster"})
     removal = others.removal()
     looks(others, removal)
-    assert not looks(others, removal, later_s=LONELY_S)
+    assert not looks(others, removal, later_s=LEADERLESS_S)
     assert removal.message.startswith("found another cluster at a:")
     assert "voters leave" in removal.message
     others.codes.clear()
@@ -145,13 +145,13 @@ def test_an_answer_in_the_name_of_another_node_is_none():
     others = Others({"a": standing("b", "abd")})
     removal = others.removal()
     looks(others, removal)
-    assert not looks(others, removal, later_s=LONELY_S)
+    assert not looks(others, removal, later_s=LEADERLESS_S)
 
 
 def test_voters_are_put_together_from_what_each_says():
     own = standing("a", "abc", wanted=("a", "b", "d"), silent_s={"c": 40.0}, waits_for="for c")
     others = {"b": standing("b", "abc", seq=6), "c": Unreachable("c", "it is down"), "d": Unreachable("d", "no way")}
-    found = put_together(own, others, {"c": 12.0})
+    found = merge_voter_reports(own, others, {"c": 12.0})
     rows = {it.node: it for it in found.voters}
     assert {node: it.place for node, it in rows.items()} == {
         "a": "leader", "b": "voter", "c": "leaving", "d": "coming in",
@@ -165,6 +165,6 @@ def test_voters_are_put_together_from_what_each_says():
 def test_a_node_that_does_not_vote_repeats_the_leader():
     own = standing("w", "abc", runs="follower", term=None, serves=False)
     leader = standing("a", "abc", waits_for="for b", silent_s={"b": 30.0})
-    found = put_together(own, {"a": leader, **{node: Unreachable(node, "it is down") for node in "bc"}}, {})
+    found = merge_voter_reports(own, {"a": leader, **{node: Unreachable(node, "it is down") for node in "bc"}}, {})
     assert (found.waits_for, [it.missing_s for it in found.voters]) == ("for b", [None, 30.0, None])
     assert {it.connected for it in found.voters} == {None}

@@ -8,7 +8,7 @@ import pytest
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
 from p2p.consensus.following import NonVoterConsensus
-from p2p.membership.state_check import PERIOD_S, RENEWED_S, StateCheck, differs_from_most
+from p2p.membership.state_check import PERIOD_S, RESYNC_INTERVAL_S, DivergenceChecker, differs_from_majority
 from p2p.net.node_calls import CallTimedOut
 
 A, B = "a" * 64, "b" * 64
@@ -35,7 +35,7 @@ class Node:
         self.engine = Renewed()
         self.applied: Any = None
         given: Any = (self, self)
-        self.check = StateCheck(name, *given, StateMachine().dump, lambda: self.now)
+        self.check = DivergenceChecker(name, *given, StateMachine().dump, lambda: self.now)
 
     def on_applied(self, listener: Any) -> None:
         self.applied = listener
@@ -51,7 +51,7 @@ class Node:
     async def request(self, node: str, *_: object, **__: object) -> bytes:
         if node not in self.others:
             raise CallTimedOut(node, "no answer")
-        return self.others[node].check.own.model_dump_json().encode()
+        return self.others[node].check.own_digests.model_dump_json().encode()
 
     def look(self) -> int:
         self.now += PERIOD_S
@@ -77,7 +77,7 @@ def test_a_voter_and_a_follower_with_another_state_load_it_anew(odd):
     for _ in range(3):
         found = looks(nodes)
     assert found == {name: int(name == odd) for name in nodes}
-    nodes[odd].now += RENEWED_S - PERIOD_S
+    nodes[odd].now += RESYNC_INTERVAL_S - PERIOD_S
     assert nodes[odd].look() == 2, "the voter that has sent it may have been in the wrong too"
 
 
@@ -100,6 +100,6 @@ def test_nothing_is_decided_without_most_of_all_voters():
 
 
 def test_the_latest_version_that_most_voters_know_counts():
-    assert differs_from_most({1: A}, [{1: B}, {1: B}, {1: A}], 3)
-    assert not differs_from_most({1: A, 2: A}, [{1: B, 2: A}, {1: B, 2: A}, {}], 3)
-    assert not differs_from_most({3: A}, [{1: B}, {1: B}], 3)
+    assert differs_from_majority({1: A}, [{1: B}, {1: B}, {1: A}], 3)
+    assert not differs_from_majority({1: A, 2: A}, [{1: B, 2: A}, {1: B, 2: A}, {}], 3)
+    assert not differs_from_majority({3: A}, [{1: B}, {1: B}], 3)

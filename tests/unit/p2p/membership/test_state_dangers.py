@@ -6,7 +6,7 @@ from managers.state.commands import Join, ReportDataCount, SetVoters, TakeRole
 from managers.state.learners import DataCount
 from managers.state.members import LEADER
 from p2p.membership import state_dangers as state_dangers_module
-from p2p.membership.state_dangers import near_limits, state_dangers
+from p2p.membership.state_dangers import check_state_limits, find_state_risks
 from p2p.net.view_token import make_view_token
 from tests.commanded import GAME, Commanded
 
@@ -52,11 +52,11 @@ def test_the_leader_says_what_endangers_the_state_and_what_to_do(
     cluster: Commanded, copies: str, peers: tuple[str, ...], found: list[str]
 ):
     cluster.do(make_view_token(until=2e9)[0])
-    texts = [it.summary for it in state_dangers(cluster.state, "a", {*copies}, peers)]
+    texts = [it.summary for it in find_state_risks(cluster.state, "a", {*copies}, peers)]
     assert len(texts) == len(found)
     for text, part in zip(texts, found, strict=True):
         assert part in text
-    assert [*state_dangers(cluster.state, "b", set(), peers)] == []
+    assert [*find_state_risks(cluster.state, "b", set(), peers)] == []
 
 
 def test_people_learn_early_that_there_will_be_no_room(monkeypatch):
@@ -65,9 +65,9 @@ def test_people_learn_early_that_there_will_be_no_room(monkeypatch):
     cluster = cluster_of("abcdefghi")
     for node in "abcdefghi":
         cluster.do(ReportDataCount(game=GAME, node=node, count=DataCount(games=1)))
-    assert not list(near_limits(cluster.state))
+    assert not list(check_state_limits(cluster.state))
     cluster.do(Join(node="j", session=1, cores=1))
     cluster.do(ReportDataCount(game=GAME, node="j", count=DataCount(games=1)))
-    members, played = near_limits(cluster.state)
+    members, played = check_state_limits(cluster.state)
     assert "the maximum is 10: remove nodes that no longer exist" in members.summary
     assert f"10 machines have played {GAME}" in played.message

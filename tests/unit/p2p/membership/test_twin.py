@@ -7,16 +7,18 @@ import pytest
 
 from p2p.api.cluster_reach_api import reachability_handlers
 from p2p.membership import twin
-from p2p.membership.peer_calls import ProofCalls
-from p2p.membership.reach import ReachTrials
-from p2p.membership.twin import ADDRESSES_FACT, last_addresses, refuse_twin
+from p2p.membership.peer_calls import KeyProofClient
+from p2p.membership.reach import DialBackService
+from p2p.membership.twin import ADDRESSES_FACT, last_run_addresses, require_no_running_clone
 from ringrift_core.errors import RingriftError
 from tests.mesh_nodes import Mesh, key_of
 from tests.unit.p2p.membership.test_reach import KEY, Network
 
 
 def refused(network: Network, *addresses: str) -> None:
-    asyncio.run(refuse_twin(last_addresses({ADDRESSES_FACT: [*addresses]}), KEY, network, Path("/data")))
+    asyncio.run(
+        require_no_running_clone(last_run_addresses({ADDRESSES_FACT: [*addresses]}), KEY, network, Path("/data"))
+    )
 
 
 def test_a_node_whose_key_answers_elsewhere_does_not_start():
@@ -26,18 +28,18 @@ def test_a_node_whose_key_answers_elsewhere_does_not_start():
 
 def test_where_nobody_or_another_node_answers_it_starts():
     refused(Network(n1="b"), "n1", "n2")
-    assert last_addresses({}) == []
+    assert last_run_addresses({}) == []
 
 
 def test_a_node_that_calls_itself_is_no_twin(monkeypatch: pytest.MonkeyPatch):
     mesh, key = Mesh(), key_of("a")
 
     async def look() -> None:
-        trials = ReachTrials(ProofCalls(), lambda _key: (), lambda: 0.0)
+        trials = DialBackService(KeyProofClient(), lambda _key: (), lambda: 0.0)
         async with mesh.serving("a", reachability_handlers(key, trials)) as server:
-            await refuse_twin([f"127.0.0.1:{server.port}"], key.text, ProofCalls(), Path("/data"))
+            await require_no_running_clone([f"127.0.0.1:{server.port}"], key.text, KeyProofClient(), Path("/data"))
 
     asyncio.run(look())
-    monkeypatch.setattr(twin, "SELF", "")
+    monkeypatch.setattr(twin, "OWN_NONCE_PREFIX", "")
     with pytest.raises(RingriftError, match="is a copy"):
         asyncio.run(look())

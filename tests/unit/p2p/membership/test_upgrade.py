@@ -51,10 +51,10 @@ def test_finalizing_names_old_and_offline_members():
         "nat": Unreachable("nat", "no relay"),
     }
     service = build_upgrade(build_cluster("a", *responses).state, responses)
-    service.record_support("nat", 2)
+    service.record_node_schema("nat", 2)
     with pytest.raises(RequestError, match=r"Too old: old\..*version unknown: off\."):
         asyncio.run(service.finalize(ignore_offline=False))
-    service.record_support("old", 2)
+    service.record_node_schema("old", 2)
     assert not asyncio.run(service.require_ready(ignore_offline=True)).can_finalize
 
 

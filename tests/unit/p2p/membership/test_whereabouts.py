@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 from config.node_section import NodeSettings
 from managers.state.commands import Join
-from p2p.membership.reach import DialBackRequest, Reached
-from p2p.membership.whereabouts import CERTAIN, HEALTHY_SKIPS, AddressMonitor
+from p2p.membership.reach import DialBackRequest, DialBackResponse
+from p2p.membership.whereabouts import FAILURES_NEEDED, HEALTHY_SKIPS, AddressMonitor
 from p2p.net.node_calls import CallRefused, Unreachable
 from tests.commanded import Commanded
 from tests.mesh_nodes import key_of
@@ -47,12 +47,12 @@ class Others:
         found = self.reach[node]
         if found is None:
             raise CallRefused(node, 404, "not_found", "there is no such path", {})
-        return Reached(addresses=found).model_dump_json().encode()
+        return DialBackResponse(addresses=found).model_dump_json().encode()
 
     def look(self, times: int) -> None:
         async def run() -> None:
             for _ in range(times):
-                await self.watch.check()
+                await self.watch.check_addresses()
 
         asyncio.run(run())
 
@@ -67,7 +67,7 @@ def test_a_node_that_is_reached_where_its_record_says_goes_on_and_asks_seldom():
 def test_a_node_that_is_reached_elsewhere_alone_begins_a_new_life_with_that_address():
     others = Others("b", "c")
     others.reach = {"b": (NEW,), "c": None}
-    others.look(CERTAIN - 1)
+    others.look(FAILURES_NEEDED - 1)
     assert not others.watch.moved.is_set()
     others.look(1)
     assert (others.kept, others.watch.moved.is_set()) == ([(NEW,)], True)
@@ -76,7 +76,7 @@ def test_a_node_that_is_reached_elsewhere_alone_begins_a_new_life_with_that_addr
 def test_a_node_that_nobody_reaches_says_what_to_type_until_somebody_does():
     others = Others("b")
     others.reach["b"] = ()
-    others.look(CERTAIN)
+    others.look(FAILURES_NEEDED)
     (remark,) = (condition.summary for condition in others.watch.conditions)
     assert f"at {OLD}" in remark
     assert "--advertise HOST:PORT" in remark

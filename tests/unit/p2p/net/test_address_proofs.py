@@ -12,8 +12,8 @@ from aiohttp.test_utils import TestServer
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.members import CLOCK_SESSION_MIN, Member
 from p2p.api.cluster_reach_api import reachability_handlers
-from p2p.membership.peer_calls import ProofCalls
-from p2p.membership.reach import ReachTrials, is_at
+from p2p.membership.peer_calls import KeyProofClient
+from p2p.membership.reach import DialBackService, is_member_at_address
 from p2p.net.address_proofs import PAUSE_MAX_S, TRIES_MAX, AddressProofs
 from p2p.net.node_calls import Caller, NodeCalls, Unreachable
 from tests.commanded import named_origin
@@ -125,12 +125,12 @@ def test_a_stranger_gets_nothing_but_the_question_and_the_member_its_call(releas
         async def jobs(_request: web.Request) -> web.Response:
             return web.Response(body=b"jobs")
 
-        app, dialling = web.Application(), ProofCalls()
+        app, dialling = web.Application(), KeyProofClient()
         app.router.add_route("*", "/{path:.*}", stranger)
         known = {} if release == "0.1.0" else reachability_handlers(
-            key_of("b"), ReachTrials(dialling, lambda _: (), lambda: 0.0)
+            key_of("b"), DialBackService(dialling, lambda _: (), lambda: 0.0)
         )  # fmt: skip
-        proofs = AddressProofs(partial(is_at, dialling), mesh, lambda: 0.0, Random(1))
+        proofs = AddressProofs(partial(is_member_at_address, dialling), mesh, lambda: 0.0, Random(1))
         caller = Caller("a", lambda: CLUSTER, key_of("a"), lambda: 0, lambda: WALL)
         async with TestServer(app) as server, mesh.serving("b", {"GET /jobs": jobs, **known}):
             there = f"127.0.0.1:{server.port}"

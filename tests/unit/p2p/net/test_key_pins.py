@@ -9,8 +9,8 @@ import pytest
 
 from config.node_section import NodeSettings
 from p2p.api.access import load_listener_security
-from p2p.membership.bootstrap import Contact
-from p2p.membership.invitation import JOIN_TOKEN_PREFIX, accept, invite
+from p2p.membership.bootstrap import NodeContact
+from p2p.membership.invitation import JOIN_TOKEN_PREFIX, create_join_token, redeem_join_token
 from p2p.net import key_pins
 from p2p.net.key_pins import KeyPin, serve_node_key
 from p2p.net.node_calls import Unreachable
@@ -67,11 +67,11 @@ def test_which_certificates_are_accepted(tmp_path: Path, monkeypatch, *, target,
 def create_token(*, tls: bool) -> str:
     mesh = Mesh()
     mesh.join("a")
-    return invite(mesh.state, [Contact(node="a", address="a:8770")], WALL, rented=True, tls=tls)[1]
+    return create_join_token(mesh.state, [NodeContact(node="a", address="a:8770")], WALL, rented=True, tls=tls)[1]
 
 
 def test_a_token_with_pins_turns_tls_on_and_trusts_no_ca(tmp_path: Path):
-    accept(tmp_path, create_token(tls=True))
+    redeem_join_token(tmp_path, create_token(tls=True))
     assert load_pins(tmp_path) == {"a": key_of("a").text}
     access = load_listener_security(NodeSettings(data_dir=tmp_path), {})
     assert access.tls is not None
@@ -89,5 +89,5 @@ def test_a_token_without_pins_has_the_released_form(tmp_path: Path):
         "key",
         "contacts",
     }
-    accept(tmp_path, token)
+    redeem_join_token(tmp_path, token)
     assert load_listener_security(NodeSettings(data_dir=tmp_path), {}).tls is None

@@ -16,7 +16,7 @@ from p2p.api.access import load_listener_security
 from p2p.api.guard import authenticate_token
 from p2p.doctor.node_checks import check_tls
 from p2p.doctor.node_probe import probe_host_and_tls
-from p2p.membership.invitation import invite
+from p2p.membership.invitation import create_join_token
 from p2p.net.expiry import DAY_S, token_conditions
 from p2p.net.key_pins import SERVER_NAME, unverified_context
 from p2p.net.reloader import STALLED_S, Reloader
@@ -201,7 +201,9 @@ def test_only_long_lived_tokens_are_announced_and_all_in_one_condition(kind, day
     until = cluster.now + days * DAY_S
     for _ in range(3):
         command, _ = (
-            make_view_token(until) if kind == "view" else invite(cluster.state, [], until, rented=kind == "rented")
+            make_view_token(until)
+            if kind == "view"
+            else create_join_token(cluster.state, [], until, rented=kind == "rented")
         )
         cluster.do(command)
     assert [

@@ -10,8 +10,8 @@ import pytest
 from managers.cluster.health_check_orchestrator import ProbeError
 from managers.state.cluster_state import ClusterState
 from p2p.api.health_probe import HttpNodeProbe
-from p2p.membership.peer_calls import PeerCalls, PeerError
-from p2p.membership.peer_watch import PeerWatch
+from p2p.membership.peer_calls import PeerError, PreJoinClient
+from p2p.membership.peer_watch import ForeignPeerMonitor
 from p2p.net.tls import client_context, server_context
 from p2p.net.unreached import TLS_FAULTS
 from tests.certificates import write_certificate
@@ -23,10 +23,10 @@ ALL_OR_NONE = "set --tls-cert and --tls-key on all nodes in the cluster, or on n
 
 async def remark_on(address: str, tls: ssl.SSLContext | None) -> str:
     """What a member tells a person of a peer."""
-    watch = PeerWatch("a", [address], SimpleNamespace(state=ClusterState(cluster_id="c" * 32)))
-    async with PeerCalls(None, tls) as calls:
+    watch = ForeignPeerMonitor("a", [address], SimpleNamespace(state=ClusterState(cluster_id="c" * 32)))
+    async with PreJoinClient(None, tls) as calls:
         with pytest.raises(PeerError) as raised:
-            await calls.who(address)
+            await calls.fetch_node_info(address)
         assert raised.value.code in TLS_FAULTS
         await watch.check_peers(calls)
     (remark,) = (condition.message for condition in watch.conditions)

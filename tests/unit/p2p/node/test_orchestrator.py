@@ -14,7 +14,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
 from managers.runtime.supervisor import ServiceFailedError
 from p2p.consensus.following import NonVoterConsensus, NonVoterTiming
-from p2p.membership.bootstrap import Contact, Entry, EntryKind
+from p2p.membership.bootstrap import BootstrapResult, BootstrapRole, NodeContact
 from p2p.net.node_key import NodeKey
 from p2p.node import cluster_link
 from p2p.node.data_folder import ConsensusMode, NodeBasics
@@ -50,11 +50,11 @@ def test_a_follower_that_finds_no_voter_goes_back_to_where_nodes_wait_and_says_w
     settings = Settings(node=NodeSettings(data_dir=tmp_path, node_id="node", cores=1))
     heard: list[str] = []
 
-    async def arrive(*given: object) -> Entry:
+    async def arrive(*given: object) -> BootstrapResult:
         heard.append(str(given[-1]))
         if len(heard) == 3:
             raise StorageError("enough")
-        return Entry(EntryKind.FOLLOWER, "c" * 32, (Contact(node="v", address="127.0.0.1:9"),))
+        return BootstrapResult(BootstrapRole.FOLLOWER, "c" * 32, (NodeContact(node="v", address="127.0.0.1:9"),))
 
     async def begin() -> None:
         async with StateManager(NodeFolder(tmp_path).node_state, time.monotonic) as kept:

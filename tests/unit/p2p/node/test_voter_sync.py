@@ -17,7 +17,7 @@ from managers.state.machine import StateMachine
 from p2p.consensus.effects import RaftRole, VoterStatus
 from p2p.consensus.pipe import RaftPeer
 from p2p.consensus.raft_consensus import RaftConsensus
-from p2p.membership.resting import FOLLOWS_FACT
+from p2p.membership.resting import NON_VOTER_FACT
 from p2p.net.node_key import NodeKey
 from p2p.node.voter_sync import VoterSync, peers_of, remove_group, remove_local_log
 from ringrift_core.errors import RulesError
@@ -121,7 +121,7 @@ def looked(
     seat, kept = FakeSeat(state, engine), list[str]()
 
     async def follows(facts: dict[str, bool]) -> None:
-        assert facts == {FOLLOWS_FACT: True}
+        assert facts == {NON_VOTER_FACT: True}
         kept.append("follows")
 
     link: Any = Made()
