@@ -40,7 +40,7 @@ import psutil
 
 from managers.runtime.node_folder import NodeFolder
 from p2p.net.errors import RequestError
-from p2p.net.node_client import NotRunning, fetch
+from p2p.net.node_client import NodeNotRunningError, fetch_blocking
 from ringrift_core.commands.bench_engine import cpu_name
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
@@ -189,8 +189,8 @@ def fork_run(source: LearningRun, folder: Path, settings: Sequence[str]) -> None
 def note(run: LearningRun, spent: float) -> None:
     """Write down how much a run has used, and its nets if they have changed."""
     (run.folder / "spent").write_text(f"{spent:.3f}")
-    with suppress(NotRunning, RequestError, RingriftError):  # it begins
-        game = json.loads(fetch(run.data, "GET", "/status"))["games"][0]
+    with suppress(NodeNotRunningError, RequestError, RingriftError):  # it begins
+        game = json.loads(fetch_blocking(run.data, "GET", "/status"))["games"][0]
         champion = game["champion"] and game["champion"]["sha256"]
         now, latest = (
             NetTimelineEntry(round(spent, 2), game["current"], champion, game["games"]),

@@ -11,7 +11,7 @@ from p2p.api.scheduling_records import ExportResponse
 from p2p.cli.node_target import TOKEN, call_node, choose_node, parse_json
 from p2p.client.experiments import ExperimentClient
 from p2p.client.pipeline_actions import EXPORT_S
-from p2p.net.node_client import fetch
+from p2p.net.node_client import fetch_blocking
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 
@@ -39,7 +39,7 @@ class Cluster:
         key = ConfigKey.parse_typed(game)
         request = ("POST", "/admin/export", {"board_type": key.board_type, "num_players": key.players})
         if self._node.http is None:
-            content = fetch(self._node.data_dir, *request, timeout_s=EXPORT_S)
+            content = fetch_blocking(self._node.data_dir, *request, timeout_s=EXPORT_S)
         else:
             content = replace(self._node.http, timeout_s=EXPORT_S).ask(*request)
         export = parse_json(ExportResponse, content)

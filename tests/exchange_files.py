@@ -21,7 +21,7 @@ from p2p.exchange.download_installer import AdmitNet
 from p2p.exchange.fetcher import FileFetcher
 from p2p.exchange.send_speed import UploadSpeedMeter
 from p2p.net.errors import Handler
-from p2p.net.node_calls import NodeCalls
+from p2p.net.node_calls import SignedClient
 from ringrift_core.blob import CHUNK_BYTES, BlobRef, chunk_digests
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
@@ -147,7 +147,7 @@ def catalogue_of(folder: NodeFolder, monotonic: Callable[[], float]) -> FileCata
     return FileCatalogue(folder, ShardTable(folder, monotonic), monotonic)
 
 
-def fetcher_of(calls: NodeCalls, root: Path, patience: DownloadTimeouts = SOON) -> FileFetcher:
+def fetcher_of(calls: SignedClient, root: Path, patience: DownloadTimeouts = SOON) -> FileFetcher:
     """A fetcher into a folder."""
     folder = NodeFolder(root)
     return FileFetcher(calls, catalogue_of(folder, fresh()), intake_of(folder), patience)

@@ -18,16 +18,24 @@ from p2p.api.forms import EmptyBody
 from p2p.api.guard import PRINCIPAL, SENDER, AuthContext, auth_middleware
 from p2p.api.node_api import build_route_defs
 from p2p.api.session_api import session_handlers
-from p2p.net.cluster_tokens import ClusterTokens
-from p2p.net.connection_limits import Acceptor, TakeConnection, limited_runner
+from p2p.net.cluster_tokens import ClusterTokenVerifier
+from p2p.net.connection_limits import ConnectionAcceptor, ConnectionHandler, create_limited_runner
 from p2p.net.connection_places import ConnectionLimits
-from p2p.net.credentials import Credentials, Token
-from p2p.net.envelope import HEADER, NONCE_BYTES, Address, Call, MemberIdentity, Verifier, seal
-from p2p.net.errors import body_of, error_middleware
+from p2p.net.credentials import Credentials, SecretToken
+from p2p.net.envelope import (
+    ENVELOPE_HEADER,
+    NONCE_BYTES,
+    MemberIdentity,
+    Recipient,
+    RequestVerifier,
+    SignedRequestParts,
+    sign_request,
+)
+from p2p.net.errors import error_middleware, parse_request_body
 from p2p.net.node_key import NodeKey
 from p2p.net.principals import Principal
 from p2p.net.refusal_log import RefusalLog
-from p2p.net.sessions import Sessions
+from p2p.net.sessions import BrowserSessions
 
 ADMIN_TOKEN = "admin-token-of-a-test"
 CLUSTER_TOKEN = "cluster-token-of-a-test"
@@ -75,19 +83,19 @@ class Node:
     monotonic_s: float = 1000.0
     body_s: float = TIMEOUT_S
     port: int = 0
-    cluster: ClusterTokens = field(default_factory=ClusterTokens)
+    cluster: ClusterTokenVerifier = field(default_factory=ClusterTokenVerifier)
     public_url: str | None = None
     reached: list[tuple[str, str, Principal, str | None]] = field(default_factory=list)
 
     def gate(self) -> AuthContext:
         return AuthContext(
             credentials=self.credentials,
-            sessions=Sessions(),
+            sessions=BrowserSessions(),
             refusals=RefusalLog(lambda: self.monotonic_s),
             names=list_allowed_hosts(NodeSettings(node_id="node.example", public_url=self.public_url)),
             wall=lambda: self.wall_s,
             monotonic=lambda: self.monotonic_s,
-            verifier=Verifier(CLUSTER, NODE, Members(), since=WALL - 3600),
+            verifier=RequestVerifier(CLUSTER, NODE, Members(), since=WALL - 3600),
             epoch=lambda: EPOCH,
             body_s=self.body_s,
             cluster=self.cluster,
@@ -96,7 +104,7 @@ class Node:
 
     async def handle(self, request: web.Request) -> web.Response:
         if request.method == "POST":
-            await body_of(request, EmptyBody)
+            await parse_request_body(request, EmptyBody)
         self.reached.append((request.method, request.path, request[PRINCIPAL], request.get(SENDER)))
         return web.json_response({"principal": request[PRINCIPAL]})
 
@@ -124,9 +132,13 @@ class Node:
         late_s: float = 0.0,
     ) -> dict[str, str]:
         """The header of a call that is sealed now."""
-        call, address = Call.of(method, target, body), Address(audience, cluster, epoch)
+        call, address = SignedRequestParts.of(method, target, body), Recipient(audience, cluster, epoch)
         nonce = secrets.token_bytes(NONCE_BYTES)
-        return {HEADER: seal(call, sender, address, key or key_of(sender), now=self.wall_s - late_s, nonce=nonce)}
+        return {
+            ENVELOPE_HEADER: sign_request(
+                call, sender, address, key or key_of(sender), now=self.wall_s - late_s, nonce=nonce
+            )
+        }
 
     async def request(
         self,
@@ -164,7 +176,7 @@ class Node:
 
 def tokens(admin: str | None = ADMIN_TOKEN, cluster: str | None = CLUSTER_TOKEN) -> Credentials:
     """The tokens of a node."""
-    return Credentials(*(None if text is None else Token(text, "a test") for text in (admin, cluster)))
+    return Credentials(*(None if text is None else SecretToken(text, "a test") for text in (admin, cluster)))
 
 
 @asynccontextmanager
@@ -172,20 +184,20 @@ async def guarded_node(
     credentials: Credentials | None = None,
     limits: ConnectionLimits = LIMITS,
     tls: ssl.SSLContext | None = None,
-    take_voter: TakeConnection | None = None,
-    cluster: ClusterTokens | None = None,
+    take_voter: ConnectionHandler | None = None,
+    cluster: ClusterTokenVerifier | None = None,
     public_url: str | None = None,
 ) -> AsyncIterator[Node]:
     """A node that answers on loopback until the block ends."""
     node = Node(tokens() if credentials is None else credentials, body_s=limits.headers_s, public_url=public_url)
     node.cluster = cluster or node.cluster
     gate = node.gate()
-    runner = limited_runner(node.app(gate), limits, gate.refusals)
+    runner = create_limited_runner(node.app(gate), limits, gate.refusals)
     await runner.setup()
     listener = socket.create_server(("127.0.0.1", 0))
     node.port = listener.getsockname()[1]
     try:
-        async with Acceptor(runner, listener, limits, gate.refusals, tls, take_voter):
+        async with ConnectionAcceptor(runner, listener, limits, gate.refusals, tls, take_voter):
             yield node
     finally:
         await runner.cleanup()

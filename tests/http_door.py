@@ -46,7 +46,7 @@ from p2p.api.session_api import session_handlers
 from p2p.api.status_api import status_handlers
 from p2p.net.credentials import Credentials
 from p2p.net.json_answer import Handlers
-from p2p.net.node_calls import CallRefused, Unreachable
+from p2p.net.node_calls import CallRefusedError, UnreachableError
 from ringrift_core.errors import RulesError
 from ringrift_core.registry import ModelRegistry
 from tests.commanded import GAME, NODE, Commanded, alone
@@ -112,8 +112,8 @@ class FakeFacade:
         assert (method, body) == ("GET", b"")
         self.asked.append((node, path))
         if (found := self.elsewhere.get((node, path))) is None:
-            raise Unreachable(node, "it is down")
-        if isinstance(found, CallRefused):
+            raise UnreachableError(node, "it is down")
+        if isinstance(found, CallRefusedError):
             raise found
         return found if isinstance(found, bytes) else json.dumps(found).encode()
 

@@ -16,13 +16,13 @@ from p2p.api.guard import AuthContext
 from p2p.api.node_api import build_node_app
 from p2p.api.request_metrics import RequestMetrics
 from p2p.net.credentials import Credentials
-from p2p.net.envelope import Verifier
+from p2p.net.envelope import RequestVerifier
 from p2p.net.json_answer import Handlers
 from p2p.net.member_keys import MemberKeys
-from p2p.net.node_calls import Caller, NodeCalls
+from p2p.net.node_calls import CallerIdentity, SignedClient
 from p2p.net.node_key import NodeKey
 from p2p.net.refusal_log import RefusalLog
-from p2p.net.sessions import Sessions
+from p2p.net.sessions import BrowserSessions
 from tests.commanded import Commanded
 
 CLUSTER = "c" * 32
@@ -66,12 +66,12 @@ class Mesh:
         keys = MemberKeys(lambda: self.state, name)
         return AuthContext(
             credentials=Credentials(None, None),
-            sessions=Sessions(),
+            sessions=BrowserSessions(),
             refusals=RefusalLog(time.monotonic),
             names=frozenset({name}),
             wall=lambda: self.wall(name),
             monotonic=time.monotonic,
-            verifier=Verifier(CLUSTER, name, keys, since=0.0),
+            verifier=RequestVerifier(CLUSTER, name, keys, since=0.0),
             epoch=lambda: self.epoch,
         )
 
@@ -91,8 +91,10 @@ class Mesh:
             yield server
 
     @asynccontextmanager
-    async def calls(self, name: str, breaker: CircuitBreaker | None = None) -> AsyncIterator[NodeCalls]:
+    async def calls(self, name: str, breaker: CircuitBreaker | None = None) -> AsyncIterator[SignedClient]:
         """The calls of a member."""
-        caller = Caller(name, lambda: CLUSTER, key_of(name), lambda: self.epoch, lambda: self.wall(name))
-        async with NodeCalls(caller, lambda node: self.addresses.get(node, ()), breaker or CircuitBreaker()) as calls:
+        caller = CallerIdentity(name, lambda: CLUSTER, key_of(name), lambda: self.epoch, lambda: self.wall(name))
+        async with SignedClient(
+            caller, lambda node: self.addresses.get(node, ()), breaker or CircuitBreaker()
+        ) as calls:
             yield calls

@@ -8,20 +8,20 @@ from config.environment import ConfigError
 from config.node_section import NodeSettings, default_node_id
 from managers.runtime.condition import Condition
 from p2p.api.guard import AuthContext
-from p2p.net.cluster_tokens import ClusterTokens
+from p2p.net.cluster_tokens import ClusterTokenVerifier
 from p2p.net.credentials import ADMIN_VARIABLE, Credentials, load_credentials
-from p2p.net.envelope import Verifier
-from p2p.net.expiry import certificate_conditions
-from p2p.net.key_pins import serve_node_key
-from p2p.net.origin import public_origin
-from p2p.net.peer import normalized_address
+from p2p.net.envelope import RequestVerifier
+from p2p.net.expiry import check_certificate_expiry
+from p2p.net.key_pins import create_node_key_context
+from p2p.net.origin import parse_public_origin
+from p2p.net.peer import normalize_address
 from p2p.net.pin_file import load_pins
 from p2p.net.refusal_log import RefusalLog
-from p2p.net.reloader import Reloader
+from p2p.net.reloader import SecretReloader
 from p2p.net.schema_fence import SchemaFence
-from p2p.net.sessions import Sessions
-from p2p.net.tls import is_loopback, warning_for
-from p2p.net.tls_files import TlsFiles
+from p2p.net.sessions import BrowserSessions
+from p2p.net.tls import is_loopback_host, plain_http_warning
+from p2p.net.tls_files import ReloadingTlsContexts
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,23 +34,25 @@ class ListenerSecurity:
     warning: str | None  # to show to the user, if any
     client_tls: ssl.SSLContext | None = None  # verifies the certificates of other nodes; None: plain HTTP
     public_url: str | None = None
-    reloader: Reloader = field(default_factory=Reloader)  # renews the tokens and both contexts while it runs
-    tls_files: TlsFiles | None = None
+    reloader: SecretReloader = field(
+        default_factory=SecretReloader
+    )  # renews the tokens and both contexts while it runs
+    tls_files: ReloadingTlsContexts | None = None
 
     def conditions(self, node: str, now: float) -> Iterator[Condition]:
         """Files that cannot be reloaded, and certificates that expire."""
         yield from self.reloader.conditions(node)
         if self.tls_files is not None:
-            yield from certificate_conditions(self.tls_files.chain, now, node)
+            yield from check_certificate_expiry(self.tls_files.chain, now, node)
 
     def build_auth_context(
         self,
         wall: Callable[[], float],
         monotonic: Callable[[], float],
         *,
-        verifier: Verifier | None = None,
+        verifier: RequestVerifier | None = None,
         epoch: Callable[[], int] = lambda: 0,
-        cluster: ClusterTokens | None = None,
+        cluster: ClusterTokenVerifier | None = None,
         fence: SchemaFence | None = None,
     ) -> AuthContext:
         """The guard's settings; `wall` gives unix seconds. Without a verifier, signed requests of nodes are refused.
@@ -59,14 +61,14 @@ class ListenerSecurity:
         """
         return AuthContext(
             credentials=self.credentials,
-            sessions=Sessions(),
+            sessions=BrowserSessions(),
             refusals=RefusalLog(monotonic),
             names=self.allowed_hosts,
             wall=wall,
             monotonic=monotonic,
             verifier=verifier,
             epoch=epoch,
-            cluster=cluster or ClusterTokens(),
+            cluster=cluster or ClusterTokenVerifier(),
             public_url=self.public_url,
             fence=fence or SchemaFence(),
         )
@@ -77,10 +79,10 @@ def load_listener_security(node: NodeSettings, environment: Mapping[str, str]) -
 
     ConfigError for invalid ones, and for a node that other machines can reach but that has no admin token.
     """
-    credentials, reloader = Credentials(), Reloader()
+    credentials, reloader = Credentials(), SecretReloader()
     token_files = [path for path in (node.admin_token_file, node.cluster_token_file) if path is not None]
-    reloader.watch("token file", token_files, lambda: credentials.replace(load_credentials(node, environment)))
-    if credentials.admin is None and not is_loopback(node.host):
+    reloader.watch_files("token file", token_files, lambda: credentials.replace(load_credentials(node, environment)))
+    if credentials.admin is None and not is_loopback_host(node.host):
         raise ConfigError(
             f"node.host is {node.host}, which other machines can reach, but no admin token is set: set "
             f"{ADMIN_VARIABLE} (or node.admin_token_file), or listen on 127.0.0.1"
@@ -94,13 +96,13 @@ def load_listener_security(node: NodeSettings, environment: Mapping[str, str]) -
     trust: ssl.SSLContext | None = None
     files = None
     if node.tls_cert is not None and node.tls_key is not None:
-        files = TlsFiles(reloader, (node.tls_cert, node.tls_key))
+        files = ReloadingTlsContexts(reloader, (node.tls_cert, node.tls_key))
         tls, trust = files.server, files.client
     elif load_pins(node.data_dir) is not None:
         trust = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # trusts no CA, so only pins verify other nodes
     if trust is not None:
-        tls = serve_node_key(node.data_dir, tls)
-    warning = warning_for(node.host, tls=tls is not None, token=credentials.admin is not None)
+        tls = create_node_key_context(node.data_dir, tls)
+    warning = plain_http_warning(node.host, tls=tls is not None, token=credentials.admin is not None)
     return ListenerSecurity(
         credentials, tls, list_allowed_hosts(node), warning, trust, node.public_url, reloader, files
     )
@@ -116,6 +118,6 @@ def list_allowed_hosts(node: NodeSettings) -> frozenset[str]:
     names.update(peer.rpartition(":")[0] for peer in node.peers if peer.lower().startswith(prefixes))
     if node.advertise is not None:
         names.add(node.advertise.rpartition(":")[0].strip("[]"))
-    if (public := public_origin(node.public_url)) is not None:
+    if (public := parse_public_origin(node.public_url)) is not None:
         names.add(public[1].name)
-    return frozenset(normalized_address(name.lower()) for name in names)
+    return frozenset(normalize_address(name.lower()) for name in names)

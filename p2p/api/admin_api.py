@@ -14,7 +14,7 @@ from managers.state.commands import HaltAll, ResumeAll
 from p2p.api.answers import CommandResponse, DaemonResponse, DaemonsResponse
 from p2p.api.forms import NO_REASON, EmptyBody, HaltRequest
 from p2p.api.node_facade import NodeFacade
-from p2p.net.errors import RequestError, body_of
+from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 from p2p.net.principals import Principal
 
@@ -26,11 +26,11 @@ def halt_and_daemon_handlers(node: NodeFacade) -> Handlers:
     """The handlers, by route."""
 
     async def halt(request: web.Request) -> web.Response:
-        body = await body_of(request, HaltRequest)
+        body = await parse_request_body(request, HaltRequest)
         return command_response(await node.local.write(HaltAll(by=ADMIN, reason=body.reason.strip() or NO_REASON)))
 
     async def resume(request: web.Request) -> web.Response:
-        await body_of(request, EmptyBody)
+        await parse_request_body(request, EmptyBody)
         return command_response(await node.local.write(ResumeAll(by=ADMIN)))
 
     async def list_daemons(_request: web.Request) -> web.Response:
@@ -39,7 +39,7 @@ def halt_and_daemon_handlers(node: NodeFacade) -> Handlers:
         )
 
     async def control_daemon(request: web.Request) -> web.Response:
-        await body_of(request, EmptyBody)
+        await parse_request_body(request, EmptyBody)
         name, action = request.match_info["name"], request.match_info["action"]
         if action not in ACTIONS:
             raise RequestError(f"unknown order {action}; use {', '.join(ACTIONS)}", 404)

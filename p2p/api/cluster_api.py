@@ -16,7 +16,7 @@ from managers.runtime.live_settings import list_cluster_games
 from p2p.api.answers import ConfigResponse, EloResponse
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, get_query, raw_json_response
+from p2p.net.json_answer import Handlers, get_query_param, raw_json_response
 from ringrift_core.game.config_key import ConfigKey
 
 CACHE_TTL_S = 1.0  # how long a list of nets or ratings is cached
@@ -76,13 +76,13 @@ async def run_in_thread(make: Callable[[], T]) -> T:
 
 def parse_game_param(request: web.Request) -> str | None:
     """The query parameter `game`, None if it is absent; RulesError if it is not a configuration."""
-    text = get_query(request, "game")
+    text = get_query_param(request, "game")
     return None if text is None else str(ConfigKey.parse_typed(text))
 
 
 def parse_choice(request: web.Request, name: str, choices: tuple[str, ...]) -> str | None:
     """A query parameter, None if it is absent; RequestError if it is not one of `choices`."""
-    if (text := get_query(request, name)) is None:
+    if (text := get_query_param(request, name)) is None:
         return None
     if (choice := match_choice(text, choices)) is None:
         raise RequestError(f"query parameter {name} is {text[:40]!r}; use one of {', '.join(choices)}")

@@ -10,7 +10,7 @@ from aiohttp import web
 from p2p.api.guard import PEER, RequestRefusedError
 from p2p.membership.admission import JoinAdmission, JoinRefusedError, JoinRequest
 from p2p.membership.bootstrap import AdoptedClusterId
-from p2p.net.errors import body_of
+from p2p.net.errors import parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 from p2p.net.schema_fence import parse_schema_header
 
@@ -22,11 +22,11 @@ def join_handlers(admission: JoinAdmission) -> Handlers:
         return json_response(admission.node_info())
 
     async def adopt(request: web.Request) -> web.Response:
-        await body_of(request, AdoptedClusterId)
+        await parse_request_body(request, AdoptedClusterId)
         return json_response(admission.node_info())
 
     async def join(request: web.Request) -> web.Response:
-        body = await body_of(request, JoinRequest)
+        body = await parse_request_body(request, JoinRequest)
         try:
             return json_response(
                 await admission.admit(body, request[PEER].address, parse_schema_header(request.headers))

@@ -21,8 +21,8 @@ from p2p.consensus.following import ProposeResponse
 from p2p.consensus.watch import FRAMES_MAX, WatchFeed, WatchRequest
 from p2p.consensus.watch_form import compress_response
 from p2p.membership.voter_view import VoterMonitor
-from p2p.net.command_rights import refusal_of
-from p2p.net.errors import RequestError, body_of
+from p2p.net.command_rights import authorize_command
+from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 
 WAIT_MAX_S = 30.0  # of a long poll
@@ -64,7 +64,7 @@ def non_voter_handlers(
 
     async def propose(request: web.Request) -> web.Response:
         _require_voter(voters)
-        content, consensus = encode(await body_of(request, Command)), node.local.consensus
+        content, consensus = encode(await parse_request_body(request, Command)), node.local.consensus
         made_at = _parse_uint_param(request, "version")
         if await consensus.changed(made_at - 1, CATCH_UP_S) < made_at:
             raise RequestError(
@@ -75,7 +75,7 @@ def non_voter_handlers(
         command = _decode_proposed_command(content, consensus.state)
         node.local.observe_peer_time(command.at)
         sender = request[SENDER]
-        refusal = refusal_of(
+        refusal = authorize_command(
             command, sender, consensus.state, clock=node.clock(), wall=wall(), may_count=may_count(sender)
         )
         if refusal is not None:

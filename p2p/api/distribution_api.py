@@ -25,7 +25,7 @@ from p2p.api.forwarding import FORWARDED_BY
 from p2p.api.node_facade import NodeFacade
 from p2p.api.promotion_api import submit_promotion
 from p2p.api.promotion_forms import DEFAULT_REASON
-from p2p.net.errors import RequestError, body_of
+from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
@@ -37,7 +37,7 @@ def distribution_handlers(node: NodeFacade) -> Handlers:
     """The handler that distributes a champion's file, by its route."""
 
     async def distribute(request: web.Request) -> web.Response:
-        body = await body_of(request, DistributeRequest)
+        body = await parse_request_body(request, DistributeRequest)
         path, sha256 = await find_net_file(node, body.model_path)
         learner = find_learner_for_net(node, body, path, sha256)
         if sha256 != learner.champion and not body.force:

@@ -11,7 +11,7 @@ from pydantic import BaseModel, ValidationError
 from p2p.api.guard import SENDER
 from p2p.consensus.following import NodeRequester
 from p2p.net.errors import RequestError
-from p2p.net.node_calls import CallError, CallRefused
+from p2p.net.node_calls import CallError, CallRefusedError
 from p2p.net.node_errors import NO_PATH
 
 QUERY_TIMEOUT_S = 5.0
@@ -35,7 +35,7 @@ class PeerQueries:
         """The answer to a GET request; RequestError with the reason of the node, or why it cannot be asked."""
         try:
             return await self._calls.request(node, "GET", path, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
-        except CallRefused as error:
+        except CallRefusedError as error:
             if error.message == NO_PATH:
                 raise RequestError(
                     f"{node} has this information, but is running an older version: update it", 503

@@ -69,7 +69,7 @@ class EventStreams:
             self._viewer_tasks.add(task)
             task.add_done_callback(self._viewer_tasks.discard)
         try:
-            while request.transport is not None and not task.done() and (grant is None or grant.stands()):
+            while request.transport is not None and not task.done() and (grant is None or grant.is_valid()):
                 await asyncio.wait([task], timeout=DISCONNECT_POLL_S)
         finally:
             task.cancel()

@@ -20,8 +20,15 @@ from p2p.api.answers import EventsResponse, PublishEventResponse
 from p2p.api.cluster_api import parse_game_param
 from p2p.api.event_stream import EventStreams
 from p2p.api.forms import PublishEventRequest
-from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, get_query, json_response, limit_of, number_of, raw_json_response
+from p2p.net.errors import RequestError, parse_request_body
+from p2p.net.json_answer import (
+    Handlers,
+    get_query_param,
+    json_response,
+    parse_int_param,
+    parse_limit_param,
+    raw_json_response,
+)
 
 SSE_CONTENT_TYPE = "text/event-stream"
 LAST_ID = "Last-Event-ID"
@@ -37,13 +44,13 @@ def event_handlers(journal: EventJournal, router: EventRouter, streams: EventStr
             last = request.headers.get(LAST_ID)
             cursor = parse_cursor(last) if last else parse_since_param(request)
             return await streams.stream_journal(request, journal.end if cursor is None else cursor, wanted)
-        limit, is_newest = limit_of(request), number_of(request, "newest", 0, 1)
+        limit, is_newest = parse_limit_param(request), parse_int_param(request, "newest", 0, 1)
         page = journal.after(parse_since_param(request), sys.maxsize if is_newest else limit, wanted)
         page = replace(page, entries=page.entries[-limit:])
         return raw_json_response(await asyncio.to_thread(encode_event_page, page))
 
     async def publish(request: web.Request) -> web.Response:
-        body = await body_of(request, PublishEventRequest)
+        body = await parse_request_body(request, PublishEventRequest)
         event = router.publish(body.type, body.payload, body.source).event
         return json_response(PublishEventResponse(type=event.type.value, event_id=event.event_id), 202)
 
@@ -58,14 +65,17 @@ def encode_event_page(page: JournalPage) -> str:
 
 def parse_since_param(request: web.Request) -> Cursor | None:
     """The query parameter `since`, None if it is absent; RulesError if it is not a cursor."""
-    text = get_query(request, "since")
+    text = get_query_param(request, "since")
     return parse_cursor(text) if text else None
 
 
 def parse_event_filter(request: web.Request) -> EventFilter:
     """The filter in a query; RulesError or RequestError for one that can fit no event."""
     return EventFilter(
-        parse_event_types(request), parse_weights_param(request), parse_game_param(request), get_query(request, "node")
+        parse_event_types(request),
+        parse_weights_param(request),
+        parse_game_param(request),
+        get_query_param(request, "node"),
     )
 
 
@@ -79,7 +89,7 @@ def parse_weights_param(request: web.Request) -> frozenset[Importance]:
 
 def parse_list_param(request: web.Request, name: str) -> list[str]:
     """The words of a query parameter, which are separated by commas."""
-    return [value.strip() for value in (get_query(request, name) or "").split(",") if value.strip()]
+    return [value.strip() for value in (get_query_param(request, name) or "").split(",") if value.strip()]
 
 
 def parse_event_types(request: web.Request) -> frozenset[EventType]:

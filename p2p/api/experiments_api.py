@@ -27,7 +27,7 @@ from p2p.api.forms import EmptyBody
 from p2p.api.node_facade import NodeFacade
 from p2p.api.settings_api import SettingsApi
 from p2p.api.settings_records import SettingsWriteRequest
-from p2p.net.errors import RequestError, body_of
+from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 from ringrift_core.errors import RulesError
 
@@ -61,7 +61,7 @@ class ExperimentsApi:
         return json_response(await self._build_report(self._require_experiment(request)))
 
     async def _start(self, request: web.Request) -> web.Response:
-        body, node = await body_of(request, ExperimentRequest), self._node
+        body, node = await parse_request_body(request, ExperimentRequest), self._node
         require_schema(node.state.schema_version, Experiment.SINCE, "an experiment")
         async with self._start_lock:
             try:
@@ -76,14 +76,14 @@ class ExperimentsApi:
         return json_response(report)
 
     async def _cancel(self, request: web.Request) -> web.Response:
-        await body_of(request, EmptyBody)
+        await parse_request_body(request, EmptyBody)
         await self._write_command(
             EndExperiment(experiment=self._require_experiment(request).id, status=ExperimentStatus.CANCELLED)
         )
         return await self._show(request)
 
     async def _adopt_variant(self, request: web.Request) -> web.Response:
-        body, experiment = await body_of(request, AdoptRequest), self._require_experiment(request)
+        body, experiment = await parse_request_body(request, AdoptRequest), self._require_experiment(request)
         variant = _choose_variant(await self._build_report(experiment), body)
         return await self._settings.apply_change(
             request,
@@ -93,7 +93,7 @@ class ExperimentsApi:
         )
 
     async def _undo_adoption(self, request: web.Request) -> web.Response:
-        await body_of(request, EmptyBody)
+        await parse_request_body(request, EmptyBody)
         experiment = self._require_experiment(request)
         if experiment.adopted is None or (await self._build_report(experiment)).adopted is None:
             raise RequestError(f"nothing to undo: no adopted settings of experiment {experiment.id} are in force", 409)

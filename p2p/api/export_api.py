@@ -11,7 +11,7 @@ from managers.runtime.node_folder import NodeFolder
 from p2p.api.node_facade import NodeFacade
 from p2p.api.scheduling_records import ExportRequest, ExportResponse
 from p2p.exchange.job_inputs import READY_S, JobInputFetcher
-from p2p.net.errors import body_of
+from p2p.net.errors import parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, STEM_DIGITS
@@ -26,7 +26,7 @@ def shard_export_handlers(node: NodeFacade, inputs: JobInputFetcher) -> Handlers
     lock = asyncio.Lock()
 
     async def export(request: web.Request) -> web.Response:
-        body = await body_of(request, ExportRequest)
+        body = await parse_request_body(request, ExportRequest)
         game = str(ConfigKey(body.board_type, body.num_players))
         async with asyncio.timeout(READY_S), lock:
             window, problems = await inputs.fetch_replay_window(game)

@@ -33,13 +33,13 @@ from managers.state.members import Member
 from p2p.api.guard import GRANT, NO_CREDENTIAL, PEER, PRINCIPAL, SAFE_METHODS
 from p2p.api.routes import ROUTES
 from p2p.membership.voter_view import VoterMonitor
-from p2p.net.cluster_tokens import ClusterTokens
-from p2p.net.credentials import Credentials, bearer_of
+from p2p.net.cluster_tokens import ClusterTokenVerifier
+from p2p.net.credentials import Credentials, parse_bearer_token
 from p2p.net.errors import Handler, RequestError
 from p2p.net.http_client import HttpClient, HttpResponse
 from p2p.net.json_answer import Handlers
 from p2p.net.peer import ConnectionKind
-from p2p.net.tls import is_loopback
+from p2p.net.tls import is_loopback_host
 
 FORWARDED_BY = "X-RingRift-Forwarded"  # header with the node that has forwarded the request
 RESPONSE_S = 60.0  # for the leader's answer
@@ -78,10 +78,10 @@ class LeaderForwarder:
         voters: VoterMonitor,
         tls: ssl.SSLContext | None = None,
         credentials: Credentials = NO_TOKENS,
-        cluster: ClusterTokens | None = None,
+        cluster: ClusterTokenVerifier | None = None,
     ) -> None:
         """With `tls`, the leader is called over https. `credentials` are the tokens of this node."""
-        self._cluster = cluster or ClusterTokens()
+        self._cluster = cluster or ClusterTokenVerifier()
         self._local, self._node = local, local.name
         self._voters = voters
         self._http = HttpClient(tls)
@@ -110,7 +110,7 @@ class LeaderForwarder:
     async def _require_admin_token(self, request: web.Request) -> None:
         """RequestError if the cluster takes no orders from the sender of a request that this node has admitted."""
         shown = self._build_auth_header(request).get("Authorization", "")
-        if not await self._cluster.accepts_admin_token(bearer_of(shown)):
+        if not await self._cluster.accepts_admin_token(parse_bearer_token(shown)):
             text = (
                 f"the cluster accepts changes only with its admin token, and {self._node} has a different token or none"
             )
@@ -157,7 +157,7 @@ class LeaderForwarder:
         if (shown := request.headers.get("Authorization")) is not None:
             return {"Authorization": shown}
         grant = request.get(GRANT)
-        token = (grant and grant.token) or self._credentials.token_of(request[PRINCIPAL])
+        token = (grant and grant.token) or self._credentials.get_token(request[PRINCIPAL])
         return {} if token is None else {"Authorization": f"Bearer {token.reveal()}"}
 
     async def _call_leader(self, call: "_ForwardedRequest", leader: Member, address: str) -> HttpResponse:
@@ -226,7 +226,7 @@ def _find_loopback_address(request: web.Request, leader: Member) -> str | None:
     """
     if request[PEER].kind is ConnectionKind.OUTSIDE or request.cookies:
         return None
-    addresses = (it for it in leader.addresses if is_loopback(it.rpartition(":")[0]))
+    addresses = (it for it in leader.addresses if is_loopback_host(it.rpartition(":")[0]))
     return next(addresses, None)
 
 

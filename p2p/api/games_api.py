@@ -25,7 +25,14 @@ from p2p.api.node_facade import NodeFacade
 from p2p.api.shared_answers import SingleFlightCache
 from p2p.exchange.exchange import PeerFileExchange
 from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, get_query, json_response, limit_of, number_of, raw_json_response
+from p2p.net.json_answer import (
+    Handlers,
+    get_query_param,
+    json_response,
+    parse_int_param,
+    parse_limit_param,
+    raw_json_response,
+)
 from p2p.net.node_calls import CallError
 from ringrift_core.play.games_query import GamesQuery, matches_query
 from ringrift_core.play.records import (
@@ -178,7 +185,7 @@ class GamesApi:
 
 def parse_games_query(request: web.Request) -> GamesQuery:
     """The games that a request asks for; RequestError if a parameter is not valid."""
-    cursor, model = get_query(request, "cursor"), get_query(request, "model")
+    cursor, model = get_query_param(request, "cursor"), get_query_param(request, "model")
     try:
         after = None if cursor is None else after_cursor(cursor)
     except ValueError:
@@ -191,11 +198,11 @@ def parse_games_query(request: web.Request) -> GamesQuery:
         kind=cast("Kind | None", parse_choice(request, "kind", KINDS)),
         model=None if model is None else parse_digest_prefix(model),
         after=after,
-        limit=limit_of(request),
+        limit=parse_limit_param(request),
         result=cast("Result | None", result),
-        plies_min=number_of(request, "plies_min", 0, PLIES_MAX),
-        plies_max=number_of(request, "plies_max", 0, PLIES_MAX, PLIES_MAX),
-        surprise_min=number_of(request, "surprise_min", 0, 100),
+        plies_min=parse_int_param(request, "plies_min", 0, PLIES_MAX),
+        plies_max=parse_int_param(request, "plies_max", 0, PLIES_MAX, PLIES_MAX),
+        surprise_min=parse_int_param(request, "surprise_min", 0, 100),
     )
 
 
@@ -208,7 +215,7 @@ def unwrap_response(response: PlayResponse) -> bytes:
 
 def parse_first_ply(request: web.Request) -> int:
     """The query parameter `from`: the number of the first ply that is asked for."""
-    return number_of(request, "from", 0, 999_999)
+    return parse_int_param(request, "from", 0, 999_999)
 
 
 def deduplicate_games(rows: Iterable[GameRow]) -> Iterable[GameRow]:

@@ -10,7 +10,7 @@ from p2p.api.guard import SENDER
 from p2p.membership.event_seal import BroadcastEvent
 from p2p.membership.event_spread import EventBroadcaster
 from p2p.membership.gossip_service import MESSAGE_BYTES_MAX, GossipService
-from p2p.net.errors import RequestError, body_of
+from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers
 from p2p.net.member_socket import CLOSE_S, KEY_BYTES
 from p2p.net.node_key import decode_base64url
@@ -29,7 +29,7 @@ def gossip_handlers(gossip: GossipService, broadcaster: EventBroadcaster) -> Han
         return socket
 
     async def receive_event(request: web.Request) -> web.Response:
-        await broadcaster.handle_remote_event(request[SENDER], await body_of(request, BroadcastEvent))
+        await broadcaster.handle_remote_event(request[SENDER], await parse_request_body(request, BroadcastEvent))
         return web.Response(status=204)
 
     return {"GET /cluster/gossip": accept, "POST /cluster/event": receive_event}

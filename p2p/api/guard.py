@@ -16,29 +16,29 @@ from aiohttp import HttpVersion11, web
 from aiohttp.typedefs import Middleware
 
 from p2p.api.routes import Route, allowed_methods, find_route, strip_param_names
-from p2p.net.cluster_tokens import ClusterTokens
-from p2p.net.connection_limits import admitted
-from p2p.net.credentials import ADMIN_VARIABLE, Credentials, Grant, bearer_of
-from p2p.net.envelope import HEADER, Call, Verifier
+from p2p.net.cluster_tokens import ClusterTokenVerifier
+from p2p.net.connection_limits import mark_authenticated
+from p2p.net.credentials import ADMIN_VARIABLE, AccessGrant, Credentials, parse_bearer_token
+from p2p.net.envelope import ENVELOPE_HEADER, RequestVerifier, SignedRequestParts
 from p2p.net.errors import Handler, RequestError
 from p2p.net.json_body import check_json, read_body
 from p2p.net.lanes import classify_request
-from p2p.net.local_proxies import LocalProxies
-from p2p.net.node_calls import ELSEWHERE
+from p2p.net.local_proxies import LocalProxyDetector
+from p2p.net.node_calls import WRONG_NODE_CODES
 from p2p.net.node_errors import NO_PATH
-from p2p.net.origin import LOOPBACK_NAMES, SOCKET_NAMES, HostHeader, PageOrigin, host_of, page_of
-from p2p.net.peer import ConnectionKind, Peer, is_address, peer_of
-from p2p.net.principals import EVERYBODY, OUTSIDERS, Principal, always
+from p2p.net.origin import LOOPBACK_NAMES, SOCKET_NAMES, HostHeader, PageOrigin, classify_page_origin, parse_host_header
+from p2p.net.peer import ConnectionKind, PeerConnection, identify_peer, is_ip_address
+from p2p.net.principals import EVERYBODY, OUTSIDERS, Principal, always_valid
 from p2p.net.refusal import Refusal
 from p2p.net.refusal_log import RefusalLog
-from p2p.net.schema_fence import SchemaFence, parse_schema_header, refuse_outdated
-from p2p.net.sessions import Sessions, cookie_name
+from p2p.net.schema_fence import SchemaFence, check_schema_support, parse_schema_header
+from p2p.net.sessions import BrowserSessions, cookie_name
 
 PRINCIPAL = web.RequestKey("principal", Principal)  # whose permissions the request has
 SENDER = web.RequestKey("sender", str)  # the node that signed the request; absent if none did
-PEER = web.RequestKey("peer", Peer)
+PEER = web.RequestKey("peer", PeerConnection)
 PAGE = web.RequestKey("page", PageOrigin)  # the page that sent the request
-GRANT = web.RequestKey("grant", Grant)  # what the credential of the request allows; absent without one
+GRANT = web.RequestKey("grant", AccessGrant)  # what the credential of the request allows; absent without one
 SAFE_METHODS = frozenset({"GET", "HEAD"})
 NO_CREDENTIAL = "no_credential"  # code of a refusal: nobody can order this without a token
 UNFENCED_PATH = "/cluster/standing"  # an outdated voter learns there that it has been replaced
@@ -61,15 +61,17 @@ class AuthContext:
     """What the guard needs to check a request."""
 
     credentials: Credentials
-    sessions: Sessions
+    sessions: BrowserSessions
     refusals: RefusalLog
     names: frozenset[str]  # accepted in `Host`, besides loopback and IP addresses; lower case, no port
     wall: Callable[[], float]  # unix seconds
     monotonic: Callable[[], float]
-    verifier: Verifier | None = None  # None: signed requests of other nodes are refused
+    verifier: RequestVerifier | None = None  # None: signed requests of other nodes are refused
     epoch: Callable[[], int] = lambda: 0
     body_s: float = BODY_S
-    cluster: ClusterTokens = field(default_factory=ClusterTokens)  # checks tokens that are not this node's own
+    cluster: ClusterTokenVerifier = field(
+        default_factory=ClusterTokenVerifier
+    )  # checks tokens that are not this node's own
     public_url: str | None = None  # where a proxy serves this port; then no TCP connection counts as local
     fence: SchemaFence = field(default_factory=SchemaFence)
 
@@ -86,7 +88,7 @@ class RequestRefusedError(RequestError):  # noqa: N818 - named like the Refusal 
 
 def auth_middleware(gate: AuthContext) -> Middleware:
     """The middleware; it goes directly inside `error_middleware`."""
-    proxies = LocalProxies(gate.monotonic)
+    proxies = LocalProxyDetector(gate.monotonic)
 
     @web.middleware
     async def check_request(request: web.Request, handler: Handler) -> web.StreamResponse:
@@ -117,7 +119,7 @@ async def _handle_with_schema_check(fence: SchemaFence, request: web.Request, ha
     fence.record(node, supported)
 
     def check() -> None:
-        refusal = refuse_outdated(node, supported, fence.cluster_schema())
+        refusal = check_schema_support(node, supported, fence.cluster_schema())
         if refusal is not None and _path_without_query(request) != UNFENCED_PATH:
             raise RequestRefusedError(refusal)
 
@@ -128,19 +130,19 @@ async def _handle_with_schema_check(fence: SchemaFence, request: web.Request, ha
     return response
 
 
-async def _identify_peer(auth: AuthContext, proxies: LocalProxies, request: web.Request) -> Peer:
+async def _identify_peer(auth: AuthContext, proxies: LocalProxyDetector, request: web.Request) -> PeerConnection:
     """Where a request comes from; one that a proxy may have passed on is never local, with or without its headers."""
-    peer = peer_of(request.transport, request.headers)
+    peer = identify_peer(request.transport, request.headers)
     if peer.kind is ConnectionKind.OUTSIDE:
         return peer
     # neither a signed request nor a health check gets any right from its connection
-    is_by_connection = HEADER not in request.headers and _path_without_query(request) not in HEALTH_PATHS
+    is_by_connection = ENVELOPE_HEADER not in request.headers and _path_without_query(request) not in HEALTH_PATHS
     is_proxied = (
         request.version < HttpVersion11  # nginx speaks HTTP/1.0 to servers unless it is told otherwise
         or (auth.public_url is not None and peer.kind is ConnectionKind.LOOPBACK)
-        or (is_by_connection and await proxies.opened(request.transport, changes=_is_write_request(request)))
+        or (is_by_connection and await proxies.is_proxied(request.transport, changes=_is_write_request(request)))
     )
-    return peer.behind_proxy() if is_proxied else peer
+    return peer.as_proxied() if is_proxied else peer
 
 
 def _is_write_request(request: web.Request) -> bool:
@@ -151,12 +153,12 @@ def _path_without_query(request: web.Request) -> str:
     return request.raw_path.partition("?")[0]
 
 
-async def _authorize_request(auth: AuthContext, request: web.Request, peer: Peer, host: HostHeader) -> None:
+async def _authorize_request(auth: AuthContext, request: web.Request, peer: PeerConnection, host: HostHeader) -> None:
     """Check a request and store its principal in it, or raise Refused."""
     route = _match_route(request)
     is_read = not _is_write_request(request)
     origins, sites = request.headers.getall("Origin", ()), request.headers.getall("Sec-Fetch-Site", ())
-    page = page_of(origins, sites, host, request.scheme, auth.public_url, proxied=peer.proxied)
+    page = classify_page_origin(origins, sites, host, request.scheme, auth.public_url, proxied=peer.proxied)
     if page is PageOrigin.FOREIGN and not is_read:
         raise _refusal_error("foreign_page", 403, f"requests from other websites are not allowed; {SET_PUBLIC_URL}")
     if is_read and request.can_read_body:
@@ -175,14 +177,14 @@ async def _authorize_request(auth: AuthContext, request: web.Request, peer: Peer
     request[PRINCIPAL] = principal
     if grant is not None:
         request[GRANT] = grant
-    is_valid = always if grant is None else grant.stands
+    is_valid = always_valid if grant is None else grant.is_valid
     lane = classify_request(request.raw_path)
-    admitted(
-        request.transport, known=principal not in OUTSIDERS, stands=is_valid, member=request.get(SENDER), lane=lane
+    mark_authenticated(
+        request.transport, known=principal not in OUTSIDERS, is_valid=is_valid, member=request.get(SENDER), lane=lane
     )
 
 
-def _validate_host(auth: AuthContext, request: web.Request, peer: Peer) -> HostHeader:
+def _validate_host(auth: AuthContext, request: web.Request, peer: PeerConnection) -> HostHeader:
     """The `Host` of a request; Refused unless it is a name of this node or an IP address.
 
     A page of another site can reach this node through its own host name, but not through an IP address. Behind a router
@@ -190,10 +192,10 @@ def _validate_host(auth: AuthContext, request: web.Request, peer: Peer) -> HostH
     """
     if request.version < HttpVersion11 and "Host" not in request.headers:
         return HostHeader(peer.own_address, peer.own_port)
-    host = host_of(request.headers.getall("Host", ()), request.scheme)
+    host = parse_host_header(request.headers.getall("Host", ()), request.scheme)
     on_socket = not peer.own_address
     names = SOCKET_NAMES if on_socket else auth.names | LOOPBACK_NAMES
-    if host is None or not (host.name in names or (not on_socket and is_address(host.name))):
+    if host is None or not (host.name in names or (not on_socket and is_ip_address(host.name))):
         advice = f"add the name to node.allowed_hosts or, {SET_PUBLIC_URL}"
         raise _refusal_error("other_host", 421, f"the Host header does not match this node; {advice}")
     return host
@@ -217,15 +219,15 @@ def _match_route(request: web.Request) -> Route:
     raise _refusal_error("not_found", 404, NO_PATH)
 
 
-async def _authenticate(auth: AuthContext, request: web.Request, route: Route, page: PageOrigin) -> Grant | None:
+async def _authenticate(auth: AuthContext, request: web.Request, route: Route, page: PageOrigin) -> AccessGrant | None:
     """What the request's credential allows; None without a credential, Refused for a wrong one."""
-    envelopes, bearers = request.headers.getall(HEADER, ()), request.headers.getall("Authorization", ())
+    envelopes, bearers = request.headers.getall(ENVELOPE_HEADER, ()), request.headers.getall("Authorization", ())
     if len(envelopes) + len(bearers) > 1:
         raise _refusal_error("several_credentials", 400, "send only one credential")
     if envelopes:
         return await _authenticate_signature(auth, request, route, envelopes[0])
     if bearers:
-        token = bearer_of(bearers[0])
+        token = parse_bearer_token(bearers[0])
         return await _authenticate_bearer(auth, request[PEER], route, token)
     name = session_cookie_name(request)
     cookie = request.cookies.get(name)
@@ -233,14 +235,16 @@ async def _authenticate(auth: AuthContext, request: web.Request, route: Route, p
         return None
     if page is PageOrigin.FOREIGN:
         raise _refusal_error("foreign_page", 401, "the session is valid only for pages served by this node", CHALLENGE)
-    grant = auth.sessions.grant_of(cookie, auth.monotonic())
+    grant = auth.sessions.authenticate(cookie, auth.monotonic())
     if grant is None:
         refusal = Refusal("session_over", 401, "the session has ended; start a new one with POST /session")
         raise RequestRefusedError(refusal, CHALLENGE, end_cookie=name)
-    return replace(grant, stands=lambda: auth.sessions.grant_of(cookie, auth.monotonic()) is not None)
+    return replace(grant, is_valid=lambda: auth.sessions.authenticate(cookie, auth.monotonic()) is not None)
 
 
-async def _authenticate_bearer(auth: AuthContext, peer: Peer, route: Route, token: str | None) -> Grant | None:
+async def _authenticate_bearer(
+    auth: AuthContext, peer: PeerConnection, route: Route, token: str | None
+) -> AccessGrant | None:
     """What a token allows; None for one that a user of this machine sends and that only the leader can check.
 
     A node without an admin token accepts commands from all local users, so here the request is treated as if it had no
@@ -254,11 +258,11 @@ async def _authenticate_bearer(auth: AuthContext, peer: Peer, route: Route, toke
         raise
 
 
-async def _authenticate_signature(auth: AuthContext, request: web.Request, route: Route, header: str) -> Grant:
+async def _authenticate_signature(auth: AuthContext, request: web.Request, route: Route, header: str) -> AccessGrant:
     if auth.verifier is None:
         raise _refusal_error("unknown_sender", 401, "this node is not in a cluster", CHALLENGE)
     content = await _read_limited_body(auth, request, route)
-    call = Call.of(request.method, request.raw_path, content)
+    call = SignedRequestParts.of(request.method, request.raw_path, content)
     epoch = auth.epoch() if route.forwarded else 0  # an old epoch is refused only on the leader's routes
     found = auth.verifier.check(call, header, now=auth.wall(), epoch=epoch)
     if isinstance(found, Refusal):
@@ -266,14 +270,16 @@ async def _authenticate_signature(auth: AuthContext, request: web.Request, route
     if not route.guests and found.is_guest:
         raise _refusal_error("not_allowed", 403, f"guests may not {request.method} {route.pattern}")
     request[SENDER] = found.node_id
-    return Grant(found.principal, auth.verifier.validity(found.node_id))
+    return AccessGrant(found.principal, auth.verifier.validity(found.node_id))
 
 
-async def authenticate_token(auth: AuthContext, token: str | None) -> Grant:
+async def authenticate_token(auth: AuthContext, token: str | None) -> AccessGrant:
     """What a token allows; Refused for a missing or unknown token."""
-    if token is not None and (principal := auth.credentials.principal_of(token)) is not None:
-        return Grant(principal, lambda: auth.credentials.principal_of(token) is principal)  # until its file changes
-    grant = None if token is None else await auth.cluster.grant_of(token)
+    if token is not None and (principal := auth.credentials.authenticate(token)) is not None:
+        return AccessGrant(
+            principal, lambda: auth.credentials.authenticate(token) is principal
+        )  # until its file changes
+    grant = None if token is None else await auth.cluster.authenticate(token)
     if grant is None:
         raise _refusal_error("wrong_token", 401, "invalid token: this node does not accept it", CHALLENGE)
     return grant
@@ -281,10 +287,10 @@ async def authenticate_token(auth: AuthContext, token: str | None) -> Grant:
 
 def identify_caller(auth: AuthContext, request: web.Request) -> Principal:
     """Whose permissions the sender of a request to an open route has on other routes, for orders too."""
-    has_credential = HEADER in request.headers or "Authorization" in request.headers
+    has_credential = ENVELOPE_HEADER in request.headers or "Authorization" in request.headers
     if has_credential or request[PAGE] is PageOrigin.FOREIGN:
         return request[PRINCIPAL]
-    session = auth.sessions.grant_of(request.cookies.get(session_cookie_name(request), ""), auth.monotonic())
+    session = auth.sessions.authenticate(request.cookies.get(session_cookie_name(request), ""), auth.monotonic())
     if session is not None:
         return session.principal
     found = _implicit_principal(auth, request[PEER], request[PAGE], is_read=False)
@@ -297,12 +303,12 @@ def session_cookie_name(request: web.Request) -> str:
     return cookie_name(request[PEER].own_port)
 
 
-def cookie_path(peer: Peer) -> str:
+def cookie_path(peer: PeerConnection) -> str:
     """The path of the session cookie; none behind a proxy, where browsers then use the prefix that the node is at."""
     return "" if peer.proxied else "/"
 
 
-def _implicit_principal(auth: AuthContext, peer: Peer, page: PageOrigin, *, is_read: bool) -> Principal:
+def _implicit_principal(auth: AuthContext, peer: PeerConnection, page: PageOrigin, *, is_read: bool) -> Principal:
     """The principal of a request without a credential, by its kind of connection; ANYBODY for pages of other sites."""
     if page is PageOrigin.FOREIGN or peer.kind is ConnectionKind.OUTSIDE:
         return Principal.ANYBODY
@@ -334,11 +340,11 @@ def _refusal_error(
     return RequestRefusedError(Refusal(code, status, message), headers)
 
 
-def _refusal_response(error: RequestRefusedError, peer: Peer) -> web.Response:
+def _refusal_response(error: RequestRefusedError, peer: PeerConnection) -> web.Response:
     refusal = error.refusal
     content = {"code": refusal.code, "message": refusal.message, "details": dict(refusal.details)}
     response = web.json_response({"error": content}, status=refusal.status, headers=error.headers)
-    if refusal.code in ELSEWHERE:  # the caller resolves the name again only for a new connection
+    if refusal.code in WRONG_NODE_CODES:  # the caller resolves the name again only for a new connection
         response.force_close()
     if error.end_cookie:
         response.del_cookie(error.end_cookie, path=cookie_path(peer))

@@ -10,7 +10,7 @@ from managers.cluster.health_check_orchestrator import ProbeError
 from managers.runtime.health import Health
 from p2p.net.http_client import HttpClient
 from p2p.net.key_pins import FindPin, no_pin
-from p2p.net.unreached import what_happened
+from p2p.net.unreached import describe_request_error
 
 RESPONSE_BYTES_MAX = 64 << 10
 FAILING = 503  # the status of `/health` if a node is failing; the response has a body too
@@ -40,7 +40,7 @@ class HttpNodeProbe:
                     "GET", address, "/health", limits=limits, bytes_max=RESPONSE_BYTES_MAX, pin=self._find_pin(node)
                 )
         except (aiohttp.ClientError, OSError, ValueError) as error:
-            raise ProbeError(f"{url} {what_happened(error, timeout_s)}") from error
+            raise ProbeError(f"{url} {describe_request_error(error, timeout_s)}") from error
         if response.status not in {200, FAILING}:
             raise ProbeError(f"{url} responded with status {response.status}")
         try:

@@ -10,7 +10,7 @@ from p2p.api.guard import SENDER
 from p2p.api.node_facade import NodeFacade
 from p2p.membership.heartbeat import EXTENDED_QUERY, GAUGES, Clocks, HeartbeatResponse
 from p2p.membership.twin import CLONE_CODE
-from p2p.net.errors import RequestError, body_of
+from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, raw_json_response
 
 
@@ -19,7 +19,7 @@ def heartbeat_handlers(leader: NodeFacade, clocks: Clocks) -> Handlers:
     membership = leader.local.membership
 
     async def heartbeat(request: web.Request) -> web.Response:
-        report, node = await body_of(request, NodeReport), request[SENDER]
+        report, node = await parse_request_body(request, NodeReport), request[SENDER]
         if excess := find_violation(report):
             raise RequestError(f"the heartbeat of {node} is implausible: {excess}", code=OUT_OF_BOUNDS)
         if not leader.local.is_leader:

@@ -29,8 +29,8 @@ from p2p.api.cluster_api import parse_choice, parse_digest_prefix, parse_game_pa
 from p2p.api.elsewhere import PeerQueries
 from p2p.api.forms import NO_REASON, CancelJobRequest
 from p2p.api.node_facade import NodeFacade
-from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, get_query, json_response, limit_of
+from p2p.net.errors import RequestError, parse_request_body
+from p2p.net.json_answer import Handlers, get_query_param, json_response, parse_limit_param
 from ringrift_core.errors import StorageError
 from ringrift_core.training.loss_curve import read_curve
 
@@ -43,7 +43,7 @@ def job_handlers(source: NodeFacade, peers: PeerQueries) -> Handlers:
     """The handlers, by route."""
 
     async def jobs(request: web.Request) -> web.Response:
-        state, work, limit = source.state, source.job_activity, limit_of(request)
+        state, work, limit = source.state, source.job_activity, parse_limit_param(request)
         rows = partial(
             list_job_rows,
             build_eta_estimator(state, source.settings, source.clock(), work),
@@ -78,7 +78,7 @@ def job_handlers(source: NodeFacade, peers: PeerQueries) -> Handlers:
             return json_response(replicated)
 
     async def cancel(request: web.Request) -> web.Response:
-        found, body = require_job(source, request), await body_of(request, CancelJobRequest)
+        found, body = require_job(source, request), await parse_request_body(request, CancelJobRequest)
         result = await source.local.write(Cancel(job=found.id, reason=body.reason.strip() or NO_REASON))
         if not result.accepted:
             raise RequestError(result.reason, 409)
@@ -99,13 +99,13 @@ def _parse_job_filter(request: web.Request) -> JobFilter:
     status, kind, net = (
         parse_choice(request, "status", STATUSES),
         parse_choice(request, "kind", KINDS),
-        get_query(request, "model"),
+        get_query_param(request, "model"),
     )
     return JobFilter(
         status,
         parse_game_param(request),
         kind,
-        get_query(request, "node"),
+        get_query_param(request, "node"),
         None if net is None else parse_digest_prefix(net),
     )
 

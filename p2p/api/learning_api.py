@@ -10,7 +10,7 @@ from managers.jobs.play_process import PlayProcessClient
 from p2p.api.forms import EmptyBody
 from p2p.api.games_api import GamesApi, unwrap_response
 from p2p.api.play_forms import LessonRequest
-from p2p.net.errors import RequestError, body_of
+from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response, raw_json_response
 from ringrift_core.play.lessons import FIRST_OPPONENT, GAME, LESSONS
 from ringrift_core.play.records import LessonRow, LessonsResponse
@@ -43,13 +43,13 @@ class LessonsApi:
         return json_response(COURSE)
 
     async def _play_lesson(self, request: web.Request) -> web.Response:
-        body = await body_of(request, LessonRequest)
+        body = await parse_request_body(request, LessonRequest)
         response = await self._play.request("lesson", lesson=request.match_info["id"], plies=body.plies)
         return raw_json_response(unwrap_response(response))
 
     async def _get_review_or_puzzles(self, kind: str, request: web.Request) -> web.Response:
         """Only the first request for a game fetches it, perhaps from another node."""
-        await body_of(request, EmptyBody)
+        await parse_request_body(request, EmptyBody)
         game = request.match_info["id"]
         response = await self._play.request("study", kind=kind, game=game)
         if response.status == 404:

@@ -24,8 +24,8 @@ from p2p.api.jobs_api import require_job, require_job_node
 from p2p.api.node_facade import NodeFacade
 from p2p.api.nodes_api import require_member
 from p2p.exchange.log_shipper import rank_log_holders
-from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_response, number_of
+from p2p.net.errors import RequestError, parse_request_body
+from p2p.net.json_answer import Handlers, json_response, parse_int_param
 from ringrift_core.errors import StorageError
 
 BYTE_MAX = 10**15  # of a log
@@ -69,7 +69,7 @@ class LogsApi:
     # ---- the log of a job ----
 
     async def _get_job_log(self, request: web.Request) -> web.StreamResponse:
-        first = number_of(request, "from", 0, BYTE_MAX)
+        first = parse_int_param(request, "from", 0, BYTE_MAX)
         if SSE_CONTENT_TYPE not in request.headers.get("Accept", ""):
             return json_response(await self._read_page(request, first))
         if (last := request.headers.get(LAST_ID, "")).isdecimal():
@@ -148,7 +148,7 @@ class LogsApi:
     # ---- saved tails ----
 
     async def _get_tails(self, request: web.Request) -> web.Response:
-        job, only_previous = require_job(self._source, request), number_of(request, "previous", 0, 1)
+        job, only_previous = require_job(self._source, request), parse_int_param(request, "previous", 0, 1)
         response = await self._collect_tails(request, job.id)
         if only_previous and job.status not in {JobStatus.QUEUED, JobStatus.FAILED, JobStatus.LOST}:
             tails = tuple(tail for tail in response.tails if tail.fence != job.fence or tail.failure is not None)
@@ -173,7 +173,7 @@ class LogsApi:
         return LogTailsResponse(tails=tuple(by_attempt.values())[-ATTEMPTS_MAX:], unavailable=tuple(unavailable))
 
     async def _save_tail(self, request: web.Request) -> web.Response:
-        upload, sender = await body_of(request, LogTailUpload), request[SENDER]
+        upload, sender = await parse_request_body(request, LogTailUpload), request[SENDER]
         state = self._source.state
         if upload.fence > state.seq:
             raise RequestError("this node has not seen that attempt yet; try again", 503)
@@ -198,7 +198,10 @@ class LogsApi:
     # ---- the log of a node ----
 
     async def _get_node_log(self, request: web.Request) -> web.Response:
-        node, count = require_member(self._source, request), number_of(request, "lines", 1, NODE_LINES_MAX, NODE_LINES)
+        node, count = (
+            require_member(self._source, request),
+            parse_int_param(request, "lines", 1, NODE_LINES_MAX, NODE_LINES),
+        )
         if self._peers.should_query(request, node):
             lines = (await self._peers.fetch_record(node, f"/nodes/{node}/log?lines={count}", NodeLogResponse)).lines
         else:

@@ -22,7 +22,7 @@ from p2p.membership.member_orders import (
     RemoveMemberRequest,
     SetPausedRequest,
 )
-from p2p.net.errors import Handler, body_of
+from p2p.net.errors import Handler, parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 
 PAUSE, RESUME = "POST /admin/nodes/{node}/pause", "POST /admin/nodes/{node}/resume"
@@ -47,23 +47,23 @@ def member_handlers(admin: MemberAdmin, own: PausableNode) -> Handlers:
     """The handlers, by route."""
 
     async def drain(request: web.Request) -> web.Response:
-        await body_of(request, EmptyBody)
+        await parse_request_body(request, EmptyBody)
         return json_response(await admin.drain(request.match_info["node"]))
 
     async def pause(request: web.Request) -> web.Response:
-        body = await body_of(request, PauseRequest)
+        body = await parse_request_body(request, PauseRequest)
         return json_response(await admin.pause(request.match_info["node"], body.for_s))
 
     async def resume(request: web.Request) -> web.Response:
-        await body_of(request, EmptyBody)
+        await parse_request_body(request, EmptyBody)
         return json_response(await admin.resume(request.match_info["node"]))
 
     async def remove(request: web.Request) -> web.Response:
-        body = await body_of(request, RemoveMemberRequest)
+        body = await parse_request_body(request, RemoveMemberRequest)
         return json_response(await admin.remove(request.match_info["node"], with_results=body.with_results))
 
     async def apply_pause(request: web.Request) -> web.Response:
-        return json_response(await own.apply_pause_request(await body_of(request, SetPausedRequest)))
+        return json_response(await own.apply_pause_request(await parse_request_body(request, SetPausedRequest)))
 
     return {
         "POST /admin/nodes/{node}/drain": drain,
@@ -80,13 +80,13 @@ def handle_own_pause_locally(handlers: Handlers, own: PausableNode) -> Handlers:
     async def pause(request: web.Request) -> web.StreamResponse:
         if request.match_info["node"] != own.node:
             return await handlers[PAUSE](request)
-        body = await body_of(request, PauseRequest)
+        body = await parse_request_body(request, PauseRequest)
         return json_response(await own.apply_pause_request(SetPausedRequest(paused=True, for_s=body.for_s)))
 
     async def resume(request: web.Request) -> web.StreamResponse:
         if request.match_info["node"] != own.node:
             return await handlers[RESUME](request)
-        await body_of(request, EmptyBody)
+        await parse_request_body(request, EmptyBody)
         response = await own.apply_pause_request(SetPausedRequest(paused=False))
         return await handlers[RESUME](request) if own.draining else json_response(response)
 

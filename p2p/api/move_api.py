@@ -19,7 +19,7 @@ from pydantic_core import PydanticSerializationError
 
 from managers.jobs.move_workers import ChampionFile, MoveWorkerPool
 from managers.jobs.play_process import PlayResponse
-from p2p.net.errors import RequestError, body_of
+from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response, raw_json_response
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.rules_digest import RULES_DIGEST
@@ -65,7 +65,7 @@ def move_handlers(workers: MoveWorkerPool, champions: ChampionProvider) -> Handl
     """The handlers, by route."""
 
     async def move(task: Task, request: web.Request) -> web.Response:
-        now, body = time.monotonic(), await body_of(request, MoveRequest)
+        now, body = time.monotonic(), await parse_request_body(request, MoveRequest)
         champion = await champions.load_champion(str(body.key)) if may_be_for_champion(body) else None
         try:
             search = resolve_move_spec(body, task, champion and champion.player, now)
@@ -78,7 +78,7 @@ def move_handlers(workers: MoveWorkerPool, champions: ChampionProvider) -> Handl
         return raw_json_response(unwrap_worker_response(response))
 
     async def position(request: web.Request) -> web.Response:
-        body = await body_of(request, PositionRequest)
+        body = await parse_request_body(request, PositionRequest)
         async with cancel_on_disconnect(request):
             response = await workers.request("position", encode_worker_request(body), game=game_affinity_hash(body))
         return raw_json_response(unwrap_worker_response(response))

@@ -5,7 +5,7 @@ from aiohttp import web
 from managers.files.ref import FileRef
 from p2p.api.guard import SENDER
 from p2p.exchange.shard_keeper import ShardReplicator
-from p2p.net.errors import RequestError, body_of
+from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers
 
 
@@ -13,7 +13,7 @@ def shard_copy_handlers(shards: ShardReplicator) -> Handlers:
     """The handler, by route."""
 
     async def copy(request: web.Request) -> web.Response:
-        ref = await body_of(request, FileRef)
+        ref = await parse_request_body(request, FileRef)
         if ref.kind != "shard" or not await shards.accept_shard_offer(ref, request[SENDER]):
             raise RequestError("this node cannot copy the shard", 409, code="not_copied")
         return web.Response(status=204)

@@ -27,7 +27,7 @@ from p2p.api.elsewhere import PeerQueries
 from p2p.api.guard import SENDER
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, get_query, number_of, raw_json_response
+from p2p.net.json_answer import Handlers, get_query_param, parse_int_param, raw_json_response
 
 ROWS_TTL_S = 1.0
 LEADER_S = 2.0  # for the leader's answer; after that this node says what it knows itself
@@ -143,13 +143,13 @@ def build_nodes_page(rows: Sequence[NodeRow], query: NodesQuery) -> NodesRespons
 
 def parse_nodes_query(request: web.Request) -> NodesQuery:
     """The rows and fields that a query asks for; RequestError if it cannot be understood."""
-    cursor, names = get_query(request, "cursor") or "", request.query.get("fields")
+    cursor, names = get_query_param(request, "cursor") or "", request.query.get("fields")
     fields = (
         FIELDS if names is None or names == "null" else frozenset(map(str.strip, names.lower().split(","))) | {NAME}
     )
     if unknown := sorted(fields - FIELDS):
         raise RequestError(f"unknown field {unknown[0][:40]!r}; choose from {', '.join(sorted(FIELDS))}")
-    limit = number_of(request, "limit", 1) if get_query(request, "limit") else None
+    limit = parse_int_param(request, "limit", 1) if get_query_param(request, "limit") else None
     if cursor and limit is None:
         raise RequestError("cursor requires limit; use the same limit as for the previous page")
     return NodesQuery(parse_choice(request, "cause", CAUSES), cursor, limit, fields)

@@ -7,7 +7,7 @@ POST /cluster/notifications  exchanges notification logs with another node
 from aiohttp import web
 
 from p2p.api.forms import EmptyBody
-from p2p.net.errors import body_of
+from p2p.net.errors import parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 from p2p.notify.notifier import Notifier
 from p2p.notify.records import NotificationLogs
@@ -17,11 +17,11 @@ def notify_handlers(notifier: Notifier) -> Handlers:
     """The handlers, by route."""
 
     async def send_test(request: web.Request) -> web.Response:
-        await body_of(request, EmptyBody)
+        await parse_request_body(request, EmptyBody)
         return json_response(await notifier.send_test())
 
     async def exchange_logs(request: web.Request) -> web.Response:
-        notifier.merge(await body_of(request, NotificationLogs))
+        notifier.merge(await parse_request_body(request, NotificationLogs))
         return json_response(notifier.logs)
 
     return {"POST /admin/notify/test": send_test, "POST /cluster/notifications": exchange_logs}

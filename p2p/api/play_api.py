@@ -18,7 +18,7 @@ from p2p.api.games_api import GamesApi, parse_first_ply, unwrap_response
 from p2p.api.models_api import find_model_by_prefix
 from p2p.api.node_facade import NodeFacade
 from p2p.api.play_forms import NewGameRequest, PlyRequest, RecordedPositionRef, SeatPlayerSpec
-from p2p.net.errors import RequestError, body_of
+from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response, raw_json_response
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
@@ -56,7 +56,7 @@ class PlayApi:
         }
 
     async def _start_game(self, request: web.Request) -> web.Response:
-        body = await body_of(request, NewGameRequest)
+        body = await parse_request_body(request, NewGameRequest)
         key = ConfigKey.parse(body.game)
         if len(body.seats) != key.players:
             raise RequestError(f"{key} has {key.players} seats, not {len(body.seats)}")
@@ -161,14 +161,14 @@ class PlayApi:
         return raw_json_response(unwrap_response(response))
 
     async def _play_ply(self, request: web.Request) -> web.Response:
-        body = await body_of(request, PlyRequest)
+        body = await parse_request_body(request, PlyRequest)
         return raw_json_response(
             unwrap_response(await self._play.request("ply", table=request.match_info["id"], text=body.text))
         )
 
     async def _run_game_action(self, request: web.Request) -> web.Response:
         """Do what the last part of the path names."""
-        await body_of(request, EmptyBody)
+        await parse_request_body(request, EmptyBody)
         action = request.path.rpartition("/")[2]
         return raw_json_response(unwrap_response(await self._play.request(action, table=request.match_info["id"])))
 

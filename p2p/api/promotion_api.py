@@ -33,8 +33,8 @@ from p2p.api.forms import BaselineRequest
 from p2p.api.forwarding import FORWARDED_BY
 from p2p.api.node_facade import NodeFacade
 from p2p.api.promotion_forms import DEFAULT_REASON, PromoteRequest, RollbackRequest
-from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, get_query, json_response
+from p2p.net.errors import RequestError, parse_request_body
+from p2p.net.json_answer import Handlers, get_query_param, json_response
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import RollbackThresholds
@@ -51,7 +51,7 @@ def promotion_handlers(node: NodeFacade) -> Handlers:
 
 def _promote_handlers(node: NodeFacade) -> Handlers:
     async def promote(request: web.Request) -> web.Response:
-        body = await body_of(request, PromoteRequest)
+        body = await parse_request_body(request, PromoteRequest)
         if body.dry_run:
             if FORWARDED_BY not in request.headers:  # the file is on the node that the user has called
                 await require_net_exists(node, body)
@@ -108,7 +108,7 @@ async def submit_promotion(node: NodeFacade, promotion: PromotionRequest, sender
 
 
 def _parse_thresholds(request: web.Request, defaults: RollbackThresholds) -> RollbackThresholds:
-    values = {name: get_query(request, name) or default for name, default in asdict(defaults).items()}
+    values = {name: get_query_param(request, name) or default for name, default in asdict(defaults).items()}
     try:
         return TypeAdapter(RollbackThresholds).validate_python(values)
     except ValidationError as error:
@@ -118,7 +118,7 @@ def _parse_thresholds(request: web.Request, defaults: RollbackThresholds) -> Rol
 
 def _rollback_handlers(node: NodeFacade) -> Handlers:
     async def rollback(request: web.Request) -> web.Response:
-        body = await body_of(request, RollbackRequest)
+        body = await parse_request_body(request, RollbackRequest)
         game = str(ConfigKey.parse(body.game))
         result = await node.rollback.rollback_model(game, body.to_version, body.reason, body.to_sha256)
         if not result.success:
@@ -138,7 +138,7 @@ def _rollback_handlers(node: NodeFacade) -> Handlers:
 
     async def baseline(request: web.Request) -> web.Response:
         game = str(ConfigKey.parse_typed(request.match_info["game"]))
-        body = await body_of(request, BaselineRequest)
+        body = await parse_request_body(request, BaselineRequest)
         await node.rollback.set_baseline(game, body.metrics)
         return json_response(BaselineResponse(model_id=game, metrics=body.metrics))
 

@@ -14,31 +14,31 @@ from p2p.api.guard import SENDER
 from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers
 from p2p.net.lanes import Lane
-from p2p.net.relay import Relay, detached
+from p2p.net.relay import RelayServer, detach_socket
 
 SWITCHING = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
 
 
-def relay_handlers(relay: Relay) -> Handlers:
+def relay_handlers(relay: RelayServer) -> Handlers:
     """The handlers, by route."""
 
     async def park(request: web.Request) -> web.Response:
         _require_tcp_upgrade(request)
         relay.check_capacity()
-        relay.park(request[SENDER], _hijack_connection(request))
+        relay.park_connection(request[SENDER], _hijack_connection(request))
         return web.Response(status=101)
 
     async def connect(request: web.Request) -> web.Response:
         _require_tcp_upgrade(request)
         node = request.match_info["node"]
         lane = Lane.CONTROL if request.query.get("lane") == Lane.CONTROL else Lane.FILE
-        parked = await relay.take(node, lane)
+        parked = await relay.claim_connection(node, lane)
         try:
             caller = _hijack_connection(request)
         except ConnectionError:
             parked.close()
             raise
-        relay.connect(node, parked, caller, lane)
+        relay.splice_connections(node, parked, caller, lane)
         return web.Response(status=101)
 
     return {"GET /cluster/relay": park, "GET /cluster/relay/{node}": connect}
@@ -57,4 +57,4 @@ def _hijack_connection(request: web.Request) -> socket.socket:
     if transport is None or transport.is_closing():
         raise ConnectionResetError("the client is gone")
     transport.write(SWITCHING)
-    return detached(transport)
+    return detach_socket(transport)

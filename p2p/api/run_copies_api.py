@@ -6,7 +6,7 @@ from p2p.api.guard import SENDER
 from p2p.exchange.download import FetchError
 from p2p.exchange.refs import RunCopyRef
 from p2p.exchange.run_copies import RunReplicator
-from p2p.net.errors import RequestError, body_of
+from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, raw_json_response
 from ringrift_core.errors import StorageError
 
@@ -15,7 +15,7 @@ def run_replica_handlers(runs: RunReplicator) -> Handlers:
     """The handlers, by route."""
 
     async def store_copy(request: web.Request) -> web.Response:
-        ref = await body_of(request, RunCopyRef)
+        ref = await parse_request_body(request, RunCopyRef)
         try:
             await runs.accept_copy(request[SENDER], request.match_info["job"], ref)
         except (FetchError, StorageError) as error:

@@ -9,7 +9,7 @@ from p2p.api.guard import SENDER
 from p2p.exchange.round_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
 from p2p.exchange.run_helper import DilocoHelper
 from p2p.exchange.shared_runs import SharedRunCoordinator
-from p2p.net.errors import RequestError, body_of
+from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, raw_json_response
 from ringrift_core.errors import RingriftError
 
@@ -18,11 +18,11 @@ def run_helper_handlers(helper: DilocoHelper) -> Handlers:
     """The handlers, by route."""
 
     async def join(request: web.Request) -> web.Response:
-        await body_of(request, HelpRequest)
+        await parse_request_body(request, HelpRequest)
         raise _cannot_help_error("its release only runs helper jobs that the leader assigns")
 
     async def train(request: web.Request) -> web.Response:
-        start = await body_of(request, WeightsRef)
+        start = await parse_request_body(request, WeightsRef)
         try:
             change = await helper.train_round(request[SENDER], request.match_info["job"], start)
         except RingriftError as error:
@@ -30,7 +30,7 @@ def run_helper_handlers(helper: DilocoHelper) -> Handlers:
         return raw_json_response(change.model_dump_json())
 
     async def plan(request: web.Request) -> web.Response:
-        await body_of(request, RunPace)
+        await parse_request_body(request, RunPace)
         return raw_json_response(TeamPlan().model_dump_json())
 
     return {

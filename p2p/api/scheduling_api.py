@@ -18,7 +18,7 @@ from p2p.api.cluster_api import parse_choice, parse_game_param
 from p2p.api.forms import EmptyBody
 from p2p.api.node_facade import NodeFacade
 from p2p.api.scheduling_records import CleanupResponse, NodeSchedule, SchedulingResponse, SelfplayRequest
-from p2p.net.errors import RequestError, body_of
+from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 from ringrift_core.game.config_key import ConfigKey
 
@@ -29,7 +29,7 @@ def scheduling_handlers(node: NodeFacade) -> Handlers:
     """The handlers, by route."""
 
     async def selfplay(request: web.Request) -> web.Response:
-        body = await body_of(request, SelfplayRequest)
+        body = await parse_request_body(request, SelfplayRequest)
         game = str(ConfigKey(body.board_type, body.num_players))
         if game not in node.settings.games:
             raise RequestError(f"this cluster does not train {game}; add it to the setting `games` first", 409)
@@ -44,7 +44,7 @@ def scheduling_handlers(node: NodeFacade) -> Handlers:
         return json_response(_describe_schedule(node, command))
 
     async def cleanup(request: web.Request) -> web.Response:
-        await body_of(request, EmptyBody)
+        await parse_request_body(request, EmptyBody)
         member = node.state.members.get(node.local.name)
         if member is None or member.session != node.local.session:  # its state may still lack active jobs
             raise RequestError("this node is still joining the cluster; try again", 503)

@@ -24,11 +24,16 @@ from p2p.api.event_stream import EventStreams
 from p2p.api.guard import AuthContext
 from p2p.api.node_api import build_node_app
 from p2p.api.request_metrics import RequestMetrics
-from p2p.net.connection_limits import Acceptor, TakeConnection, allow_many_connections, limited_runner
+from p2p.net.connection_limits import (
+    ConnectionAcceptor,
+    ConnectionHandler,
+    create_limited_runner,
+    raise_open_file_limit,
+)
 from p2p.net.connection_places import ConnectionLimits
 from p2p.net.json_answer import Handlers
-from p2p.net.node_socket import make_socket_path, remove_record, write_record
-from p2p.net.relays import Relays
+from p2p.net.node_socket import make_socket_path, remove_socket_record, write_socket_record
+from p2p.net.relays import RelayClient
 from ringrift_core.errors import StorageError
 
 CLOSE_S = 2.0  # for responses in progress at shutdown
@@ -50,8 +55,8 @@ class ServerDependencies:
     auth: AuthContext
     metrics: RequestMetrics
     streams: EventStreams | None = None  # closed before the listeners
-    accept_voter: TakeConnection | None = None  # gets connections of other voters to the main port
-    relays: Relays | None = None  # passes relayed connections to the main port
+    accept_voter: ConnectionHandler | None = None  # gets connections of other voters to the main port
+    relays: RelayClient | None = None  # passes relayed connections to the main port
     members: Callable[[], int] = int  # the size of the cluster
 
 
@@ -86,11 +91,11 @@ async def open_listeners(
             addresses += [] if found is None else [_format_address(node.host, found)]
         if deps.streams is not None:
             stack.push_async_callback(deps.streams.close)
-        await asyncio.to_thread(write_record, folder, path)
+        await asyncio.to_thread(write_socket_record, folder, path)
         try:
             yield OpenListeners(path, tuple(addresses), port, tuple(_unavailable_port_conditions(node, opened)))
         finally:
-            await asyncio.to_thread(remove_record, folder, path)
+            await asyncio.to_thread(remove_socket_record, folder, path)
 
 
 @asynccontextmanager
@@ -149,7 +154,7 @@ async def _open_main_port(
             ) from error
         show(f"{reason}: set node.port; the training loop works without this port")
         return None
-    allow_many_connections()
+    raise_open_file_limit()
     await stack.enter_async_context(_serve_tcp(deps, listener, LIMITS, aliased=False))
     port: int = listener.getsockname()[1]
     public = "" if node.public_url is None else f"; its public address is {node.public_url}"
@@ -185,12 +190,12 @@ async def _serve_tcp(
     """Serve HTTP on a listening socket, and close it at the end."""
     auth = replace(deps.auth, public_url=None) if aliased else deps.auth  # local monitoring needs no token
     app = build_node_app(deps.handlers, auth, deps.metrics, aliased=aliased)
-    runner = limited_runner(app, limits, auth.refusals)
+    runner = create_limited_runner(app, limits, auth.refusals)
     accept_voter, members = (None, int) if aliased else (deps.accept_voter, deps.members)
     tls = deps.security.tls
     try:
         await runner.setup()
-        async with Acceptor(runner, listener, limits, auth.refusals, tls, accept_voter, members) as acceptor:
+        async with ConnectionAcceptor(runner, listener, limits, auth.refusals, tls, accept_voter, members) as acceptor:
             if deps.relays is not None and not aliased:
                 deps.relays.serve = acceptor.take_relayed
             yield

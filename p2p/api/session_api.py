@@ -12,7 +12,7 @@ from aiohttp import web
 from p2p.api.answers import LoginResponse, LogoutResponse, WhoAmIResponse
 from p2p.api.forms import LoginRequest
 from p2p.api.guard import PEER, AuthContext, authenticate_token, cookie_path, identify_caller, session_cookie_name
-from p2p.net.errors import body_of
+from p2p.net.errors import parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 from p2p.net.principals import ADMINS, READERS, VIEWERS, Principal
 from p2p.net.sessions import NAME_BYTES, TTL_S
@@ -25,9 +25,9 @@ def session_handlers(gate: AuthContext, chance: Callable[[int], bytes]) -> Handl
     """The handlers, by route; `chance` returns a given number of random bytes, like `secrets.token_bytes`."""
 
     async def login(request: web.Request) -> web.Response:
-        body = await body_of(request, LoginRequest)
+        body = await parse_request_body(request, LoginRequest)
         grant = await authenticate_token(gate, body.token)
-        name = gate.sessions.begin(grant, chance(NAME_BYTES), gate.monotonic())
+        name = gate.sessions.create(grant, chance(NAME_BYTES), gate.monotonic())
         response = json_response(LoginResponse(principal=grant.principal.value))
         response.set_cookie(
             session_cookie_name(request),
@@ -52,7 +52,7 @@ def session_handlers(gate: AuthContext, chance: Callable[[int], bytes]) -> Handl
 
     async def logout(request: web.Request) -> web.Response:
         name = session_cookie_name(request)
-        ended = gate.sessions.end(request.cookies.get(name, ""))
+        ended = gate.sessions.revoke(request.cookies.get(name, ""))
         response = json_response(LogoutResponse(ended=ended))
         response.del_cookie(name, path=cookie_path(request[PEER]))
         return response

@@ -36,9 +36,9 @@ from p2p.api.admin_api import ADMIN
 from p2p.api.forwarding import FORWARDED_BY, BodyTranslation
 from p2p.api.guard import PRINCIPAL
 from p2p.api.node_facade import NodeFacade
-from p2p.net.errors import RequestError, body_of
+from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response
-from p2p.net.node_errors import fault_in
+from p2p.net.node_errors import parse_error_body
 from p2p.net.principals import Principal
 from ringrift_core.game.config_key import ConfigKey
 
@@ -104,19 +104,19 @@ class SettingsApi:
         return json_response(records.ConfigHistory(revisions=tuple(entries)))
 
     async def _change_settings(self, request: web.Request) -> web.Response:
-        body = await body_of(request, records.ConfigChangeRequest)
+        body = await parse_request_body(request, records.ConfigChangeRequest)
         return await self.apply_change(
             request, body, lambda settings: parse_patch(settings.values, body.set, body.unset, prune=body.prune)
         )
 
     async def _undo_revision(self, request: web.Request) -> web.Response:
-        body = await body_of(request, records.UndoRequest)
+        body = await parse_request_body(request, records.UndoRequest)
         number = _require_settings(self._node.state).revision if body.undo is None else body.undo
         body = body.model_copy(update={"reason": body.reason or f"reverts revision {number}"})
         return await self.apply_change(request, body, lambda settings: plan_undo(settings, number), ChangeSource.UNDO)
 
     async def _change_games(self, request: web.Request) -> web.Response:
-        body = await body_of(request, records.GameActionRequest)
+        body = await parse_request_body(request, records.GameActionRequest)
         game = str(ConfigKey.parse_typed(body.game))
         return await self.apply_change(
             request, body, lambda _: plan_game_change(self._node.settings, body.action, game)
@@ -169,7 +169,7 @@ def settings_error_translations(node: NodeFacade) -> Mapping[str, BodyTranslatio
     """Before finalization the leader may lack these routes; replace its "not found" with what to do."""
 
     async def explain(content: bytes) -> bytes:
-        if (fault := fault_in(content)) is not None and fault.code == "not_found":
+        if (fault := parse_error_body(content)) is not None and fault.code == "not_found":
             _require_settings(node.state)
         return content
 

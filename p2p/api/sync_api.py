@@ -11,7 +11,7 @@ from aiohttp import web
 from p2p.api.answers import SyncPlanResponse, SyncResponse
 from p2p.api.forms import SyncRequest
 from p2p.exchange.exchange import PeerFileExchange
-from p2p.net.errors import body_of
+from p2p.net.errors import parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 
 SYNC_WAIT_S = 10.0
@@ -28,7 +28,7 @@ def sync_handlers(exchange: PeerFileExchange) -> Handlers:
         return json_response(SyncPlanResponse(files=files[:PLANNED_MAX], total=len(files)))
 
     async def sync(request: web.Request) -> web.Response:
-        what = (await body_of(request, SyncRequest)).what
+        what = (await parse_request_body(request, SyncRequest)).what
         passes = [it.passes for it in exchange.replicators if what in {"all", it.what}]
         before, done = sum(it.fetched for it in passes), True
         for it in passes:

@@ -12,7 +12,7 @@ from managers.state.commands import AddViewToken
 from p2p.api.node_facade import NodeFacade
 from p2p.membership.bootstrap import list_voter_contacts
 from p2p.membership.invitation import CreateTokensRequest, TokenRow, TokensResponse, create_join_token, list_tokens
-from p2p.net.errors import RequestError, body_of
+from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 from p2p.net.view_token import make_view_token
 
@@ -23,7 +23,7 @@ def token_handlers(leader: NodeFacade) -> Handlers:
     """The handlers, by route."""
 
     async def create(request: web.Request) -> web.Response:
-        body, rows = await body_of(request, CreateTokensRequest), []
+        body, rows = await parse_request_body(request, CreateTokensRequest), []
         contacts, until = list_voter_contacts(leader.state)[:CONTACTS_MAX], leader.clock() + body.for_s
         if not (contacts or body.look):
             raise RequestError("no other machine can reach this cluster: start its nodes with --host", 409)

@@ -5,7 +5,7 @@ from aiohttp import web
 from p2p.api.forms import TrainRequest
 from p2p.api.node_facade import NodeFacade
 from p2p.api.scheduling_api import enqueue_job, pin_job_to_node
-from p2p.net.errors import RequestError, body_of
+from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers
 from ringrift_core.game.config_key import ConfigKey
 
@@ -14,7 +14,7 @@ def training_handlers(node: NodeFacade) -> Handlers:
     """The handler, by route."""
 
     async def train(request: web.Request) -> web.Response:
-        body = await body_of(request, TrainRequest)
+        body = await parse_request_body(request, TrainRequest)
         game, state = str(ConfigKey(body.board_type, body.num_players)), node.state
         running = next((it for it in state.jobs.active.values() if (it.kind, it.game) == ("training", game)), None)
         if running is not None:

@@ -15,9 +15,9 @@ from managers.state.schema import SCHEMA_NEWEST
 from p2p.api.forwarding import BodyTranslation
 from p2p.membership.upgrade import PROBE_S, SCHEMA_ROUTE, ClusterUpgrade
 from p2p.membership.upgrade_status import FinalizeRequest, SupportedSchema
-from p2p.net.errors import Handler, RequestError, body_of
+from p2p.net.errors import Handler, RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response
-from p2p.net.node_errors import fault_in
+from p2p.net.node_errors import parse_error_body
 
 FINALIZE = "POST /admin/upgrade/finalize"
 LEADER_S = PROBE_S + 1.0
@@ -41,7 +41,7 @@ def upgrade_handlers(
         return await own_status(request)
 
     async def finalize(request: web.Request) -> web.Response:
-        body = await body_of(request, FinalizeRequest)
+        body = await parse_request_body(request, FinalizeRequest)
         result = await upgrade.finalize(ignore_offline=body.ignore_offline)
         await seed_settings()  # so that no election after this response can change them
         return json_response(result)
@@ -53,7 +53,7 @@ def upgrade_error_translations(upgrade: ClusterUpgrade) -> Mapping[str, BodyTran
     """Replace the "not found" of a leader that is too old to finalize with the names of all such members."""
 
     async def explain(content: bytes) -> bytes:
-        if (fault := fault_in(content)) is not None and fault.code == "not_found":
+        if (fault := parse_error_body(content)) is not None and fault.code == "not_found":
             await upgrade.require_ready(ignore_offline=False)
         return content
 

@@ -33,7 +33,7 @@ from p2p.api.node_facade import NodeFacade
 from p2p.api.nodes_api import LEADER_S, require_member
 from p2p.api.shared_answers import SingleFlightCache
 from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, json_response, number_of, raw_json_response
+from p2p.net.json_answer import Handlers, json_response, parse_int_param, raw_json_response
 
 SAMPLE_S = 10.0
 USAGE_TTL_S = 1.0
@@ -114,7 +114,7 @@ class ResourceUsageApi:
 
     async def _get_node_usage(self, request: web.Request) -> web.Response:
         local, node = self._local, require_member(self._source, request)
-        hours = number_of(request, "hours", 1, SAMPLES_S // HOUR_S, DEFAULT_HOURS)
+        hours = parse_int_param(request, "hours", 1, SAMPLES_S // HOUR_S, DEFAULT_HOURS)
         path, since = f"/nodes/{node}/usage?hours={hours}", local.clock() - hours * HOUR_S
         if node == local.name:
             stored, totals = await self._read_samples(since), local.report.resources

@@ -12,7 +12,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.machine import StateMachine
 from p2p.backup.backup import MissingChampionError, write_backup
 from p2p.backup.lock import BackupInProgressError
-from p2p.net.node_client import NotRunning, fetch
+from p2p.net.node_client import NodeNotRunningError, fetch_blocking
 from ringrift_core.errors import RingriftError, StorageError
 
 NICE = 15
@@ -26,7 +26,7 @@ def main() -> None:
     os.nice(NICE)
     try:
         _back_up(root, target)
-    except (NotRunning, MissingChampionError, BackupInProgressError) as error:
+    except (NodeNotRunningError, MissingChampionError, BackupInProgressError) as error:
         sys.stderr.write(f"{error}\n")
         sys.exit(os.EX_TEMPFAIL)
     except (RingriftError, OSError) as error:
@@ -42,9 +42,9 @@ def _back_up(root: Path, target: Path) -> None:
             reported_at = now
             sys.stderr.write("\n")
 
-    state = StateMachine().load(fetch(root, "GET", "/admin/state", timeout_s=STATE_S))
+    state = StateMachine().load(fetch_blocking(root, "GET", "/admin/state", timeout_s=STATE_S))
     if not state.cluster_id:
-        raise NotRunning("this node has not joined its cluster yet")
+        raise NodeNotRunningError("this node has not joined its cluster yet")
     if not target.is_dir():
         raise StorageError(f"{target} no longer exists: connect its drive")
     at = time.time()  # noqa: TID251 - a program's start

@@ -122,13 +122,13 @@ def _read_cluster_state(root: Path) -> "ClusterState":
     from p2p.cli.loop import load_cli_settings, require_data_dir, run_coroutine
     from p2p.membership.recovery import prepare_recovery
     from p2p.membership.resting import read_node_facts
-    from p2p.net.node_client import NotRunning, fetch
+    from p2p.net.node_client import NodeNotRunningError, fetch_blocking
     from p2p.node.data_folder import ConsensusMode, kind_of, opened_state
     from ringrift_core.errors import RingriftError
 
     try:
-        return StateMachine().load(fetch(root, "GET", "/admin/state", timeout_s=STATE_S))
-    except NotRunning:
+        return StateMachine().load(fetch_blocking(root, "GET", "/admin/state", timeout_s=STATE_S))
+    except NodeNotRunningError:
         settings = load_cli_settings(None, None, [], {"node.data_dir": str(root)}, None).settings
     folder = NodeFolder(root)
     mode = kind_of(folder, read_node_facts(folder)) if folder.node_state.exists() else ConsensusMode.ALONE

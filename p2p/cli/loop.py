@@ -171,17 +171,17 @@ def run_in_foreground(
 
 def require_no_running_loop(settings: "Settings") -> None:
     """RingriftError if a loop runs in the folder already."""
-    from p2p.net.node_client import NotRunning, request
-    from p2p.net.node_socket import living_pid
+    from p2p.net.node_client import NodeNotRunningError, request_json
+    from p2p.net.node_socket import find_running_pid
     from ringrift_core.errors import RingriftError
 
     folder = settings.node.data_dir
     try:
-        run_coroutine(request(folder, "GET", "/health"))
-    except NotRunning:
+        run_coroutine(request_json(folder, "GET", "/health"))
+    except NodeNotRunningError:
         return
     raise RingriftError(
-        f"{folder.absolute()}: a loop is already running there (process {living_pid(folder)}); watch it with "
+        f"{folder.absolute()}: a loop is already running there (process {find_running_pid(folder)}); watch it with "
         "`ringrift loop --watch`, or use another --data-dir for a second one"
     )
 

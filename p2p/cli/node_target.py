@@ -64,9 +64,9 @@ def choose_node(url: str | None, data_dir: Path | None, environment: Mapping[str
         return NodeTarget(data_dir=data_dir)
     if any(variables.get(name) for name in URL_VARIABLES):
         return _build_http_target(p2p_url(variables), variables)
-    from p2p.net.node_socket import read_record
+    from p2p.net.node_socket import read_socket_record
 
-    return _build_http_target(DEFAULT_URL, variables) if read_record(Path()) is None else NodeTarget()
+    return _build_http_target(DEFAULT_URL, variables) if read_socket_record(Path()) is None else NodeTarget()
 
 
 def _build_http_target(url: str, variables: Mapping[str, str]) -> NodeTarget:
@@ -136,12 +136,12 @@ def parse_dict(content: bytes) -> dict[str, object]:
 
 
 def _call_via_socket(data_dir: Path, path: str, method: str, body: Mapping[str, object] | None) -> bytes:
-    from p2p.net.node_client import NotRunning, fetch
+    from p2p.net.node_client import NodeNotRunningError, fetch_blocking
     from p2p.net.node_errors import NodeUnreachable
 
     try:
-        content = fetch(data_dir, method, path, body)
-    except NotRunning:
+        content = fetch_blocking(data_dir, method, path, body)
+    except NodeNotRunningError:
         folder = data_dir.absolute()
         raise NodeUnreachable(
             f"no node is running in {folder}; check --data-dir, or start one: ringrift-p2p --data-dir {folder}"

@@ -183,12 +183,12 @@ def create_admin_token(path: Path) -> None:
     """Make an admin token that only this user can read."""
     import secrets
 
-    from p2p.net.private_file import make_private_folder, write_new_private
+    from p2p.net.private_file import create_private_file, make_private_folder
     from ringrift_core.storage import make_folder
 
     make_folder(path.parent.parent)
     make_private_folder(path.parent)
-    write_new_private(path, f"{secrets.token_urlsafe(TOKEN_BYTES)}\n".encode())
+    create_private_file(path, f"{secrets.token_urlsafe(TOKEN_BYTES)}\n".encode())
 
 
 # ---- the end ----

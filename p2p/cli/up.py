@@ -139,11 +139,11 @@ def ensure_cluster_token(path: Path) -> None:
     """Create the cluster token, which admits nodes, unless it exists; only this user can read it."""
     import secrets
 
-    from p2p.net.private_file import repair_mode, write_new_private
+    from p2p.net.private_file import create_private_file, remove_group_access
 
     if not path.exists():
-        write_new_private(path, f"{secrets.token_urlsafe(TOKEN_BYTES)}\n".encode())
-    repair_mode(path, path.parent)
+        create_private_file(path, f"{secrets.token_urlsafe(TOKEN_BYTES)}\n".encode())
+    remove_group_access(path, path.parent)
 
 
 def ensure_certificate(plan: "NodePlan") -> None:
@@ -176,7 +176,7 @@ def build_cluster_spec(
     from p2p.local_cluster.child import node_environment
     from p2p.local_cluster.nodes import LocalClusterSpec
     from p2p.local_cluster.plan import build_node_arguments
-    from p2p.net.tls import client_context
+    from p2p.net.tls import create_client_context
     from ringrift_core.kernel_cache import KernelSet, can_cache, is_compiled
 
     settings, folder = loaded.settings, plans[0].folder.parent
@@ -191,7 +191,7 @@ def build_cluster_spec(
         minutes=minutes,
         until_champion=until_champion,
         kernels_log=folder / "logs" / "kernels.log" if missing else None,
-        trust=None if tls is None else client_context(tls[0]),
+        trust=None if tls is None else create_client_context(tls[0]),
     )
 
 

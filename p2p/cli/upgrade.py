@@ -71,15 +71,15 @@ def _find_stopped_node(url: str | None, data_dir: Path | None) -> "Settings | No
     from config.environment import URL_VARIABLES, process_environment
     from managers.runtime.node_folder import NodeFolder
     from p2p.cli.loop import load_cli_settings
-    from p2p.net.node_client import NotRunning, fetch
+    from p2p.net.node_client import NodeNotRunningError, fetch_blocking
 
     names_url = url is not None or (data_dir is None and any(map(process_environment().get, URL_VARIABLES)))
     root = (data_dir or Path()).absolute()
     if names_url or not NodeFolder(root).log.exists():
         return None
     try:
-        fetch(root, "GET", "/health")
-    except NotRunning:
+        fetch_blocking(root, "GET", "/health")
+    except NodeNotRunningError:
         return load_cli_settings(None, None, [], {"node.data_dir": str(root)}, None).settings
     return None
 

@@ -38,11 +38,11 @@ class Attached:
                 "this call blocks, and would stall the node that runs on this thread; call it with asyncio.to_thread"
             )
         from p2p.net.errors import RequestError  # noqa: PLC0415 - only a process with a node needs them
-        from p2p.net.node_client import NotRunning, fetch  # noqa: PLC0415
+        from p2p.net.node_client import NodeNotRunningError, fetch_blocking  # noqa: PLC0415
 
         try:
-            return fetch(self.folder, method, path, body, timeout_s=timeout_s)
-        except NotRunning as error:
+            return fetch_blocking(self.folder, method, path, body, timeout_s=timeout_s)
+        except NodeNotRunningError as error:
             raise NodeUnreachable(str(error)) from None
         except RequestError as refusal:
             if refusal.status == 400:

@@ -21,7 +21,7 @@ from p2p.api.nets.records import CHUNK_BYTES_MAX, NetTransferStatus, UploadStatu
 from p2p.client.node_http import NodeHttp
 from p2p.net.blocking_http import RequestBody
 from p2p.net.errors import RequestError
-from p2p.net.node_client import NotRunning, fetch
+from p2p.net.node_client import NodeNotRunningError, fetch_blocking
 from p2p.net.node_errors import NO_PATH, NodeRefusal, NodeUnreachable
 from ringrift_core.errors import InvalidArgumentError, RingriftError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
@@ -180,8 +180,10 @@ class NetClient:
     def _request(self, method: str, path: str, schema: type[Response], body: RequestBody = None) -> Response:
         try:
             http = self._http
-            content = fetch(self._data_dir, method, path, body) if http is None else http.ask(method, path, body)
-        except NotRunning as error:
+            content = (
+                fetch_blocking(self._data_dir, method, path, body) if http is None else http.ask(method, path, body)
+            )
+        except NodeNotRunningError as error:
             raise NodeUnreachable(f"{error}; check --data-dir, or start a node there") from None
         except REFUSALS as error:
             if str(error) == NO_PATH:

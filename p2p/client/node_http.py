@@ -19,9 +19,9 @@ from pydantic import BaseModel, ConfigDict, ValidationError
 from config.environment import ConfigError, p2p_url, process_environment, read_secret
 from managers.state.line import one_line
 from p2p.client.attached import attached
-from p2p.net.blocking_http import RequestBody, open_response, whole
-from p2p.net.node_errors import NodeRefusal, NodeUnreachable, describe_connect_error, fault_in
-from p2p.net.tls import is_loopback
+from p2p.net.blocking_http import RequestBody, open_response, read_response_body
+from p2p.net.node_errors import NodeRefusal, NodeUnreachable, describe_connect_error, parse_error_body
+from p2p.net.tls import is_loopback_host
 from ringrift_core.errors import InvalidArgumentError, RingriftError
 
 TIMEOUT_S = 15.0  # for a whole response
@@ -62,7 +62,7 @@ class NodeHttp:
     def token_warning(self) -> str:
         """A warning if the token is sent unencrypted over a network, else ""."""
         parts = urlsplit(self.url)
-        if self.token is None or parts.scheme == "https" or is_loopback(parts.hostname or ""):
+        if self.token is None or parts.scheme == "https" or is_loopback_host(parts.hostname or ""):
             return ""
         return (
             f"{TOKEN} is sent to {self.url} unencrypted, so anyone on the network path can read it; use https, or "
@@ -91,7 +91,7 @@ class NodeHttp:
     def ask(self, method: str, path: str, body: RequestBody = None, *, fine: tuple[int, ...] = ()) -> bytes:
         """Send a request and return the body of the response, any JSON object; other errors as `get`."""
         with self._open_response(method, path, self.timeout_s, body) as response:
-            status, content = response.status, whole(response, self.url, self.timeout_s, self.monotonic)
+            status, content = response.status, read_response_body(response, self.url, self.timeout_s, self.monotonic)
         if status not in fine and not 200 <= status < 300:
             raise self._error_from_response(status, content)
         if not is_object(content):
@@ -103,7 +103,7 @@ class NodeHttp:
         with self._open_response("GET", path, SILENCE_S, headers={"Accept": "*/*"}) as response:
             if response.status != 200:
                 raise self._error_from_response(
-                    response.status, whole(response, self.url, self.timeout_s, self.monotonic)
+                    response.status, read_response_body(response, self.url, self.timeout_s, self.monotonic)
                 )
             return response.read(bytes_max)
 
@@ -114,7 +114,7 @@ class NodeHttp:
         with self._open_response("GET", _append_query(path, query), SILENCE_S, headers=headers) as response:
             if response.status != 200:
                 raise self._error_from_response(
-                    response.status, whole(response, self.url, self.timeout_s, self.monotonic)
+                    response.status, read_response_body(response, self.url, self.timeout_s, self.monotonic)
                 )
             yield _iter_stream_lines(response)
 
@@ -157,7 +157,7 @@ class NodeHttp:
 
     def _error_from_response(self, status: int, content: bytes) -> RingriftError:
         """The exception for an error response: the node's message and advice; NodeUnreachable if no node sent it."""
-        fault = fault_in(content)
+        fault = parse_error_body(content)
         if fault is None:
             return self._not_a_node_error(status)
         message = one_line(fault.text, MESSAGE_CHARS_MAX)

@@ -3,7 +3,7 @@
     node = promotion_client(http, data_dir)
     result = await node.promote(request, show_message)
 
-Any node of a cluster accepts these requests; the leader carries them out. Raises NotRunning (socket) or NodeUnreachable
+Any node of a cluster accepts these requests; the leader carries them out. Raises NodeNotRunningError (socket) or NodeUnreachable
 (HTTP) if no node answers, and a RingriftError with the node's message if it refuses.
 """
 
@@ -25,7 +25,7 @@ from p2p.api.promotion_forms import RollbackRequest
 from p2p.client.cluster_status import with_reports
 from p2p.client.node_http import NodeHttp
 from p2p.net.errors import RequestError
-from p2p.net.node_client import NotRunning, request
+from p2p.net.node_client import NodeNotRunningError, request_json
 from p2p.net.node_errors import NodeRefusal, NodeUnreachable
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
@@ -54,7 +54,7 @@ def promotion_client(http: NodeHttp | None, data_dir: Path) -> "PromotionClient"
 
 def _make_socket_caller(data_dir: Path) -> AskNode:
     async def ask(method: str, path: str, body: Mapping[str, object] | None = None) -> dict[str, object]:
-        return await request(data_dir, method, path, body, timeout_s=REQUEST_S)
+        return await request_json(data_dir, method, path, body, timeout_s=REQUEST_S)
 
     return ask
 
@@ -88,7 +88,7 @@ class PromotionClient:
             await asyncio.sleep(POLL_S)
             try:
                 ticket, failures = await self._refresh_ticket(ticket) or await self._submit_promotion(request), 0
-            except NotRunning:
+            except NodeNotRunningError:
                 raise RingriftError("the loop has stopped; run the command again to resume the gauntlet") from None
             except (NodeUnreachable, NodeRefusal, RequestError) as error:
                 failures += 1

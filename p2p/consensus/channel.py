@@ -28,7 +28,7 @@ from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from p2p.net.node_key import KEY_BYTES, SIGNATURE_BYTES, NodeKey, verify
+from p2p.net.node_key import KEY_BYTES, SIGNATURE_BYTES, NodeKey, verify_signature
 from ringrift_core.errors import RingriftError
 
 # Oldest and newest protocol version that this node supports. From 2 on an idle group sends less (heartbeats.py).
@@ -248,7 +248,7 @@ class SecureChannel:
         """Verify the proof of the other side; return the dialler's own proof, to be sent."""
         other = HandshakeSide.DIALLER if self._side is HandshakeSide.ACCEPTOR else HandshakeSide.ACCEPTOR
         public = self._keys(self._claimed)
-        if public is None or not verify(public, _build_signed_bytes(other, self._transcript), part):
+        if public is None or not verify_signature(public, _build_signed_bytes(other, self._transcript), part):
             raise ChannelError(f"{self._claimed}: its key does not match its member record")
         self.peer = self._claimed
         return self._build_identity_proof() if self._side is HandshakeSide.DIALLER else b""

@@ -39,7 +39,7 @@ from p2p.consensus.watch_form import (
     WatchSnapshotChunk,
     decode_response,
 )
-from p2p.net.node_calls import CallError, CallRefused
+from p2p.net.node_calls import CallError, CallRefusedError
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import InvalidArgumentError, StorageError
 
@@ -222,7 +222,7 @@ class NonVoterConsensus(Replica[ClusterState, CommandResult], LeaderAwareConsens
             left_s = max(0.0, min(TRY_S, end_s - loop.time()))
             try:
                 return await self._propose_to(voter, body, left_s)
-            except CallRefused as error:
+            except CallRefusedError as error:
                 if error.status == FORBIDDEN:
                     refused = CommandResult(accepted=False, seq=self._state.seq, reason=str(error))
                     return ProposeResponse(result=refused, version=0)

@@ -15,8 +15,8 @@ from typing import Protocol, Self
 from p2p.consensus.channel import VERSION_BY_SCHEMA, ChannelError, LocalIdentity, RandomBytes, SecureChannel
 from p2p.consensus.pipe import RaftPeer
 from p2p.consensus.round_trip import read_round_trip_s
-from p2p.net.refusal_log import Bucket
-from p2p.net.segments import safe_connection
+from p2p.net.refusal_log import RateLimitBucket
+from p2p.net.segments import connect_with_safe_mss
 from ringrift_core.backoff import backoff_s
 
 HANDSHAKES_MAX = 32  # simultaneous handshakes of incoming connections
@@ -184,7 +184,7 @@ class VoterConnections:
         self._dials: dict[str, asyncio.Task[None]] = {}
         self._tasks = asyncio.TaskGroup()
         self._accepting: set[asyncio.Task[None]] = set()
-        self._lines = Bucket(LINES_BURST, LINES_PER_S, LINES_BURST, 0.0)
+        self._lines = RateLimitBucket(LINES_BURST, LINES_PER_S, LINES_BURST, 0.0)
         self._suppressed = 0
         self._oldest_version = 1  # of the protocol, that peers may use
         self._round_trips: dict[str, float] = {}  # seconds, by peer
@@ -308,7 +308,7 @@ class VoterConnections:
 
     def warn_rate_limited(self, text: str) -> None:
         """Log a warning, unless there were too many recently."""
-        if not self._lines.take(self.now()):
+        if not self._lines.try_acquire(self.now()):
             self._suppressed += 1
             return
         more = (
@@ -340,7 +340,7 @@ class VoterConnections:
             host, _, port = address.rpartition(":")
             try:
                 async with asyncio.timeout(self.timing.handshake_s):
-                    dialled = await safe_connection(host.strip("[]"), int(port))
+                    dialled = await connect_with_safe_mss(host.strip("[]"), int(port))
                     _, link = await asyncio.get_running_loop().create_connection(
                         lambda: VoterConnection(self, node), sock=dialled
                     )

@@ -60,7 +60,7 @@ from p2p.consensus.substitutes import patch_pysyncobj
 from p2p.consensus.timing import LAN, WAN, choose_timing
 from p2p.consensus.wire import WireError
 from p2p.net.node_key import FILE_BYTES_MAX, NodeKey, decode_key
-from p2p.net.private_file import read_private
+from p2p.net.private_file import read_private_file
 from ringrift_core.errors import RingriftError, RulesError, StorageError
 
 TICK_S = 0.05  # at least, between ticks when nothing arrives
@@ -381,7 +381,7 @@ async def _read_configuration(
 
 def _load_node_key(config: StartRaft) -> NodeKey:
     try:
-        return decode_key(read_private(Path(config.key_path), FILE_BYTES_MAX))
+        return decode_key(read_private_file(Path(config.key_path), FILE_BYTES_MAX))
     except ValueError:
         raise StorageError(f"{config.key_path}: the key file is damaged; restore it from a backup") from None
 

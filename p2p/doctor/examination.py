@@ -18,7 +18,7 @@ from p2p.doctor import machine_checks, machine_probe, node_checks, node_probe
 from p2p.doctor.facts import ClockFacts, CoreFacts, DoctorFacts, ListeningFacts, SettingsFacts
 from p2p.doctor.peer_probe import probe_peers
 from p2p.net.credentials import load_cluster_tokens
-from p2p.net.tls import client_context
+from p2p.net.tls import create_client_context
 from ringrift_core.capacity import usable_cores
 from ringrift_core.errors import RingriftError
 
@@ -77,7 +77,7 @@ def collect_facts(
 
 def _client_tls_context(settings: Settings, listening: ListeningFacts) -> ssl.SSLContext | None:
     """The context that verifies the peers' certificates; check_tls reports a certificate file that cannot be used."""
-    return client_context(None if listening.tls_trouble else settings.node.tls_cert) if listening.tls else None
+    return create_client_context(None if listening.tls_trouble else settings.node.tls_cert) if listening.tls else None
 
 
 def _load_cluster_token(settings: Settings, environment: Mapping[str, str]) -> str | None:

@@ -5,7 +5,7 @@ from typing import Literal
 from pydantic import BaseModel, ConfigDict
 
 from managers.runtime.condition import Condition
-from p2p.net.path_probe import PacketLoss
+from p2p.net.path_probe import MtuBlackHole
 
 PortState = Literal["free", "ours", "taken", "forbidden", "elsewhere"]
 
@@ -169,7 +169,7 @@ class PeerFacts(FactModel):
     ahead_s: float | None = None  # how far its clock is ahead of ours, to a second
     trouble: str = ""
     cluster: str = ""  # id of its cluster, or of the one it has adopted; "": unknown
-    loss: PacketLoss | None = None  # of large packets on the path to it
+    loss: MtuBlackHole | None = None  # of large packets on the path to it
     settings_conflict: str = ""  # explicit values of a new node here that differ from those in force there
     timed_out: bool = False  # the requests for its cluster and settings
 

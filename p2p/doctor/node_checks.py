@@ -16,7 +16,7 @@ from p2p.doctor.facts import (
 )
 from p2p.doctor.finding import fail, ok, warn
 from p2p.doctor.machine_checks import CLOCK_FAIL_S, CLOCK_WARN_S, RETRY, report_probe_failure
-from p2p.net.expiry import format_time
+from p2p.net.expiry import format_utc_time
 from p2p.net.private_file import EXPOSED_ADVICE
 from p2p.node.settings_conflicts import IGNORED_ADVICE
 
@@ -107,7 +107,7 @@ def check_tls(facts: ListeningFacts) -> Condition:
     if conditions := sort_by_severity(facts.conditions):
         report = fail if conditions[0].severity is Severity.CRITICAL else warn
         return report("tls", "; ".join(condition.message for condition in conditions), conditions[0].remedy)
-    until = "" if facts.valid_until is None else f", valid until {format_time(facts.valid_until)}"
+    until = "" if facts.valid_until is None else f", valid until {format_utc_time(facts.valid_until)}"
     return ok("tls", f"certificate and key match{until}" if facts.tls else "none: plain HTTP")
 
 
@@ -190,7 +190,7 @@ def check_peer(facts: PeerFacts) -> Condition:
     """Whether another node can be reached, is healthy, and has the same time."""
     name = f"peer {facts.address}"
     if facts.loss is not None:
-        return warn(name, facts.loss.text("this machine", facts.address), facts.loss.advice)
+        return warn(name, facts.loss.describe("this machine", facts.address), facts.loss.advice)
     if not facts.connects:
         return fail(
             name, f"cannot be reached: {facts.trouble}", "start that node, open its port, or correct the address"

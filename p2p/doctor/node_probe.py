@@ -22,12 +22,12 @@ from managers.report.status_records import NodeStatus
 from managers.runtime.condition_type import ConditionType
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.doctor.facts import ListeningFacts, PortFacts, PortState, RunningNodeFacts, TokenFacts
-from p2p.net.expiry import certificate_conditions
-from p2p.net.node_client import NotRunning, fetch
-from p2p.net.node_socket import read_record
-from p2p.net.private_file import is_exposed, is_repairable
-from p2p.net.reloader import Reloader
-from p2p.net.tls_files import TlsFiles
+from p2p.net.expiry import check_certificate_expiry
+from p2p.net.node_client import NodeNotRunningError, fetch_blocking
+from p2p.net.node_socket import read_socket_record
+from p2p.net.private_file import is_exposed_to_others, is_mode_repairable
+from p2p.net.reloader import SecretReloader
+from p2p.net.tls_files import ReloadingTlsContexts
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import read_bounded
 
@@ -57,15 +57,15 @@ def is_folder_locked(log: Path) -> bool:
 
 def probe_running_node(folder: Path) -> tuple[RunningNodeFacts, float | None]:
     """Ask the node that runs in a folder for its health and status; also returns how far our clock is ahead of its."""
-    record = read_record(folder)
+    record = read_socket_record(folder)
     if record is None:
         problem = "it has not published its address; it is starting or stopping, or a command is using the folder"
         return RunningNodeFacts(trouble=problem), None
     facts = RunningNodeFacts(pid=record.pid)
     try:
-        health = _parse_json_object(fetch(folder, "GET", "/health", timeout_s=RESPONSE_S))
-        status = _parse_json_object(fetch(folder, "GET", "/status", timeout_s=RESPONSE_S))
-    except NotRunning:
+        health = _parse_json_object(fetch_blocking(folder, "GET", "/health", timeout_s=RESPONSE_S))
+        status = _parse_json_object(fetch_blocking(folder, "GET", "/status", timeout_s=RESPONSE_S))
+    except NodeNotRunningError:
         return facts.model_copy(update={"trouble": "nothing is listening on its socket"}), None
     except RingriftError as error:
         return facts.model_copy(update={"trouble": str(error)}), None
@@ -94,7 +94,7 @@ def _describe_upgrade(folder: Path, schema_version: object) -> str:
     if not isinstance(schema_version, int) or schema_version >= SCHEMA_NEWEST:
         return ""
     try:
-        return str(_parse_json_object(fetch(folder, "GET", "/upgrade")).get("text", ""))
+        return str(_parse_json_object(fetch_blocking(folder, "GET", "/upgrade")).get("text", ""))
     except RingriftError as error:
         return f"not finalized, and its status is not available: {error}"
 
@@ -117,7 +117,7 @@ def with_running_settings(settings: Settings, folder: Path, pid: int) -> Setting
 
     Files that it names relative to its working directory are made absolute. RingriftError if it does not respond.
     """
-    content = _parse_json_object(fetch(folder, "GET", "/config", timeout_s=RESPONSE_S))
+    content = _parse_json_object(fetch_blocking(folder, "GET", "/config", timeout_s=RESPONSE_S))
     try:
         section = _get_section(_get_section(content, "settings"), "node")
         if "node_id" not in section:
@@ -191,7 +191,7 @@ def _probe_token(name: str, path: Path | None, data_dir: Path, environment: Mapp
         return TokenFacts.model_validate({"name": name})
     facts = TokenFacts.model_validate({"name": name, "source": str(path)})
     try:
-        exposed = is_exposed(path) and not is_repairable(path, data_dir)
+        exposed = is_exposed_to_others(path) and not is_mode_repairable(path, data_dir)
         chars = len(read_bounded(path, TOKEN_BYTES_MAX).strip())
     except OSError as error:
         return facts.model_copy(update={"trouble": f"cannot be read ({error.strerror})"})
@@ -206,14 +206,14 @@ def probe_host_and_tls(settings: Settings) -> ListeningFacts:
     if cert is None or key is None:
         return ListeningFacts(host=host)
     try:
-        chain = TlsFiles(Reloader(), (cert, key)).chain
+        chain = ReloadingTlsContexts(SecretReloader(), (cert, key)).chain
     except ConfigError as error:
         return ListeningFacts(host=host, tls=True, tls_trouble=f"cannot be used: {error}")
     return ListeningFacts(
         host=host,
         tls=True,
         valid_until=min(certificate.not_after for certificate in chain),
-        conditions=tuple(certificate_conditions(chain, datetime.now(UTC).timestamp())),
+        conditions=tuple(check_certificate_expiry(chain, datetime.now(UTC).timestamp())),
     )
 
 

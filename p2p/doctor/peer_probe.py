@@ -14,8 +14,8 @@ from managers.state.line import one_line
 from p2p.doctor.facts import PeerFacts
 from p2p.membership.bootstrap import NodeInfo
 from p2p.net.http_client import HttpClient
-from p2p.net.node_errors import describe_connect_error, fault_in
-from p2p.net.path_probe import PathProbe
+from p2p.net.node_errors import describe_connect_error, parse_error_body
+from p2p.net.path_probe import PathMtuProbe
 from p2p.node.settings_conflicts import parse_config
 
 CONCURRENT_MAX = 16  # peers that are asked at once
@@ -56,8 +56,8 @@ async def _probe_concurrently(
     async def probe_peer(http: HttpClient, address: str) -> PeerFacts:
         async with slots:
             facts = await probe_peer_health(http, address, now_s)
-            probe = await PathProbe.of(address, tls) if facts.health or facts.trouble == SILENT else None
-            if probe is not None and await probe.drops_large_packets() and (loss := await probe.measure()):
+            probe = await PathMtuProbe.from_address(address, tls) if facts.health or facts.trouble == SILENT else None
+            if probe is not None and await probe.drops_large_packets() and (loss := await probe.measure_mtu()):
                 return facts.model_copy(update={"loss": loss})
             if not facts.health:
                 return facts
@@ -146,7 +146,7 @@ def _parse_health_status(content: bytes) -> str:
 
 def _parse_error_message(content: bytes) -> str:
     """The message of a node that refuses a request, such as one over HTTP that needs https; "" if there is none."""
-    fault = fault_in(content)
+    fault = parse_error_body(content)
     return "" if fault is None else one_line(fault.message)
 
 

@@ -24,7 +24,7 @@ from p2p.exchange.catalogue import FileCatalogue
 from p2p.exchange.refs import CHUNK_BYTES_MIN, ChunkList, GuestWithdrawal, ManifestPage, paginate_refs
 from p2p.exchange.send_speed import UploadSpeedMeter
 from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, get_query, number_of, raw_json_response
+from p2p.net.json_answer import Handlers, get_query_param, parse_int_param, raw_json_response
 from ringrift_core.blob import CHUNK_BYTES
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
@@ -52,9 +52,9 @@ def blob_handlers(
     """
 
     async def manifest(request: web.Request) -> web.Response:
-        kind, game = _parse_kind(get_query(request, "kind")), _parse_game(get_query(request, "game"))
+        kind, game = _parse_kind(get_query_param(request, "kind")), _parse_game(get_query_param(request, "game"))
         contents = await catalogue.contents()
-        refs, cursor = contents.filter_refs(kind, game), get_query(request, "cursor")
+        refs, cursor = contents.filter_refs(kind, game), get_query_param(request, "cursor")
         unchanged = request.query.get("unless") == contents.root
         change = None if unchanged or kind or game else catalogue.changes.delta_since(request.query.get("since", ""))
         try:
@@ -71,7 +71,7 @@ def blob_handlers(
             champions=dict(champions()),
             awaited=dict(awaited()),
             withdrawn=dict(withdrawn()),
-            receipts=dict(get_receipts()) if number_of(request, "receipts", 0, 1, 0) else {},
+            receipts=dict(get_receipts()) if parse_int_param(request, "receipts", 0, 1, 0) else {},
             since=None if change is None else change.before,
             gone=() if change is None else change.gone,
         )
@@ -215,7 +215,7 @@ def parse_path_digest(request: web.Request) -> str:
 
 def _parse_chunk_bytes(request: web.Request) -> int:
     """Return the size of the chunks that a client asks for."""
-    chunk_bytes = number_of(request, "bytes", CHUNK_BYTES_MIN, CHUNK_BYTES, CHUNK_BYTES)
+    chunk_bytes = parse_int_param(request, "bytes", CHUNK_BYTES_MIN, CHUNK_BYTES, CHUNK_BYTES)
     if chunk_bytes & (chunk_bytes - 1):
         raise RequestError(f"the chunk size (`bytes`) is {chunk_bytes}; use a power of two")
     return chunk_bytes

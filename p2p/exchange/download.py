@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from p2p.exchange.arriving import IncomingFile
 from p2p.exchange.byte_planes import ENCODING, InvalidFrameError, decode_frames
 from p2p.exchange.chunk_queue import ChunkQueue
-from p2p.net.node_calls import CallError, ContentEncoding, NodeCalls
+from p2p.net.node_calls import CallError, ContentEncoding, SignedClient
 from ringrift_core.blob import CHUNK_BYTES
 from ringrift_core.errors import RingriftError
 
@@ -53,7 +53,9 @@ async def no_throttle(_size: int) -> None:
 class ParallelDownload:
     """Fetches the missing chunks of a file."""
 
-    def __init__(self, calls: NodeCalls, incoming: IncomingFile, limits: DownloadTimeouts, throttle: Throttle) -> None:
+    def __init__(
+        self, calls: SignedClient, incoming: IncomingFile, limits: DownloadTimeouts, throttle: Throttle
+    ) -> None:
         """`incoming` knows which chunks are here, and learns of each that comes."""
         self._calls = calls
         self._sha256 = incoming.file.sha256

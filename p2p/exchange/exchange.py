@@ -35,14 +35,14 @@ from p2p.exchange.shard_source import VerifyingShardFetcher
 from p2p.exchange.shared_runs import SharedRunCoordinator
 from p2p.exchange.unfinished_games import UnfinishedGameTransfer
 from p2p.net.json_answer import Handlers
-from p2p.net.node_calls import NodeCalls
+from p2p.net.node_calls import SignedClient
 
 
 class PeerFileExchange(NodeFiles):
     """Serves the files of this node to others and fetches those that it should have."""
 
     def __init__(
-        self, node: LocalNode, calls: NodeCalls, admit: AdmitNet, monotonic: Callable[[], float] = time.monotonic
+        self, node: LocalNode, calls: SignedClient, admit: AdmitNet, monotonic: Callable[[], float] = time.monotonic
     ) -> None:
         super().__init__(node, calls, admit, monotonic)
         self.counter = GameCounter(node.name, node.folder, self.table, self.policy.may_report_games)

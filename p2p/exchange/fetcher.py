@@ -46,7 +46,7 @@ from p2p.exchange.refs import CHUNKS_MAX, NET_CHUNK_BYTES, ChunkList
 from p2p.exchange.spread_download import ChainDownload
 from p2p.exchange.spread_plans import RelayChainPlanner
 from p2p.exchange.transfer_slots import TransferSlots
-from p2p.net.node_calls import CallError, CallRefused, NodeCalls
+from p2p.net.node_calls import CallError, CallRefusedError, SignedClient
 from ringrift_core.blob import CHUNK_BYTES
 from ringrift_core.selfplay.manifest import MANIFEST_BYTES_MAX
 
@@ -84,7 +84,7 @@ class FileFetcher:
 
     def __init__(
         self,
-        calls: NodeCalls,
+        calls: SignedClient,
         catalogue: FileCatalogue,
         admit: AdmitNet,
         limits: DownloadTimeouts = HOLDER_LIMITS,
@@ -231,7 +231,7 @@ class FileFetcher:
             content = await asyncio.to_thread(ChunkList.model_validate_json, response)
         except CallError as error:
             problems[holder] = str(error)
-            if isinstance(error, CallRefused) and error.status == HTTPStatus.NOT_FOUND:  # callers guess at holders
+            if isinstance(error, CallRefusedError) and error.status == HTTPStatus.NOT_FOUND:  # callers guess at holders
                 return None
         except ValidationError:
             problems[holder] = f"{holder}: sent no chunk list"

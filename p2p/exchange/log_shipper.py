@@ -19,7 +19,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.members import LEADER
 from p2p.consensus.following import NodeRequester
-from p2p.net.node_calls import CallError, CallRefused
+from p2p.net.node_calls import CallError, CallRefusedError
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import StorageError
 
@@ -163,7 +163,7 @@ class LogShipper:
                 path, body = f"/cluster/log-tails/{job}", upload.model_dump_json().encode()
                 await self._calls.request(holder, "POST", path, body, timeout_s=CALL_S, bytes_max=1 << 10)
         except (CallError, StorageError) as error:
-            status = error.status if isinstance(error, CallRefused) else None
+            status = error.status if isinstance(error, CallRefusedError) else None
             if status == HTTPStatus.NOT_FOUND:
                 self._outdated[holder] = member.session
             level = logging.DEBUG if upload.failure is None else logging.WARNING

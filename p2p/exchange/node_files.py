@@ -26,7 +26,7 @@ from p2p.exchange.replicas import LiveNodes
 from p2p.exchange.send_speed import UploadSpeedMeter
 from p2p.exchange.spread_plans import RelayChainPlanner
 from p2p.exchange.withdrawn_guests import WithdrawnGuests
-from p2p.net.node_calls import CallError, NodeCalls
+from p2p.net.node_calls import CallError, SignedClient
 from ringrift_core.selfplay.manifest import Manifest
 
 RESPONSE_BYTES_MAX = 1000
@@ -39,7 +39,7 @@ logger = logging.getLogger(__name__)
 class NodeFiles:
     """The files of a cluster, as one node sees them. It starts nothing."""
 
-    def __init__(self, node: LocalNode, calls: NodeCalls, admit: AdmitNet, monotonic: Callable[[], float]) -> None:
+    def __init__(self, node: LocalNode, calls: SignedClient, admit: AdmitNet, monotonic: Callable[[], float]) -> None:
         """`admit` registers a net that has been downloaded."""
         self.node = node
         self.calls = calls

@@ -21,7 +21,7 @@ from pydantic import ValidationError
 from managers.cluster.net_reports import PendingNetDownload, Receipts
 from managers.files.ref import FileKind, FileRef
 from p2p.exchange.refs import PAGE_MAX, GuestWithdrawal, ManifestPage, compute_root_digest
-from p2p.net.node_calls import CallError, NodeCalls
+from p2p.net.node_calls import CallError, SignedClient
 
 REQUEST_S = 10.0  # for a page
 PAGE_BYTES_MAX = 1000 * PAGE_MAX
@@ -88,7 +88,7 @@ class PeerManifestCache:
 
     def __init__(
         self,
-        calls: NodeCalls,
+        calls: SignedClient,
         others: Callable[[], Collection[str]],
         is_guest: Callable[[str], bool],
         digest_of: Callable[[str], str] = lambda _: "",

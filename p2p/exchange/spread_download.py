@@ -13,7 +13,7 @@ from p2p.exchange.blob_api import NOT_HERE_YET
 from p2p.exchange.byte_planes import InvalidFrameError
 from p2p.exchange.download import BYTE_PLANES, BadChunkError, DownloadTimeouts, no_throttle, verify_and_store_chunks
 from p2p.exchange.transfer_slots import TransferSlots
-from p2p.net.node_calls import CallError, CallRefused, NodeCalls
+from p2p.net.node_calls import CallError, CallRefusedError, SignedClient
 
 WAIT_S = 5  # for a node that does not have the next chunk yet, before the plan is asked again
 EPHEMERAL_WAIT_S, EPHEMERAL_SILENCE_S = 1, 3.0  # so that a vanished parent is replaced within five seconds
@@ -28,7 +28,7 @@ class ChainDownload:
 
     def __init__(
         self,
-        calls: NodeCalls,
+        calls: SignedClient,
         incoming: IncomingFile,
         limits: DownloadTimeouts,
         request_parent: RequestParent,
@@ -59,7 +59,7 @@ class ChainDownload:
             try:
                 await self._fetch_from_parent(parent, run)
             except (CallError, InvalidFrameError, BadChunkError, TimeoutError) as error:
-                if not (isinstance(error, CallRefused) and error.code == NOT_HERE_YET):
+                if not (isinstance(error, CallRefusedError) and error.code == NOT_HERE_YET):
                     reason = str(error) or "it has not responded"
                     logger.info("blob %s: switching from %s to another node: %s", self._sha256[:16], parent, reason)
                     lost.append(parent)

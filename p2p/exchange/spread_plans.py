@@ -20,7 +20,7 @@ from managers.state.record import Name
 from p2p.exchange.refs import CHUNKS_MAX
 from p2p.exchange.send_speed import UploadSpeedMeter
 from p2p.exchange.spread import DEFAULT_MBIT, RelayChain
-from p2p.net.node_calls import CallError, NodeCalls
+from p2p.net.node_calls import CallError, SignedClient
 
 REQUEST_S = 2.0
 RESPONSE_BYTES_MAX = 10_000
@@ -48,7 +48,9 @@ class ChainParentResponse(PeerMessage):
 class RelayChainPlanner:
     """The plans that this node makes, and its questions to others."""
 
-    def __init__(self, node: str, calls: NodeCalls, state: Callable[[], ClusterState], speed: UploadSpeedMeter) -> None:
+    def __init__(
+        self, node: str, calls: SignedClient, state: Callable[[], ClusterState], speed: UploadSpeedMeter
+    ) -> None:
         self._node = node
         self._calls = calls
         self._state = state

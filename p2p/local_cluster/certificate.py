@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from p2p.local_cluster.plan import NODES_MAX
-from p2p.net.private_file import write_new_private
+from p2p.net.private_file import create_private_file
 from ringrift_core.storage import write_whole
 
 DAYS = 3650
@@ -25,7 +25,7 @@ def make_certificate(cert: Path, key: Path, now: datetime.datetime) -> None:
         path.unlink(missing_ok=True)
     new = ec.generate_private_key(ec.SECP256R1())
     pem, no_password = serialization.Encoding.PEM, serialization.NoEncryption()
-    write_new_private(key, new.private_bytes(pem, serialization.PrivateFormat.PKCS8, no_password))
+    create_private_file(key, new.private_bytes(pem, serialization.PrivateFormat.PKCS8, no_password))
     write_whole(cert, build_self_signed(new, now).public_bytes(pem))
 
 

@@ -7,7 +7,7 @@ from pydantic import ValidationError
 
 from managers.report.status_records import NodeStatus
 from p2p.local_cluster.plan import NodePlan
-from p2p.net.http_client import HttpClient, TooLargeError
+from p2p.net.http_client import BodyTooLargeError, HttpClient
 from p2p.net.unreached import describe_client_error
 
 POLL_S = 1.0  # between two polls
@@ -54,7 +54,7 @@ class StatusPoller:
             response = await self._http.request(
                 "GET", self._address, "/status", limits=LIMITS, bytes_max=RESPONSE_BYTES_MAX
             )
-        except TooLargeError:
+        except BodyTooLargeError:
             raise ValueError(f"more than {RESPONSE_BYTES_MAX >> 20} MiB") from None
         if response.status != 200:
             raise ValueError(f"status {response.status}")

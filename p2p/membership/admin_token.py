@@ -14,7 +14,7 @@ from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandPayload, RevokeAdminToken, SetAdminToken
 from p2p.membership.voter_view import VoterMonitor
-from p2p.net.cluster_tokens import ClusterTokens
+from p2p.net.cluster_tokens import ClusterTokenVerifier
 from ringrift_core.errors import StorageError
 
 POLL_S = 2.0
@@ -43,7 +43,7 @@ def plan_token_commands(
 class AdminTokenSync:
     """Keeps the admin token of the cluster in the state, on one of its voters."""
 
-    def __init__(self, node: LocalNode, voters: VoterMonitor, tokens: ClusterTokens) -> None:
+    def __init__(self, node: LocalNode, voters: VoterMonitor, tokens: ClusterTokenVerifier) -> None:
         self._node = node
         self._voters = voters
         self._tokens = tokens
@@ -60,7 +60,7 @@ class AdminTokenSync:
         """Write what has changed."""
         if not self._voters.is_voter or (self._node.state.admin_token is None and not self._node.is_leader):
             return
-        digest = await self._tokens.own_digest()
+        digest = await self._tokens.hash_own_token()
         for payload in plan_token_commands(self._node.state, self._node.name, digest, leads=self._node.is_leader):
             try:
                 result = await self._node.proposer("ADMIN_TOKEN").propose_once(payload)

@@ -23,9 +23,9 @@ from managers.state.schema import SCHEMA_NEWEST
 from p2p.membership.bootstrap import PROCESS_ID_BYTES, NodeInfo, NodeName, admitting_nodes, list_voter_contacts
 from p2p.membership.budget import PeerRateLimiter, RateLimit
 from p2p.net.envelope import NONCE_BYTES, TIMESTAMP
-from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url, verify
+from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url, verify_signature
 from p2p.net.refusal import Refusal
-from p2p.net.schema_fence import refuse_outdated
+from p2p.net.schema_fence import check_schema_support
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.rules_digest import RULES_DIGEST
 
@@ -163,7 +163,7 @@ class JoinAdmission:
             nonce = decode_base64url(request.nonce)
         except (ValidationError, ValueError):
             return Refusal("bad_record", 400, "the request is missing a member record or a signature")
-        if not key or len(nonce) != NONCE_BYTES or not verify(key, _build_signed_bytes(request), signature):
+        if not key or len(nonce) != NONCE_BYTES or not verify_signature(key, _build_signed_bytes(request), signature):
             return Refusal("bad_signature", 401, f"the record of {record.node} is not signed with its key")
         if request.audience != self._node.name:
             return Refusal(
@@ -176,7 +176,7 @@ class JoinAdmission:
     def _require_schema(self, node: str, schema: int) -> None:
         """Refuse a node that is too old. Other voters send it on to the leader, whose `/advice` should name it."""
         state = self._node.state
-        if (refusal := refuse_outdated(node, schema, state.schema_version)) is not None:
+        if (refusal := check_schema_support(node, schema, state.schema_version)) is not None:
             self._node.membership.schemas.record(state, node, schema, self._monotonic())
             raise JoinRefusedError(refusal if self._node.is_leader else Refusal("refused", 409, refusal.message))
 

@@ -3,8 +3,8 @@
 from collections import OrderedDict
 from dataclasses import dataclass
 
-from p2p.net.peer import site_of
-from p2p.net.refusal_log import Bucket
+from p2p.net.peer import rate_limit_key
+from p2p.net.refusal_log import RateLimitBucket
 
 SITES_MAX = 1024  # that are remembered; the least recent caller is forgotten
 
@@ -16,25 +16,25 @@ class RateLimit:
     burst: float
     per_s: float
 
-    def create_bucket(self, now: float) -> Bucket:
+    def create_bucket(self, now: float) -> RateLimitBucket:
         """A full token bucket with this rate."""
-        return Bucket(self.burst, self.per_s, self.burst, now)
+        return RateLimitBucket(self.burst, self.per_s, self.burst, now)
 
 
 class PeerRateLimiter:
-    """Counts requests by the peer's address or network (`site_of` in p2p/net/peer.py); `now` is monotonic seconds."""
+    """Counts requests by the peer's address or network (`rate_limit_key` in p2p/net/peer.py); `now` is monotonic seconds."""
 
     def __init__(self, site: RateLimit, total: RateLimit, now: float) -> None:
         self._site = site
         self._total = total.create_bucket(now)
-        self._sites: OrderedDict[str, Bucket] = OrderedDict()
+        self._sites: OrderedDict[str, RateLimitBucket] = OrderedDict()
 
     def try_acquire(self, address: str, now: float) -> bool:
         """Count a request; return whether the peer may send it now."""
-        site = site_of(address)
+        site = rate_limit_key(address)
         if site not in self._sites:
             while len(self._sites) >= SITES_MAX:
                 self._sites.popitem(last=False)
             self._sites[site] = self._site.create_bucket(now)
         self._sites.move_to_end(site)
-        return self._sites[site].take(now) and self._total.take(now)
+        return self._sites[site].try_acquire(now) and self._total.try_acquire(now)

@@ -14,7 +14,7 @@ from managers.events.event import Event
 from managers.state.ports import StateSource
 from managers.state.record import StateRecord
 from p2p.net.member_keys import MemberKeys
-from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url, verify
+from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url, verify_signature
 
 DOMAIN = b"ringrift-event/1\0"  # signed too, so that no signature made for another purpose is valid here
 OWN_ID = "/"  # is in the ids of all events but those of transitions, which every node derives itself
@@ -70,7 +70,7 @@ class EventSigner:
             signature = decode_base64url(shared.signature)
         except ValueError:
             return False
-        return known is not None and verify(known.public, self._build_signed_bytes(shared), signature)
+        return known is not None and verify_signature(known.public, self._build_signed_bytes(shared), signature)
 
     def _build_signed_bytes(self, shared: BroadcastEvent) -> bytes:
         content = [

@@ -10,7 +10,7 @@ from p2p.membership.adoption import CLUSTER_ID_FACT
 from p2p.membership.bootstrap import AdoptedClusterId
 from p2p.membership.kept import ADOPTED_FACT, CONTACTS_FACT, parse_adoption
 from p2p.membership.resting import lock_stopped_node, read_node_facts, write_node_facts
-from p2p.net.node_socket import read_record
+from p2p.net.node_socket import read_socket_record
 from ringrift_core.errors import RingriftError
 
 
@@ -29,7 +29,7 @@ def lock_pending_adoption(root: Path) -> Iterator[PendingAdoption | None]:
     RingriftError if a node is running there, if none ever ran there, or if the cluster was founded: then its id is
     final.
     """
-    if read_record(root) is not None:
+    if read_socket_record(root) is not None:
         raise RingriftError(f"a node is running in {root}: stop it first")
     with lock_stopped_node(root) as folder:
         facts = read_node_facts(folder)

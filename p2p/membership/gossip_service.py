@@ -53,9 +53,18 @@ from p2p.gossip.gossip import GossipProtocol, RecordSigner
 from p2p.gossip.member import MemberStatus, NodeMetadata, RecordVersion, SignedRecord, sign_record
 from p2p.gossip.profile import LAN, GossipProfile
 from p2p.net.member_keys import MemberKeys
-from p2p.net.member_socket import TAG_BYTES, MemberSocket, Parties, Secrets, Socket, SocketError, greet, greeted
-from p2p.net.node_calls import CallError, NodeCalls
-from p2p.net.node_key import NodeKey, encode_base64url, verify
+from p2p.net.member_socket import (
+    TAG_BYTES,
+    EphemeralKey,
+    HandshakeParties,
+    MemberSocket,
+    MemberSocketError,
+    WebSocket,
+    client_handshake,
+    server_handshake,
+)
+from p2p.net.node_calls import CallError, SignedClient
+from p2p.net.node_key import NodeKey, encode_base64url, verify_signature
 
 ROUTE = "/cluster/gossip"
 MESSAGE_BYTES_MAX = FRAME_BYTES_MAX + TAG_BYTES
@@ -78,7 +87,7 @@ class GossipService:
         own: NodeIdentity,
         key: NodeKey,
         source: StateSource,
-        calls: NodeCalls,
+        calls: SignedClient,
         profile: GossipProfile = LAN,
     ) -> None:
         self._own = own
@@ -257,7 +266,7 @@ class GossipService:
         """Open a connection and serve it; `wanted`: by the protocol, which then expects an answer."""
         try:
             found = await self._open_socket(peer)
-        except (CallError, SocketError) as error:
+        except (CallError, MemberSocketError) as error:
             logger.debug("cannot gossip with %s: %s", peer, error)
             if wanted:
                 self._dispatch_event(DialFailed(peer))
@@ -265,18 +274,18 @@ class GossipService:
         await self._serve_socket(peer, found)
 
     async def _open_socket(self, peer: str) -> MemberSocket:
-        own, known = Secrets(), self._keys.known(peer)
+        own, known = EphemeralKey(), self._keys.known(peer)
         if known is None:
             raise CallError(peer, "its key is not known")
         target = f"{ROUTE}?key={encode_base64url(own.public)}"
-        socket = await self._calls.connect(peer, target, timeout_s=DIAL_S, bytes_max=MESSAGE_BYTES_MAX)
-        return await greeted(socket, self._handshake_parties(self._own.node, peer), own, known.public)
+        socket = await self._calls.open_websocket(peer, target, timeout_s=DIAL_S, bytes_max=MESSAGE_BYTES_MAX)
+        return await client_handshake(socket, self._handshake_parties(self._own.node, peer), own, known.public)
 
-    async def accept_connection(self, peer: str, socket: Socket, theirs: bytes) -> None:
+    async def accept_connection(self, peer: str, socket: WebSocket, theirs: bytes) -> None:
         """Serve a connection that a member has opened, until it ends; ValueError if its key is none."""
         if self._core is not None:
             await self._serve_socket(
-                peer, await greet(socket, self._handshake_parties(peer, self._own.node), self._key, theirs)
+                peer, await server_handshake(socket, self._handshake_parties(peer, self._own.node), self._key, theirs)
             )
 
     async def _serve_socket(self, peer: str, socket: MemberSocket) -> None:
@@ -301,8 +310,8 @@ class GossipService:
     def _on_frame(self, peer: str, frame: bytes) -> None:
         self._dispatch_event(FrameReceived(peer, frame))
 
-    def _handshake_parties(self, caller: str, called: str) -> Parties:
-        return Parties(self._source.state.cluster_id, caller, called)
+    def _handshake_parties(self, caller: str, called: str) -> HandshakeParties:
+        return HandshakeParties(self._source.state.cluster_id, caller, called)
 
     # ---- signatures ----
 
@@ -315,7 +324,7 @@ class GossipService:
     def _verify_record(self, node: str, content: bytes, signature: bytes) -> bool:
         known = self._keys.known(node)
         public = self._key.public if node == self._own.node else None if known is None else known.public
-        return public is not None and verify(public, self._build_signed_bytes(content), signature)
+        return public is not None and verify_signature(public, self._build_signed_bytes(content), signature)
 
 
 def dial_probability(missing: int, state: ClusterState) -> float:

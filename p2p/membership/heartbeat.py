@@ -28,7 +28,7 @@ from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.members import LEADER, RoleLease
 from managers.state.record import Count, StateRecord
 from p2p.consensus.following import NodeRequester
-from p2p.net.node_calls import CallError, CallRefused
+from p2p.net.node_calls import CallError, CallRefusedError
 
 BEATS_PER_LEASE = 4
 IDLE_SKIPS = 1  # heartbeats that a calm node leaves out after each
@@ -168,7 +168,7 @@ class HeartbeatSender:
         try:
             response = await self._send_with_fallback(leadership)
         except (CallError, ValidationError) as error:
-            if isinstance(error, CallRefused):  # it is online nevertheless
+            if isinstance(error, CallRefusedError):  # it is online nevertheless
                 self._on_response(leadership.node, None, self._clocks.monotonic())
             self._record_failure(
                 str(error) if isinstance(error, CallError) else f"{leadership.node}: its response is invalid"
@@ -184,7 +184,7 @@ class HeartbeatSender:
         if self._minimal_leader != session:
             try:
                 return await self._post_report(session)
-            except CallRefused as error:
+            except CallRefusedError as error:
                 if error.status != BAD_BODY:
                     raise
                 if error.code != OUT_OF_BOUNDS:  # that may be a transient driver glitch

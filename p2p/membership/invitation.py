@@ -30,10 +30,18 @@ from p2p.membership.resting import (
     read_node_facts,
     write_node_facts,
 )
-from p2p.net.expiry import format_time
-from p2p.net.node_key import FOLDER, KEY_BYTES, NAME, NodeKey, decode_base64url, encode_base64url, encode_key
+from p2p.net.expiry import format_utc_time
+from p2p.net.node_key import (
+    IDENTITY_FOLDER,
+    KEY_BYTES,
+    KEY_FILE,
+    NodeKey,
+    decode_base64url,
+    encode_base64url,
+    encode_key,
+)
 from p2p.net.pin_file import PINS_NAME, save_pins
-from p2p.net.private_file import make_private_folder, write_new_private
+from p2p.net.private_file import create_private_file, make_private_folder
 from p2p.net.view_token import VIEW_TOKEN_PREFIX as VIEW_HEAD
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import prepare_folder
@@ -135,7 +143,7 @@ def redeem_join_token(
         ) from None
     if found.expires_at is not None and found.expires_at <= now:
         raise RingriftError(
-            f"this token expired on {format_time(found.expires_at)}; ask the cluster's owner for a new token "
+            f"this token expired on {format_utc_time(found.expires_at)}; ask the cluster's owner for a new token "
             "(ringrift-p2p tokens create)"
         )
     folder = NodeFolder(root)
@@ -151,11 +159,11 @@ def redeem_join_token(
                 note(
                     f"the files of {facts.get(NAME_FACT)} were moved to {_archive_guest_data(folder)}; you can delete them"
                 )
-    if folder.node_state.exists() or (root / FOLDER / NAME).exists():
+    if folder.node_state.exists() or (root / IDENTITY_FOLDER / KEY_FILE).exists():
         raise RingriftError(f"{root}: a node has already used this folder; choose a new one with --data-dir")
     prepare_folder(root)
-    make_private_folder(root / FOLDER)
-    write_new_private(root / FOLDER / NAME, key)
+    make_private_folder(root / IDENTITY_FOLDER)
+    create_private_file(root / IDENTITY_FOLDER / KEY_FILE, key)
     if found.pins is not None:
         save_pins(root, found.pins)
     write_node_facts(

@@ -43,10 +43,10 @@ from p2p.membership.bootstrap import (
     SendNodeInfo,
 )
 from p2p.membership.peer_calls import PeerError
-from p2p.net.errors import body_of
+from p2p.net.errors import parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 from p2p.net.node_key import NodeKey
-from p2p.net.unreached import TLS_FAULTS
+from p2p.net.unreached import TLS_ERROR_CODES
 from ringrift_core.errors import RingriftError
 
 TICK_S = 0.25
@@ -57,7 +57,7 @@ RETRY_AFTER_FAILURE_S = 5.0  # after a way in has come to nothing
 JOIN_PAUSE_S = 2.0  # between two rounds of requests to join
 SESSIONS_TRIED_MAX = 3  # at one member
 RETRYABLE_CODES = frozenset(
-    {"no_credential", "wrong_token", "other_audience", "old_session", "replayed", "refused", *TLS_FAULTS}
+    {"no_credential", "wrong_token", "other_audience", "old_session", "replayed", "refused", *TLS_ERROR_CODES}
 )
 
 logger = logging.getLogger(__name__)
@@ -167,7 +167,9 @@ class JoinService:
 
         async def adopt(request: web.Request) -> web.Response:
             return json_response(
-                await self.handle_proposal(await body_of(request, AdoptedClusterId), request.query.get("from", ""))
+                await self.handle_proposal(
+                    await parse_request_body(request, AdoptedClusterId), request.query.get("from", "")
+                )
             )
 
         return {

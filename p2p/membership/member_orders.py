@@ -19,7 +19,7 @@ from managers.state.record import Name, StateRecord, Text
 from managers.state.tokens import PendingGuest
 from p2p.consensus.following import NodeRequester
 from p2p.net.errors import RequestError
-from p2p.net.node_calls import CallError, CallRefused
+from p2p.net.node_calls import CallError, CallRefusedError
 
 if TYPE_CHECKING:  # commands import the records of this file, and must start quickly
     from managers.local_node import LocalNode
@@ -220,7 +220,7 @@ class MemberAdmin:
             content = await self._calls.request(
                 node, "POST", PAUSE_ROUTE, body, timeout_s=CALL_S, bytes_max=RESPONSE_BYTES_MAX
             )
-        except CallRefused as error:
+        except CallRefusedError as error:
             if error.code != "not_found":
                 raise RequestError(f"{error}; run this on that machine: {here}", 503) from None
             if request.paused:

@@ -18,8 +18,8 @@ from p2p.membership.reach import DialBackRequest, DialBackResponse, KeyProof, Ke
 from p2p.net.credentials import CLUSTER_VARIABLE, Credentials
 from p2p.net.http_client import HttpClient
 from p2p.net.key_pins import FindPin, KeyPin, no_pin
-from p2p.net.node_errors import fault_in
-from p2p.net.unreached import TLS_FAULTS, TlsFault, code_of, what_happened
+from p2p.net.node_errors import parse_error_body
+from p2p.net.unreached import TLS_ERROR_CODES, TlsFailure, classify_tls_error, describe_request_error
 from ringrift_core.errors import RingriftError
 
 CONNECT_S = 3.0
@@ -107,7 +107,7 @@ class PreJoinClient:
                 pin=pin,
             )
         except (aiohttp.ClientError, OSError, ValueError) as error:
-            raise PeerError(f"{address} {what_happened(error, limit_s)}", code_of(error)) from error
+            raise PeerError(f"{address} {describe_request_error(error, limit_s)}", classify_tls_error(error)) from error
         if response.status != 200:
             raise self._parse_refusal(address, response.status, response.content)
         try:
@@ -117,7 +117,7 @@ class PreJoinClient:
 
     def _parse_refusal(self, address: str, status: int, content: bytes) -> PeerError:
         """The error for a refusal: the peer's message, or advice if the token or the peer's version is wrong."""
-        error_body = fault_in(content)
+        error_body = parse_error_body(content)
         if error_body is None:
             return PeerError(f"{address} returned status {status}, but not a valid RingRift response")
         code, message = error_body.code, one_line(error_body.message)
@@ -137,7 +137,7 @@ class KeyProofClient:
         """`find_pin` takes a public key."""
         self._find_pin = find_pin
         self._tls = tls
-        self._tls_failures: dict[str, TlsFault] = {}  # of the latest attempts, by address
+        self._tls_failures: dict[str, TlsFailure] = {}  # of the latest attempts, by address
         self._prove_s = prove_s
 
     async def request_key_proof(self, address: str, request: KeyProofRequest, public_key: str = "") -> KeyProof:
@@ -147,12 +147,12 @@ class KeyProofClient:
             try:
                 return await calls.request_key_proof(address, request, self._find_pin(public_key))
             except PeerError as error:
-                if error.code in TLS_FAULTS:
-                    self._tls_failures[address] = TlsFault(error.code, str(error))
+                if error.code in TLS_ERROR_CODES:
+                    self._tls_failures[address] = TlsFailure(error.code, str(error))
                 if len(self._tls_failures) > FAULTS_MAX:
                     del self._tls_failures[next(iter(self._tls_failures))]
                 raise
 
-    def find_tls_failure(self, address: str) -> TlsFault | None:
+    def find_tls_failure(self, address: str) -> TlsFailure | None:
         """Why the latest proof at an address failed, if TLS was the cause."""
         return self._tls_failures.get(address)

@@ -16,7 +16,7 @@ from managers.runtime.service import Beat
 from managers.state.ports import StateSource
 from p2p.membership.bootstrap import NodeInfo
 from p2p.membership.peer_calls import PeerError
-from p2p.net.unreached import TLS_FAULTS
+from p2p.net.unreached import TLS_ERROR_CODES
 
 POLL_S = 20.0
 SETTLED_POLLS = 15  # a peer that is in this cluster is asked only once in this many checks
@@ -68,7 +68,7 @@ class ForeignPeerMonitor:
                         self._skips_left[address] = SETTLED_POLLS - 1
                     return self._describe_mismatch(address, info)
                 except PeerError as error:
-                    return str(error) if error.code in TLS_FAULTS else ""
+                    return str(error) if error.code in TLS_ERROR_CODES else ""
 
         messages = await asyncio.gather(*(one(address) for address in self._peers))
         conditions = tuple(

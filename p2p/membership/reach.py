@@ -19,8 +19,8 @@ from managers.state.members import Member
 from managers.state.ports import BusyError
 from managers.state.record import Address, PublicKey, StateRecord
 from p2p.membership.budget import PeerRateLimiter, RateLimit
-from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url, verify
-from p2p.net.peer import is_loopback, normalized_address
+from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url, verify_signature
+from p2p.net.peer import is_loopback, normalize_address
 from ringrift_core.errors import RingriftError
 
 DOMAIN = b"ringrift-reach/1"  # no signature for anything else is a proof of an address
@@ -77,7 +77,7 @@ def sign_key_proof(key: NodeKey, request: KeyProofRequest) -> KeyProof:
 def is_valid_proof(public_key: str, request: KeyProofRequest, proof: KeyProof) -> bool:
     """Whether a proof is the signature of this nonce by this key."""
     try:
-        return verify(
+        return verify_signature(
             decode_base64url(public_key), _build_signed_bytes(request.nonce), decode_base64url(proof.signature)
         )
     except ValueError:
@@ -164,7 +164,7 @@ async def _await_or_none(request: Awaitable[DialBackResponse]) -> DialBackRespon
 
 
 def _is_same_host(address: str, caller: str) -> bool:
-    host = normalized_address(address.rpartition(":")[0].strip("[]"))
+    host = normalize_address(address.rpartition(":")[0].strip("[]"))
     return host == caller or (is_loopback(host) and is_loopback(caller))
 
 

@@ -25,7 +25,7 @@ from p2p.membership.upgrade_status import (
     members_with_status,
 )
 from p2p.net.errors import RequestError
-from p2p.net.node_calls import CallError, CallRefused
+from p2p.net.node_calls import CallError, CallRefusedError
 from p2p.net.schema_fence import SCHEMA_TOO_OLD
 from ringrift_core.errors import RingriftError
 
@@ -101,7 +101,7 @@ class ClusterUpgrade:
             async with self._probe_slots:
                 response = SupportedSchema.model_validate_json(await self._fetch_schema(node), extra="ignore")
         except (CallError, ValidationError) as error:
-            if isinstance(error, CallRefused) and error.code == "not_found":  # the route came with schema 2
+            if isinstance(error, CallRefusedError) and error.code == "not_found":  # the route came with schema 2
                 self.record_node_schema(node, 1)
             return
         self.record_node_schema(node, response.supported_schema)

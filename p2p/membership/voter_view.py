@@ -17,7 +17,7 @@ from p2p.consensus.following import NodeRequester, NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.membership.bootstrap import list_voter_contacts
 from p2p.membership.voter_report import VOTERS_MAX, VoterReport, VotersResponse, merge_voter_reports
-from p2p.net.member_keys import votes
+from p2p.net.member_keys import is_acting_voter
 from p2p.net.node_calls import CallError
 
 if TYPE_CHECKING:  # commands import the records of this file, and must start quickly
@@ -49,7 +49,7 @@ class VoterMonitor:
     @property
     def is_voter(self) -> bool:
         """Whether this node votes now, so that it may admit nodes and serve the state to followers."""
-        return not isinstance(self._consensus.engine, NonVoterConsensus) and votes(
+        return not isinstance(self._consensus.engine, NonVoterConsensus) and is_acting_voter(
             self._consensus.state, self._node.name
         )
 

@@ -19,7 +19,7 @@ from p2p.consensus.following import NodeRequester
 from p2p.membership.addresses import candidate_addresses
 from p2p.membership.reach import NAMED_MAX, DialBackRequest, DialBackResponse, gather_reached_addresses
 from p2p.net.node_calls import CallError
-from p2p.net.relays import Relays
+from p2p.net.relays import RelayClient
 
 POLL_S = 5.0  # between two looks while anything is in doubt
 HEALTHY_SKIPS = 12  # that are left out after one that found nothing wrong
@@ -44,7 +44,7 @@ class AddressMonitor:
         calls: NodeRequester,
         source: StateSource,
         save_addresses: SaveAddresses,
-        relays: Relays,
+        relays: RelayClient,
     ) -> None:
         """`save_addresses` stores the new addresses for the next member record; they are on the disk when it returns."""
         self._node = node

@@ -1,4 +1,4 @@
-"""AddressProofs: lets a node call a member only at addresses where it has proven its identity.
+"""AddressVerifier: lets a node call a member only at addresses where it has proven its identity.
 
 A member declares its own addresses, and every node would call them. So before anything else is sent there, the node at
 the address signs a nonce with the key of the member, once in each session of the member. The request carries no token
@@ -25,9 +25,9 @@ TRIES_MAX = 8  # of a member that fail in a row: as many as it can name addresse
 PAUSE_S = 1.0  # before an address is tried again; doubles with each failure
 PAUSE_MAX_S = 120.0
 PEER_PAUSE_S = 2.0  # before an address in the list of peers is tried again
-EACH_S = 2.0  # that each member of a large cluster adds to the longest pause
-SMALL = 50  # members; in larger clusters not all nodes try the address of a new guest in the same second
-CROWD_S = 0.02  # that each member adds to the time in which they do
+PAUSE_PER_MEMBER_S = 2.0  # that each member of a large cluster adds to the longest pause
+SMALL_CLUSTER = 50  # members; in larger clusters not all nodes try the address of a new guest in the same second
+JITTER_PER_MEMBER_S = 0.02  # that each member adds to the time in which they do
 ADDRESSES_MAX = 10_000  # that are remembered
 
 Prove = Callable[[Member, str], Awaitable[bool]]  # whether the member is at an address now
@@ -38,21 +38,21 @@ class _AddressState:
     """An address of a member."""
 
     session: int = 0  # of the member when it was proven last
-    tried: int = 0  # its session when it was tried last
+    tried_session: int = 0  # its session when it was tried last
     failures: int = 0  # since the last proof
-    again_at: float = 0.0
+    retry_at: float = 0.0
     proof_task: asyncio.Task[bool] | None = None
 
 
 @dataclass(slots=True)
-class _Tries:
+class _RetryBudget:
     """How many failures of a member are still allowed in a row."""
 
     left: float
     at: float
 
 
-class AddressProofs:
+class AddressVerifier:
     """The addresses that this node has tried."""
 
     def __init__(
@@ -71,9 +71,9 @@ class AddressProofs:
         self._addresses: OrderedDict[tuple[str, str, str], _AddressState] = (
             OrderedDict()
         )  # by node, its key, and address
-        self._tries: OrderedDict[str, _Tries] = OrderedDict()
+        self._tries: OrderedDict[str, _RetryBudget] = OrderedDict()
 
-    async def is_there(self, node: str, address: str) -> bool:
+    async def verify_address(self, node: str, address: str) -> bool:
         """Whether a node may be called at an address; asks there if that is not known yet.
 
         A node without a key in the state may be called: it is a contact from a person or another node's answer.
@@ -85,58 +85,58 @@ class AddressProofs:
         if entry.session == member.session:
             return True
         if entry.proof_task is None:
-            if not self._may_try(member, address, entry):
+            if not self._can_try_address(member, address, entry):
                 return False
             entry.proof_task = asyncio.create_task(self._request_proof(member, address, entry))
         return await asyncio.shield(entry.proof_task)  # which continues if this call has no time left
 
     async def _request_proof(self, member: Member, address: str, entry: _AddressState) -> bool:
-        entry.tried = member.session
-        is_peer = self._is_peer(member, address)
+        entry.tried_session = member.session
+        is_peer = self._is_configured_peer(member, address)
         cost = 0 if is_peer else 1
-        self._left(member.node).left -= cost
+        self._retry_budget(member.node).left -= cost
         try:
-            is_there = await self._prove(member, address)
+            is_verified = await self._prove(member, address)
         finally:
             entry.proof_task = None
-        if is_there:
-            self._left(member.node).left += cost
+        if is_verified:
+            self._retry_budget(member.node).left += cost
             entry.session, entry.failures = member.session, 0
         else:
             entry.failures += 1
             pause_s = backoff_s(PAUSE_S, entry.failures - 1, PEER_PAUSE_S if is_peer else self._pause_max_s())
-            entry.again_at = self._monotonic() + pause_s * self._rng.uniform(0.5, 1.5)
-        return is_there
+            entry.retry_at = self._monotonic() + pause_s * self._rng.uniform(0.5, 1.5)
+        return is_verified
 
     def _get_address_state(self, member: Member, address: str) -> _AddressState:
         key = member.node, member.public_key, address
         if key not in self._addresses:
             count = len(self._source.state.members)
-            crowd_s = CROWD_S * count if member.is_guest and count > SMALL else 0.0
-            self._addresses[key] = _AddressState(again_at=self._monotonic() + crowd_s * self._rng.random())
+            jitter_s = JITTER_PER_MEMBER_S * count if member.is_guest and count > SMALL_CLUSTER else 0.0
+            self._addresses[key] = _AddressState(retry_at=self._monotonic() + jitter_s * self._rng.random())
         self._addresses.move_to_end(key)
         while len(self._addresses) > ADDRESSES_MAX:
             self._addresses.popitem(last=False)
         return self._addresses[key]
 
-    def _may_try(self, member: Member, address: str, entry: _AddressState) -> bool:
+    def _can_try_address(self, member: Member, address: str, entry: _AddressState) -> bool:
         if entry.session and entry.failures < TRIES_MAX:
             return True
-        is_new = entry.tried != member.session and entry.failures > 0
-        has_budget = self._is_peer(member, address) or self._left(member.node).left >= 1
-        return (is_new or self._monotonic() >= entry.again_at) and has_budget
+        is_new = entry.tried_session != member.session and entry.failures > 0
+        has_budget = self._is_configured_peer(member, address) or self._retry_budget(member.node).left >= 1
+        return (is_new or self._monotonic() >= entry.retry_at) and has_budget
 
-    def _is_peer(self, member: Member, address: str) -> bool:
+    def _is_configured_peer(self, member: Member, address: str) -> bool:
         return address in self._peers and not member.is_guest
 
-    def _left(self, node: str) -> _Tries:
+    def _retry_budget(self, node: str) -> _RetryBudget:
         """The tries of a node, of which a new one comes after each longest pause."""
         now = self._monotonic()
-        tries = self._tries.setdefault(node, _Tries(TRIES_MAX, now))
+        tries = self._tries.setdefault(node, _RetryBudget(TRIES_MAX, now))
         tries.left, tries.at = min(TRIES_MAX, tries.left + (now - tries.at) / self._pause_max_s()), now
         while len(self._tries) > ADDRESSES_MAX:
             self._tries.popitem(last=False)
         return tries
 
     def _pause_max_s(self) -> float:
-        return PAUSE_MAX_S + EACH_S * len(self._source.state.members)
+        return PAUSE_MAX_S + PAUSE_PER_MEMBER_S * len(self._source.state.members)

@@ -37,7 +37,7 @@ def open_response(
             yield response
 
 
-def whole(
+def read_response_body(
     response: HTTPResponse, node: str, timeout_s: float, monotonic: Callable[[], float] = time.monotonic
 ) -> bytes:
     """Read a body; TimeoutError if it takes too long, RingriftError with the name of the `node` if it is too large."""

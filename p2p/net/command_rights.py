@@ -24,65 +24,65 @@ from managers.state.tasks import HelperTask
 from p2p.net.refusal import Refusal
 
 ROLES = {RENTER, DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER}  # which every node may take
-APART_MAX_S = 60.0  # between a command's time and the voter's clock; the state's time never goes backward
+CLOCK_SKEW_MAX_S = 60.0  # between a command's time and the voter's clock; the state's time never goes backward
 SAMPLES_PER_S_MAX = 500_000  # of an audited guest: several times what eight GPUs make with the smallest net
 COUNT_SLACK_S = 10.0  # shards of the same second may come in two counts
 
-Right = Callable[[Any, str, ClusterState], bool]
+RightCheck = Callable[[Any, str, ClusterState], bool]
 
 
-def _about_itself(payload: asked.YieldRole | asked.RevokeAdminToken, node: str, _: ClusterState) -> bool:
+def _is_about_sender(payload: asked.YieldRole | asked.RevokeAdminToken, node: str, _: ClusterState) -> bool:
     return payload.node == node
 
 
-def _about_itself_unless_guest(payload: asked.ReportNetwork, node: str, state: ClusterState) -> bool:
+def _is_about_trusted_sender(payload: asked.ReportNetwork, node: str, state: ClusterState) -> bool:
     """A guest's private address belongs to another network, even if it lies in the trusted range."""
     return payload.node == node and not state.is_guest(node)
 
 
-def _is_trusted(_: asked.SetBaseline, node: str, state: ClusterState) -> bool:
+def _is_trusted_sender(_: asked.SetBaseline, node: str, state: ClusterState) -> bool:
     """A baseline changes advice and alerts only, never the champion."""
     return not state.is_guest(node)
 
 
-def _made_there(payload: asked.ReportDataCount, node: str, state: ClusterState) -> bool:
+def _can_count_data(payload: asked.ReportDataCount, node: str, state: ClusterState) -> bool:
     return payload.node == node or (not state.is_guest(node) and state.is_known_guest(payload.node))
 
 
-def _refuse_guest_count(
+def _check_guest_count(
     payload: asked.ReportDataCount, state: ClusterState, now: float, *, may_count: bool
 ) -> Refusal | None:
     """Counts never shrink and size the replay window, so one absurd count would last for good."""
     member = state.members.get(payload.node)
     if not may_count or member is None:
-        return _not_allowed(f"{payload.node} is not allowed to count its own games")
+        return _build_forbidden(f"{payload.node} is not allowed to count its own games")
     known, count = state.learner(payload.game).data.get(payload.node, DataCount()), payload.count
     elapsed_s = max(0.0, count.newest_at - (known.newest_at or member.joined_at)) + COUNT_SLACK_S
     growth = max(count.rows - known.rows, count.games - known.games)
-    if count.newest_at > now + 2 * APART_MAX_S or growth > SAMPLES_PER_S_MAX * elapsed_s:
+    if count.newest_at > now + 2 * CLOCK_SKEW_MAX_S or growth > SAMPLES_PER_S_MAX * elapsed_s:
         return Refusal(OUT_OF_BOUNDS, 403, f"{payload.node} reports more games than a machine can have played by now")
     return None
 
 
-def _to_work(payload: asked.TakeRole, node: str, state: ClusterState) -> bool:
+def _can_take_role(payload: asked.TakeRole, node: str, state: ClusterState) -> bool:
     """A guest gets no say in what is spent or stored; a term would override the lease of another node."""
     return payload.role in ROLES and payload.node == node and not payload.term and not state.is_guest(node)
 
 
-def _is_renting(_: asked.CommandPayload, node: str, state: ClusterState) -> bool:
+def _holds_renter_role(_: asked.CommandPayload, node: str, state: ClusterState) -> bool:
     role = state.roles.get(RENTER)
     return role is not None and role.node == node and role.until > state.now
 
 
-def _about_its_guest(payload: asked.Drain | asked.Leave, node: str, state: ClusterState) -> bool:
-    return _is_renting(payload, node, state) and state.is_known_guest(payload.node)
+def _is_renter_of_guest(payload: asked.Drain | asked.Leave, node: str, state: ClusterState) -> bool:
+    return _holds_renter_role(payload, node, state) and state.is_known_guest(payload.node)
 
 
-def _itself_or_its_guest(payload: asked.Leave, node: str, state: ClusterState) -> bool:
-    return payload.node == node or _about_its_guest(payload, node, state)
+def _can_remove_node(payload: asked.Leave, node: str, state: ClusterState) -> bool:
+    return payload.node == node or _is_renter_of_guest(payload, node, state)
 
 
-def _joins_itself(payload: asked.Join, node: str, state: ClusterState) -> bool:
+def _is_own_join(payload: asked.Join, node: str, state: ClusterState) -> bool:
     """A guest may be removed before its `join` is applied, and then gets the origin that it has claimed."""
     return payload.node == node and payload.origin is (NodeOrigin.INVITED if state.is_guest(node) else NodeOrigin.OWN)
 
@@ -91,7 +91,7 @@ def _is_latest_renter(_: asked.ConfirmRentals, node: str, state: ClusterState) -
     return RENTER in state.roles and state.roles[RENTER].node == node
 
 
-def _about_its_job(
+def _is_job_assignee(
     payload: asked.Start
     | asked.Complete
     | asked.Fail
@@ -105,15 +105,15 @@ def _about_its_job(
     return job is not None and job.node == node
 
 
-def _its_own_restart(payload: asked.ChangeSettings, node: str, state: ClusterState) -> bool:
+def _is_own_restart_change(payload: asked.ChangeSettings, node: str, state: ClusterState) -> bool:
     """Seeds and admin requests are written by the leader."""
     is_restart = payload.source is ChangeSource.RESTART and payload.by == node
     return is_restart and state.settings is not None and not state.is_guest(node)
 
 
-def _refuse_settings(payload: asked.ChangeSettings, settings: ClusterSettings) -> Refusal | None:
+def _check_settings_change(payload: asked.ChangeSettings, settings: ClusterSettings) -> Refusal | None:
     if payload.expected > settings.revision:  # it could apply to values that were not validated with it
-        return _not_allowed(f"the settings have no revision {payload.expected}")
+        return _build_forbidden(f"the settings have no revision {payload.expected}")
     try:
         validate_patch(settings.values, SettingsPatch(payload.values, payload.unset))
     except ConfigError as error:
@@ -121,36 +121,36 @@ def _refuse_settings(payload: asked.ChangeSettings, settings: ClusterSettings) -
     return None
 
 
-def _about_its_job_or_helper(payload: asked.Fail, node: str, state: ClusterState) -> bool:
+def _can_fail_job(payload: asked.Fail, node: str, state: ClusterState) -> bool:
     """Only the node of a training run can tell that a helper is late or sends bad changes."""
     job = state.jobs.active.get(payload.job)
     run = state.jobs.active.get(job.task.run) if job is not None and isinstance(job.task, HelperTask) else None
-    return _about_its_job(payload, node, state) or (run is not None and run.node == node)
+    return _is_job_assignee(payload, node, state) or (run is not None and run.node == node)
 
 
-RIGHTS: Mapping[type, Right] = {
-    asked.Join: _joins_itself,
-    asked.ReportNetwork: _about_itself_unless_guest,
-    asked.SetBaseline: _is_trusted,
-    asked.Invite: _is_renting,
+RIGHTS: Mapping[type, RightCheck] = {
+    asked.Join: _is_own_join,
+    asked.ReportNetwork: _is_about_trusted_sender,
+    asked.SetBaseline: _is_trusted_sender,
+    asked.Invite: _holds_renter_role,
     asked.ConfirmRentals: _is_latest_renter,
-    asked.RevokeAdminToken: _about_itself,
-    asked.Leave: _itself_or_its_guest,
-    asked.Drain: _about_its_guest,
-    asked.TakeRole: _to_work,
-    asked.ReportDataCount: _made_there,
-    asked.YieldRole: _about_itself,
-    asked.Start: _about_its_job,
-    asked.Complete: _about_its_job,
-    asked.Fail: _about_its_job_or_helper,
-    asked.ReportTrainingPace: _about_its_job,
-    asked.Release: _about_its_job,
-    asked.QualifyCandidate: _about_its_job,
-    asked.ChangeSettings: _its_own_restart,
+    asked.RevokeAdminToken: _is_about_sender,
+    asked.Leave: _can_remove_node,
+    asked.Drain: _is_renter_of_guest,
+    asked.TakeRole: _can_take_role,
+    asked.ReportDataCount: _can_count_data,
+    asked.YieldRole: _is_about_sender,
+    asked.Start: _is_job_assignee,
+    asked.Complete: _is_job_assignee,
+    asked.Fail: _can_fail_job,
+    asked.ReportTrainingPace: _is_job_assignee,
+    asked.Release: _is_job_assignee,
+    asked.QualifyCandidate: _is_job_assignee,
+    asked.ChangeSettings: _is_own_restart_change,
 }
 
 
-def refusal_of(
+def authorize_command(
     command: Command, node: str, state: ClusterState, *, clock: float, wall: float, may_count: bool = False
 ) -> Refusal | None:
     """Why a node may not add a command to the log; None if it may.
@@ -160,32 +160,32 @@ def refusal_of(
     """
     kind = command.body.kind
     if not command.client.startswith(f"{node}/"):
-        return _not_allowed(f"{node} may not act as {command.client[:100]}")
+        return _build_forbidden(f"{node} may not act as {command.client[:100]}")
     known = state.answered.get(command.client)
     if known is not None and command.sequence <= known.sequence:
         return None  # a repeated command changes nothing; the node only lacks the answer
     if command.epoch is not None:
-        return _not_allowed(f"the command {kind} specifies an epoch, which only the leader may do")
+        return _build_forbidden(f"the command {kind} specifies an epoch, which only the leader may do")
     right = RIGHTS.get(type(command.body))
     if right is None:
-        return _not_allowed(f"{node} is not allowed to send the command {kind}")
+        return _build_forbidden(f"{node} is not allowed to send the command {kind}")
     if not right(command.body, node, state):
-        return _not_allowed(f"the command {kind} concerns another node, or a job that is not assigned to {node}")
+        return _build_forbidden(f"the command {kind} concerns another node, or a job that is not assigned to {node}")
     if excess := find_violation(command):
         return Refusal(OUT_OF_BOUNDS, 403, f"{excess}, which is implausible")
     refusal = None
     if isinstance(command.body, asked.ReportDataCount) and state.is_guest(node):
-        refusal = _refuse_guest_count(command.body, state, clock, may_count=may_count)
+        refusal = _check_guest_count(command.body, state, clock, may_count=may_count)
     elif isinstance(command.body, asked.ChangeSettings):
-        refusal = _refuse_settings(command.body, state.settings or ClusterSettings())
+        refusal = _check_settings_change(command.body, state.settings or ClusterSettings())
     if refusal is not None:
         return refusal
-    apart_s = command.at - clock
-    if abs(apart_s) > APART_MAX_S:
-        text = f"the clock on {node} is off by {apart_s:+.0f} s; correct that clock or the voters' clocks"
+    skew_s = command.at - clock
+    if abs(skew_s) > CLOCK_SKEW_MAX_S:
+        text = f"the clock on {node} is off by {skew_s:+.0f} s; correct that clock or the voters' clocks"
         return Refusal("clock_off", 409, text, {"server_time": wall})
     return None
 
 
-def _not_allowed(message: str) -> Refusal:
+def _build_forbidden(message: str) -> Refusal:
     return Refusal("not_allowed", 403, message)

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from itertools import chain
 
 from p2p.net.lanes import Lane
-from p2p.net.principals import always
+from p2p.net.principals import always_valid
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,11 +33,11 @@ class ConnectionLimits:
 class ConnectionSlot:
     """The place of one connection."""
 
-    site: str  # see `site_of`
-    end: Callable[[], object] = always  # closes the connection at once
+    site: str  # see `rate_limit_key`
+    abort: Callable[[], object] = always_valid  # closes the connection at once
     busy: bool = False  # a request is being answered
     known: bool = False  # the latest request came from a caller with more than view-only access
-    stands: Callable[[], bool] = always  # whether the credential of the latest request is still valid
+    is_valid: Callable[[], bool] = always_valid  # whether the credential of the latest request is still valid
     was_invalid: bool = False  # it was not valid at the latest check
     member: tuple[str, Lane] | None = None  # whose place it is; None: a shared one
 
@@ -56,42 +56,42 @@ class ConnectionSlots:
     def __len__(self) -> int:
         return sum(map(len, self._slots.values()))
 
-    def take(self, slot: ConnectionSlot) -> tuple[bool, ConnectionSlot | None]:
+    def acquire(self, slot: ConnectionSlot) -> tuple[bool, ConnectionSlot | None]:
         """Whether a new connection gets a shared place, and the connection that has to be closed for it, if any.
 
         There is one more for each member, because all of them connect to a new leader at the same time.
         """
         shared, spare = self._slots[None], self._members()
         if self._sites[slot.site] >= self._limits.per_site + spare:
-            rival = _first_to_go(it for it in shared if it.site == slot.site)
+            evicted = _choose_slot_to_evict(it for it in shared if it.site == slot.site)
         elif len(shared) >= self._limits.total + spare:
-            rival = _first_to_go(shared)
+            evicted = _choose_slot_to_evict(shared)
         else:
-            self._add(slot)
+            self._add_slot(slot)
             return True, None
-        if rival is not None:
-            self.leave(rival)
-            self._add(slot)
-        return rival is not None, rival
+        if evicted is not None:
+            self.release(evicted)
+            self._add_slot(slot)
+        return evicted is not None, evicted
 
-    def give_to(self, member: str, slot: ConnectionSlot, lane: Lane = Lane.CONTROL) -> ConnectionSlot | None:
+    def assign_to_member(self, member: str, slot: ConnectionSlot, lane: Lane = Lane.CONTROL) -> ConnectionSlot | None:
         """Move a connection to the places of the member that uses it; returns a connection to close for it, if any.
 
         It stays in its shared place if all places of the member are busy.
         """
         if slot not in self._slots[None]:
             return None
-        rival = None
+        evicted = None
         if len(self._slots[member, lane]) >= self._limits.per_member:
-            if (rival := _first_to_go(self._slots[member, lane])) is None:
+            if (evicted := _choose_slot_to_evict(self._slots[member, lane])) is None:
                 return None
-            self.leave(rival)
-        self.leave(slot)
+            self.release(evicted)
+        self.release(slot)
         slot.member = member, lane
-        self._add(slot)
-        return rival
+        self._add_slot(slot)
+        return evicted
 
-    def leave(self, slot: ConnectionSlot) -> None:
+    def release(self, slot: ConnectionSlot) -> None:
         """Free the place of a connection that has ended; once is enough."""
         slots = self._slots.get(slot.member, {})
         if slot not in slots:
@@ -104,33 +104,33 @@ class ConnectionSlots:
             if not self._sites[slot.site]:
                 del self._sites[slot.site]
 
-    def rest(self, slot: ConnectionSlot) -> None:
+    def mark_idle(self, slot: ConnectionSlot) -> None:
         """Note that a connection is idle from now on."""
         slots = self._slots.get(slot.member, {})
         if slot in slots:
             del slots[slot]
             slots[slot] = None
 
-    def revoked(self) -> list[ConnectionSlot]:
+    def find_revoked(self) -> list[ConnectionSlot]:
         """The connections to close because their credential was revoked before the previous call.
 
         In between a client still gets its answer, such as a node that learns in this way that it was removed.
         """
         found = []
         for slot in chain.from_iterable(self._slots.values()):
-            is_valid = slot.stands()
+            is_valid = slot.is_valid()
             if slot.was_invalid and not is_valid:
                 found.append(slot)
             slot.was_invalid = not is_valid
         return found
 
-    def _add(self, slot: ConnectionSlot) -> None:
+    def _add_slot(self, slot: ConnectionSlot) -> None:
         self._slots[slot.member][slot] = None
         if slot.member is None:
             self._sites[slot.site] += 1
 
 
-def _first_to_go(slots: Iterable[ConnectionSlot]) -> ConnectionSlot | None:
+def _choose_slot_to_evict(slots: Iterable[ConnectionSlot]) -> ConnectionSlot | None:
     """The connection that makes room first; None if all are being used by authenticated callers."""
     found = min(slots, key=lambda it: (it.known, it.busy), default=None)
     return None if found is None or (found.known and found.busy) else found

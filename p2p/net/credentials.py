@@ -13,8 +13,8 @@ from pathlib import Path
 from config.environment import ConfigError, clean_env_value, read_secret
 from config.node_section import NodeSettings
 from config.text_file import decode_text
-from p2p.net.principals import Principal, always
-from p2p.net.private_file import read_private, repair_mode
+from p2p.net.principals import Principal, always_valid
+from p2p.net.private_file import read_private_file, remove_group_access
 from ringrift_core.errors import StorageError
 
 ADMIN_VARIABLE = "RINGRIFT_ADMIN_TOKEN"
@@ -27,12 +27,12 @@ BEARER = re.compile("(?i:bearer) +([A-Za-z0-9._~+/=-]{1,512})")
 ADVICE = "create one with: (umask 077; head -c 24 /dev/urandom | base64 > admin.token)"
 
 
-def is_token(text: str) -> bool:
+def is_well_formed_token(text: str) -> bool:
     """Whether a string can be a token."""
     return CHARS_MIN <= len(text) <= CHARS_MAX and CHARACTERS.fullmatch(text) is not None
 
 
-class Token:
+class SecretToken:
     """A secret token; its `repr` hides the text."""
 
     __slots__ = ("_digest", "_text")
@@ -41,16 +41,16 @@ class Token:
         """ConfigError if the text is too short or cannot be sent in a header; it names `source`, never the text."""
         if len(text) < CHARS_MIN:
             raise ConfigError(f"{source}: a token needs at least {CHARS_MIN} characters; {ADVICE}")
-        if not is_token(text):
+        if not is_well_formed_token(text):
             raise ConfigError(
                 f"{source}: a token must be a single line of at most {CHARS_MAX} letters, digits and -._~+/=; {ADVICE}"
             )
         self._text = text
-        self._digest = _digest(text)
+        self._digest = _hash_token(text)
 
     def matches(self, text: str) -> bool:
         """Whether a string is this token, compared in constant time."""
-        return hmac.compare_digest(self._digest, _digest(text))
+        return hmac.compare_digest(self._digest, _hash_token(text))
 
     def reveal(self) -> str:
         """The secret text, for the `Authorization` header of a request to another node."""
@@ -64,12 +64,12 @@ class Token:
 
 
 @dataclass(frozen=True, slots=True)
-class Grant:
+class AccessGrant:
     """What a credential allows."""
 
     principal: Principal
-    stands: Callable[[], bool] = always  # whether it still does
-    token: Token | None = None  # a token that is not one of this node's; the leader checks it too
+    is_valid: Callable[[], bool] = always_valid  # whether it still does
+    token: SecretToken | None = None  # a token that is not one of this node's; the leader checks it too
 
 
 class Credentials:
@@ -77,7 +77,9 @@ class Credentials:
 
     __slots__ = ("_accepted", "admin", "cluster")
 
-    def __init__(self, admin: Token | None = None, cluster: Token | None = None, more: Sequence[Token] = ()) -> None:
+    def __init__(
+        self, admin: SecretToken | None = None, cluster: SecretToken | None = None, more: Sequence[SecretToken] = ()
+    ) -> None:
         """`more` are other cluster tokens that are accepted, while nodes change from one to another.
 
         ConfigError if the admin token is among them: then anyone with the cluster token would be an admin.
@@ -93,7 +95,7 @@ class Credentials:
         self._accepted = renewed._accepted  # noqa: SLF001 - of the same class
         self.admin, self.cluster = renewed.admin, renewed.cluster
 
-    def principal_of(self, text: str) -> Principal | None:
+    def authenticate(self, text: str) -> Principal | None:
         """The principal that a token proves; None for an unknown token."""
         is_admin = self.admin is not None and self.admin.matches(text)
         is_cluster = sum(it.matches(text) for it in self._accepted) > 0  # compares with all, in constant time
@@ -101,7 +103,7 @@ class Credentials:
             return Principal.ADMIN
         return Principal.OBSERVER if is_cluster else None
 
-    def token_of(self, principal: Principal) -> Token | None:
+    def get_token(self, principal: Principal) -> SecretToken | None:
         """The token that proves a principal to another node; None where this node has none."""
         return {Principal.ADMIN: self.admin, Principal.OBSERVER: self.cluster}.get(principal)
 
@@ -113,7 +115,7 @@ class Credentials:
         return f"Credentials(admin={self.admin}, cluster={self.cluster})"
 
 
-def bearer_of(header: str) -> str | None:
+def parse_bearer_token(header: str) -> str | None:
     """The bearer token in an `Authorization` header; None if it has none."""
     found = BEARER.fullmatch(header.strip(" \t")) if len(header) <= 2 * CHARS_MAX else None
     return found and found[1]
@@ -122,20 +124,22 @@ def bearer_of(header: str) -> str | None:
 def load_credentials(node: NodeSettings, environment: Mapping[str, str]) -> Credentials:
     """Load the tokens of a node; environment variables take precedence over files. ConfigError says what to do."""
     for path in filter(None, (node.admin_token_file, node.cluster_token_file)):
-        repair_mode(path, node.data_dir)
-    secret = _load(ADMIN_VARIABLE, "node.admin_token_file", node.admin_token_file, environment)
-    admin = None if secret is None else Token(*secret)
+        remove_group_access(path, node.data_dir)
+    secret = _read_secret(ADMIN_VARIABLE, "node.admin_token_file", node.admin_token_file, environment)
+    admin = None if secret is None else SecretToken(*secret)
     accepted = load_cluster_tokens("node.cluster_token_file", node.cluster_token_file, environment)
     return Credentials(admin, next(iter(accepted), None), accepted[1:])
 
 
-def load_cluster_tokens(setting: str, path: Path | None, environment: Mapping[str, str]) -> tuple[Token, ...]:
+def load_cluster_tokens(setting: str, path: Path | None, environment: Mapping[str, str]) -> tuple[SecretToken, ...]:
     """Load the cluster tokens, of which the first is presented to others; `setting` names the file in a ConfigError."""
-    secret = _load(CLUSTER_VARIABLE, setting, path, environment)
-    return () if secret is None else tuple(Token(text, secret[1]) for text in secret[0].split(","))
+    secret = _read_secret(CLUSTER_VARIABLE, setting, path, environment)
+    return () if secret is None else tuple(SecretToken(text, secret[1]) for text in secret[0].split(","))
 
 
-def _load(variable: str, setting: str, path: Path | None, environment: Mapping[str, str]) -> tuple[str, str] | None:
+def _read_secret(
+    variable: str, setting: str, path: Path | None, environment: Mapping[str, str]
+) -> tuple[str, str] | None:
     """The text of a variable or a file, and where it comes from; None if there is neither."""
     secret = read_secret(variable, environment)
     if secret is not None:
@@ -143,7 +147,7 @@ def _load(variable: str, setting: str, path: Path | None, environment: Mapping[s
     if path is None:
         return None
     try:
-        text = clean_env_value(decode_text(read_private(path, FILE_BYTES_MAX), str(path)))
+        text = clean_env_value(decode_text(read_private_file(path, FILE_BYTES_MAX), str(path)))
     except (StorageError, ValueError) as error:
         raise ConfigError(f"{setting}: {error}; {ADVICE}") from error
     if variable in text:  # VARIABLE=TOKEN would pass as a token
@@ -151,5 +155,5 @@ def _load(variable: str, setting: str, path: Path | None, environment: Mapping[s
     return text, f"{setting}: {path}"
 
 
-def _digest(text: str) -> bytes:
+def _hash_token(text: str) -> bytes:
     return hashlib.sha256(text.encode("utf-8", "surrogatepass")).digest()

@@ -18,11 +18,11 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from config.node_section import NODE_NAME
 from p2p.net.lanes import Lane, classify_request
-from p2p.net.node_key import SIGNATURE_BYTES, NodeKey, decode_base64url, encode_base64url, verify
+from p2p.net.node_key import SIGNATURE_BYTES, NodeKey, decode_base64url, encode_base64url, verify_signature
 from p2p.net.principals import Principal
 from p2p.net.refusal import Refusal
 
-HEADER = "X-RingRift-Envelope"
+ENVELOPE_HEADER = "X-RingRift-Envelope"
 HEADER_CHARS_MAX = 1024
 DOMAIN = b"ringrift-envelope/1"  # signed too, so that no signature made for another purpose is valid here
 SKEW_S = 60.0  # largest accepted difference between the clocks of two nodes
@@ -46,7 +46,7 @@ class MemberIdentity(NamedTuple):
     is_guest: bool = False
 
 
-class KnownKeys(Protocol):
+class MemberKeyLookup(Protocol):
     """Looks up the members of the cluster."""
 
     def known(self, node_id: str) -> MemberIdentity | None:
@@ -54,7 +54,7 @@ class KnownKeys(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Call:
+class SignedRequestParts:
     """The parts of an HTTP request that are signed."""
 
     method: str
@@ -62,13 +62,13 @@ class Call:
     body_sha256: bytes
 
     @classmethod
-    def of(cls, method: str, target: str, body: bytes) -> "Call":
+    def of(cls, method: str, target: str, body: bytes) -> "SignedRequestParts":
         """The same from a request with its body."""
         return cls(method, target, hashlib.sha256(body).digest())
 
 
 @dataclass(frozen=True, slots=True)
-class Address:
+class Recipient:
     """The receiver of a call, and the cluster and epoch that the sender assumes."""
 
     audience: str  # node id
@@ -77,7 +77,7 @@ class Address:
 
 
 @dataclass(frozen=True, slots=True)
-class Sender:
+class VerifiedSender:
     """The verified sender of a call."""
 
     node_id: str
@@ -85,7 +85,7 @@ class Sender:
     is_guest: bool = False
 
 
-class Envelope(BaseModel):
+class SignatureEnvelope(BaseModel):
     """The content of the header."""
 
     model_config = ConfigDict(frozen=True, extra="forbid", strict=True)
@@ -99,11 +99,13 @@ class Envelope(BaseModel):
     signature: str = Field(max_length=86)
 
 
-def seal(call: Call, sender: str, address: Address, key: NodeKey, *, now: float, nonce: bytes) -> str:
+def sign_request(
+    call: SignedRequestParts, sender: str, address: Recipient, key: NodeKey, *, now: float, nonce: bytes
+) -> str:
     """Sign a call made at unix time `now` and return its header; `nonce` is 12 random bytes, never used twice."""
     if len(nonce) != NONCE_BYTES:
         raise ValueError(f"a nonce must have {NONCE_BYTES} bytes, not {len(nonce)}")
-    open_one = Envelope(
+    unsigned = SignatureEnvelope(
         sender=sender,
         audience=address.audience,
         cluster=address.cluster_id,
@@ -112,17 +114,17 @@ def seal(call: Call, sender: str, address: Address, key: NodeKey, *, now: float,
         nonce=encode_base64url(nonce),
         signature="",
     )
-    signature = key.sign(signed_bytes(call, open_one))
-    envelope = open_one.model_copy(update={"signature": encode_base64url(signature)})
+    signature = key.sign(build_signed_bytes(call, unsigned))
+    envelope = unsigned.model_copy(update={"signature": encode_base64url(signature)})
     return encode_base64url(envelope.model_dump_json().encode())
 
 
-def open_header(header: str) -> Envelope | None:
+def parse_envelope_header(header: str) -> SignatureEnvelope | None:
     """Parse a header without verifying its signature; None if it is malformed. Never raises."""
     if len(header) > HEADER_CHARS_MAX:
         return None
     try:
-        envelope = Envelope.model_validate_json(decode_base64url(header))
+        envelope = SignatureEnvelope.model_validate_json(decode_base64url(header))
         if (
             len(decode_base64url(envelope.nonce)) != NONCE_BYTES
             or len(decode_base64url(envelope.signature)) != SIGNATURE_BYTES
@@ -133,7 +135,7 @@ def open_header(header: str) -> Envelope | None:
     return envelope
 
 
-def signed_bytes(call: Call, envelope: Envelope) -> bytes:
+def build_signed_bytes(call: SignedRequestParts, envelope: SignatureEnvelope) -> bytes:
     """The bytes that are signed: DOMAIN and every field, each prefixed with its length in four bytes."""
     texts = (call.method, call.target, envelope.sender, envelope.audience, envelope.cluster, str(envelope.epoch),
              envelope.timestamp, envelope.nonce)  # fmt: skip
@@ -156,7 +158,7 @@ class NonceLimits:
         return self.senders * self.own + self.shared
 
 
-class Verifier:
+class RequestVerifier:
     """Verifies the envelopes that one node receives, and accepts each only once.
 
     Envelopes dated before `since`, the start of this process, are refused: nonces are not kept over a restart. After an
@@ -167,7 +169,7 @@ class Verifier:
         self,
         cluster_id: str,
         node_id: str,
-        keys: KnownKeys,
+        keys: MemberKeyLookup,
         *,
         since: float,
         limits: "NonceLimits | None" = None,
@@ -176,7 +178,7 @@ class Verifier:
         self._node_id = node_id
         self._keys = keys
         self.limits = limits or NonceLimits()
-        self._nonces = {lane: _SeenNonces(since, self.limits) for lane in Lane}
+        self._nonces = {lane: _ReplayCache(since, self.limits) for lane in Lane}
 
     def validity(self, node_id: str) -> Callable[[], bool]:
         """What tells whether a member still has the key that it has now."""
@@ -188,20 +190,22 @@ class Verifier:
 
         return stands
 
-    def check(self, call: Call, header: str, *, now: float, epoch: int) -> Sender | Refusal:
+    def check(self, call: SignedRequestParts, header: str, *, now: float, epoch: int) -> VerifiedSender | Refusal:
         """Verify a call received at unix time `now` while this node is in `epoch`: its sender, or why it is refused."""
-        envelope = open_header(header)
+        envelope = parse_envelope_header(header)
         if envelope is None:
-            return Refusal("malformed_envelope", 400, f"the {HEADER} header is malformed")
+            return Refusal("malformed_envelope", 400, f"the {ENVELOPE_HEADER} header is malformed")
         known = self._keys.known(envelope.sender)
         if known is None:
             return Refusal("unknown_sender", 401, f"{envelope.sender} is not a member of this cluster")
-        if not verify(known.public, signed_bytes(call, envelope), decode_base64url(envelope.signature)):
+        if not verify_signature(known.public, build_signed_bytes(call, envelope), decode_base64url(envelope.signature)):
             return Refusal("bad_signature", 401, "the signature does not match this call and its sender")
-        refusal = self._misdirected(envelope, epoch) or self._nonces[classify_request(call.target)].take(envelope, now)
-        return refusal or Sender(envelope.sender, known.principal, known.is_guest)
+        refusal = self._check_recipient(envelope, epoch) or self._nonces[classify_request(call.target)].record_nonce(
+            envelope, now
+        )
+        return refusal or VerifiedSender(envelope.sender, known.principal, known.is_guest)
 
-    def _misdirected(self, envelope: Envelope, epoch: int) -> Refusal | None:
+    def _check_recipient(self, envelope: SignatureEnvelope, epoch: int) -> Refusal | None:
         if envelope.cluster != self._cluster_id:
             return Refusal(
                 "other_cluster",
@@ -216,13 +220,13 @@ class Verifier:
 
 
 @dataclass(slots=True)
-class _Calls:
+class _SenderNonces:
     """The nonces of one sender that are remembered, and the newest timestamp among those that were dropped."""
 
     nonces: OrderedDict[str, float] = field(default_factory=OrderedDict)  # timestamps, in the order of arrival
-    forgotten: float = 0.0
+    dropped_until: float = 0.0
 
-    def forget(self, before: float, own: int) -> int:
+    def drop_expired(self, before: float, own: int) -> int:
         """Drop nonces dated before `before`; return by how many the excess over the `own` reserved ones has shrunk.
 
         Stops at the first nonce that it keeps: timestamps arrive nearly in order, so others stay only a little longer.
@@ -233,11 +237,11 @@ class _Calls:
             if timestamp >= before:
                 break
             del self.nonces[nonce]
-            self.forgotten = max(self.forgotten, timestamp)
+            self.dropped_until = max(self.dropped_until, timestamp)
         return beyond - max(0, len(self.nonces) - own)
 
 
-class _SeenNonces:
+class _ReplayCache:
     """The nonces of accepted calls. None is dropped before it expires: a call that does not fit is refused."""
 
     def __init__(self, since: float, limits: NonceLimits) -> None:
@@ -245,15 +249,15 @@ class _SeenNonces:
         self._limits = limits
         self._shared = 0  # nonces that senders have beyond their reserved ones
         self._swept = 0.0
-        self._calls: OrderedDict[str, _Calls] = OrderedDict()  # by sender, the latest caller at the end
+        self._senders: OrderedDict[str, _SenderNonces] = OrderedDict()  # by sender, the latest caller at the end
 
-    def take(self, envelope: Envelope, now: float) -> Refusal | None:
+    def record_nonce(self, envelope: SignatureEnvelope, now: float) -> Refusal | None:
         """Remember the nonce of a call; a refusal if its date is wrong, if it is a replay, or if there is no room."""
         timestamp = float(envelope.timestamp)
-        calls = self._calls.get(envelope.sender)
+        calls = self._senders.get(envelope.sender)
         if calls is not None:
-            self._forget(calls, now)
-        forgotten = max(self._since, 0.0 if calls is None else calls.forgotten)
+            self._drop_expired(calls, now)
+        forgotten = max(self._since, 0.0 if calls is None else calls.dropped_until)
         if abs(timestamp - now) > SKEW_S or timestamp <= forgotten:
             return Refusal(
                 "clock_off", 401, "the clocks are too far apart, or the call is too old", {"server_time": now}
@@ -264,33 +268,33 @@ class _SeenNonces:
                 return Refusal("too_many_senders", 503, "too many nodes have called in the last two minutes; try again")
         if envelope.nonce in calls.nonces:
             return Refusal("replayed", 401, "this call was already received and is rejected as a replay")
-        if len(calls.nonces) >= self._limits.each or not self._fits(calls, now):
+        if len(calls.nonces) >= self._limits.each or not self._has_capacity(calls, now):
             return Refusal("too_many_calls", 503, "too many calls in the last two minutes; try again later")
         self._shared += len(calls.nonces) >= self._limits.own
         calls.nonces[envelope.nonce] = timestamp
-        self._calls.move_to_end(envelope.sender)
+        self._senders.move_to_end(envelope.sender)
         return None
 
-    def _add_sender(self, sender: str, now: float) -> _Calls | None:
+    def _add_sender(self, sender: str, now: float) -> _SenderNonces | None:
         """Add a sender, if necessary in place of one whose nonces have all expired; None if there is no room."""
-        if len(self._calls) >= self._limits.senders:
-            quiet = next(self._quiet(now), None)
+        if len(self._senders) >= self._limits.senders:
+            quiet = next(self._find_idle_senders(now), None)
             if quiet is None:
                 return None
-            self._since = max(self._since, self._calls.pop(quiet).forgotten)
-        calls = self._calls[sender] = _Calls()
+            self._since = max(self._since, self._senders.pop(quiet).dropped_until)
+        calls = self._senders[sender] = _SenderNonces()
         return calls
 
-    def _quiet(self, now: float) -> Iterator[str]:
-        for sender, calls in self._calls.items():
-            self._forget(calls, now)
+    def _find_idle_senders(self, now: float) -> Iterator[str]:
+        for sender, calls in self._senders.items():
+            self._drop_expired(calls, now)
             if not calls.nonces:
                 yield sender
 
-    def _forget(self, calls: _Calls, now: float) -> None:
-        self._shared -= calls.forget(now - NONCE_TTL_S, self._limits.own)
+    def _drop_expired(self, calls: _SenderNonces, now: float) -> None:
+        self._shared -= calls.drop_expired(now - NONCE_TTL_S, self._limits.own)
 
-    def _fits(self, calls: _Calls, now: float) -> bool:
+    def _has_capacity(self, calls: _SenderNonces, now: float) -> bool:
         """Whether a sender may have one more nonce, from its reserved ones or from those that all senders share.
 
         If the shared ones are used up, expired nonces of all senders are dropped first, at most once a second.
@@ -299,6 +303,6 @@ class _SeenNonces:
             return True
         if abs(now - self._swept) >= SWEEP_S:
             self._swept = now
-            for each in self._calls.values():
-                self._forget(each, now)
+            for each in self._senders.values():
+                self._drop_expired(each, now)
         return self._shared < self._limits.shared

@@ -70,33 +70,33 @@ async def error_middleware(request: web.Request, handler: Handler) -> web.Stream
     except (StorageError, TimeoutError) as error:
         return error_response(503, str(error) or "no answer in time")
     except Exception as error:
-        if isinstance(error, ConnectionError) and _is_gone(request):
+        if isinstance(error, ConnectionError) and _is_client_disconnected(request):
             return web.Response(status=CLIENT_GONE)  # nobody receives it; it is for the metrics
         logger.exception("%s %s failed", request.method, request.path)
         known = isinstance(error, RingriftError) and not isinstance(error, InvariantError)
         return error_response(500, str(error) if known else "internal error: see logs/coordination.log")
 
 
-def _is_gone(request: web.Request) -> bool:
+def _is_client_disconnected(request: web.Request) -> bool:
     """Whether the client has closed its connection, so that writing to it failed."""
     return request.transport is None or request.transport.is_closing()
 
 
-async def body_of(request: web.Request, model: type[Model]) -> Model:
+async def parse_request_body(request: web.Request, model: type[Model]) -> Model:
     """Parse the JSON body of a request, of any content type; an empty body counts as {}. RequestError if invalid."""
     return parse_json_body(await request.read(), model, lenient=not request.path.startswith(NODE_PATHS))
 
 
 def parse_json_body(content: bytes, model: type[Model], *, lenient: bool = False) -> Model:
-    """Parse a JSON body that was read already, with `lenient` as people send it; errors as `body_of`."""
+    """Parse a JSON body that was read already, with `lenient` as people send it; errors as `parse_request_body`."""
     try:
         fields = json.loads(content or b"{}")
         if lenient:
             fields = coerce_fields({} if fields is None else fields, model)
         return model.model_validate(fields)
     except ValidationError as error:
-        faults = error.errors(include_url=False, include_input=False)[:DETAILS_MAX]
-        details = tuple(f"{'.'.join(map(str, it['loc'])) or 'body'}: {it['msg']}" for it in faults)
+        errors = error.errors(include_url=False, include_input=False)[:DETAILS_MAX]
+        details = tuple(f"{'.'.join(map(str, it['loc'])) or 'body'}: {it['msg']}" for it in errors)
         raise RequestError("the request body has invalid fields", 400, details) from None
     except (ValueError, RecursionError):
         raise RequestError("the request body is not valid JSON") from None

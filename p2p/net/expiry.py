@@ -17,7 +17,7 @@ RENEW = "renew it and replace its file; the new one is loaded without a restart"
 
 
 @dataclass(frozen=True, slots=True)
-class Validity:
+class CertificateValidity:
     """When one certificate of a chain is valid, in unix seconds."""
 
     name: str  # for people
@@ -25,23 +25,23 @@ class Validity:
     not_after: float
 
 
-def format_time(at: float) -> str:
+def format_utc_time(at: float) -> str:
     """A time as people read it."""
     return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%M} UTC"
 
 
-def certificate_conditions(chain: Sequence[Validity], now: float, node: str = "") -> Iterator[Condition]:
+def check_certificate_expiry(chain: Sequence[CertificateValidity], now: float, node: str = "") -> Iterator[Condition]:
     """A condition for each certificate that is not valid now, or expires within NOTICE_S."""
     for certificate in chain:
         kind, severity, remedy = ConditionType.CERTIFICATE_INVALID, Severity.CRITICAL, RENEW
         if now >= certificate.not_after:
-            reason, text = "Expired", f"expired on {format_time(certificate.not_after)}"
+            reason, text = "Expired", f"expired on {format_utc_time(certificate.not_after)}"
         elif now < certificate.not_before:
-            reason, text = "NotYetValid", f"is not valid before {format_time(certificate.not_before)}"
+            reason, text = "NotYetValid", f"is not valid before {format_utc_time(certificate.not_before)}"
             remedy = "check this machine's clock, or use a certificate that is valid now"
         elif certificate.not_after - now <= NOTICE_S:
             kind, severity = ConditionType.CERTIFICATE_EXPIRING, Severity.WARNING
-            reason, text = "ExpiresSoon", f"expires on {format_time(certificate.not_after)}"
+            reason, text = "ExpiresSoon", f"expires on {format_utc_time(certificate.not_after)}"
         else:
             continue
         yield Condition(
@@ -55,7 +55,7 @@ def certificate_conditions(chain: Sequence[Validity], now: float, node: str = ""
         )
 
 
-def token_conditions(state: ClusterState, now: float) -> Iterator[Condition]:
+def check_token_expiry(state: ClusterState, now: float) -> Iterator[Condition]:
     """At most one condition for view tokens and one for unused join tokens.
 
     Tokens of rented machines, and those created for NOTICE_S or less, are meant to expire soon and are left out.
@@ -63,7 +63,7 @@ def token_conditions(state: ClusterState, now: float) -> Iterator[Condition]:
     invitations = {name: token for name, token in state.invitations.items() if token.origin is not NodeOrigin.RENTED}
     for kind, option, tokens in (("view token", " --look", state.view_tokens), ("join token", "", invitations)):
         expiring = [
-            (not _is_relied_on(token), token.expires_at, name)
+            (not _is_long_lived_view_token(token), token.expires_at, name)
             for name, token in tokens.items()
             if token.created_at < token.expires_at - NOTICE_S <= now < token.expires_at
         ]
@@ -74,7 +74,7 @@ def token_conditions(state: ClusterState, now: float) -> Iterator[Condition]:
                 type=ConditionType.TOKEN_EXPIRING,
                 reason="ExpiresSoon",
                 severity=Severity.INFO if is_minor else Severity.WARNING,
-                message=f"the {kind} {name} expires on {format_time(expires_at)}{more}",
+                message=f"the {kind} {name} expires on {format_utc_time(expires_at)}{more}",
                 remedy=(
                     f"if it is still needed, replace it (ringrift-p2p tokens create{option}); then run: "
                     f"ringrift-p2p tokens revoke {name}"
@@ -83,5 +83,5 @@ def token_conditions(state: ClusterState, now: float) -> Iterator[Condition]:
             )
 
 
-def _is_relied_on(token: ViewToken | PendingGuest) -> bool:
+def _is_long_lived_view_token(token: ViewToken | PendingGuest) -> bool:
     return isinstance(token, ViewToken) and token.expires_at - token.created_at > LONG_LIVED_S

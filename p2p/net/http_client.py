@@ -21,12 +21,12 @@ from aiohttp.client_reqrep import ConnectionKey
 from yarl import URL
 
 from managers.state.schema_marks import SCHEMA_NEWEST
-from p2p.net.key_pins import SERVER_NAME, KeyPin, PinMismatchError, unverified_context
+from p2p.net.key_pins import SERVER_NAME, KeyPin, PinMismatchError, unverified_tls_context
 from p2p.net.lanes import Lane
 from p2p.net.resolver import RESOLVER
 from p2p.net.schema_fence import SCHEMA_HEADER
-from p2p.net.segments import limited_socket
-from p2p.net.tls import NodeTrust
+from p2p.net.segments import create_clamped_socket
+from p2p.net.tls import RelayedNodeVerifier
 from ringrift_core.errors import InvariantError
 
 CONNECTIONS_MAX = 1024  # of a pool; a leader has long calls open to hundreds of guests
@@ -35,11 +35,11 @@ PART_BYTES = 1 << 16
 RELAYED_PORT = 0  # placeholder in the address of a node that is reached through relays
 LINE_BYTES_MAX = 8190  # of an answer's headers
 CLOSE_S = 1.0  # for the farewell of a WebSocket's other end
-OUTSIDE = "requests must be sent inside an HttpClient context"
+NOT_OPEN = "requests must be sent inside an HttpClient context"
 HEADERS = {"Accept-Encoding": "identity", "User-Agent": "ringrift-node", SCHEMA_HEADER: str(SCHEMA_NEWEST)}
 
 
-class TooLargeError(aiohttp.ClientPayloadError):
+class BodyTooLargeError(aiohttp.ClientPayloadError):
     """The body of a response has more bytes than the caller allows."""
 
 
@@ -51,19 +51,19 @@ class HttpResponse(NamedTuple):
     content: bytes
 
 
-class Dialler(Protocol):
+class RelayDialler(Protocol):
     """Reaches nodes that cannot be dialled."""
 
-    trust: NodeTrust | None  # None: this node has no configured certificate
+    trust: RelayedNodeVerifier | None  # None: this node has no configured certificate
 
     async def dial(self, node: str, lane: Lane) -> socket.socket:
         """A TCP connection to a node; OSError if there is none."""
 
 
-class _Connector(aiohttp.TCPConnector):
+class _RelayingConnector(aiohttp.TCPConnector):
     """Connects to addresses, and through a dialler to nodes."""
 
-    def __init__(self, dialler: Dialler | None, lane: Lane, **settings: Any) -> None:  # noqa: ANN401 - passed on
+    def __init__(self, dialler: RelayDialler | None, lane: Lane, **settings: Any) -> None:  # noqa: ANN401 - passed on
         super().__init__(**settings)
         self._dialler = dialler
         self._lane = lane
@@ -84,22 +84,22 @@ class _Connector(aiohttp.TCPConnector):
             req = copy.copy(req)  # the original is the key of the connection in the pool
             req.server_hostname = SERVER_NAME
             try:
-                return await self._open(req, traces, timeout)
+                return await self._open_connection(req, traces, timeout)
             except PinMismatchError:  # earlier versions have only a configured certificate, which is verified as usual
                 req._ssl, req.server_hostname = True, None  # noqa: SLF001 - aiohttp has no setter
-        return await self._open(req, traces, timeout)
+        return await self._open_connection(req, traces, timeout)
 
-    async def _open(
+    async def _open_connection(
         self, req: aiohttp.ClientRequest, traces: list[Any], limits: aiohttp.ClientTimeout
     ) -> ResponseHandler:
         if self._dialler is None or req.url.port != RELAYED_PORT:
             return await super()._create_connection(req, traces, limits)
         try:
-            return await self._create_relayed(self._dialler, req)
+            return await self._connect_via_relay(self._dialler, req)
         except OSError as error:
             raise aiohttp.ClientConnectorError(req.connection_key, error) from error
 
-    async def _create_relayed(self, dialler: Dialler, req: aiohttp.ClientRequest) -> ResponseHandler:
+    async def _connect_via_relay(self, dialler: RelayDialler, req: aiohttp.ClientRequest) -> ResponseHandler:
         node = str(req.url.raw_host)
         connection, trust = await dialler.dial(node, self._lane), dialler.trust
         if not req.is_ssl():
@@ -107,7 +107,7 @@ class _Connector(aiohttp.TCPConnector):
             return protocol
         if isinstance(req.ssl, KeyPin):
             transport, protocol = await self._loop.create_connection(
-                self._factory, sock=connection, ssl=unverified_context(), server_hostname=SERVER_NAME
+                self._factory, sock=connection, ssl=unverified_tls_context(), server_hostname=SERVER_NAME
             )
             req.ssl.check(transport)
             return protocol
@@ -117,7 +117,7 @@ class _Connector(aiohttp.TCPConnector):
         transport, protocol = await self._loop.create_connection(
             self._factory, sock=connection, ssl=trust.context, server_hostname=node
         )
-        if not trust.covers(transport.get_extra_info("ssl_object"), node):
+        if not trust.is_valid_for_node(transport.get_extra_info("ssl_object"), node):
             transport.abort()
             raise OSError(0, f"its certificate is not valid for {node}")
         return protocol
@@ -131,7 +131,7 @@ class HttpClient:
         tls: ssl.SSLContext | None = None,
         *,
         per_node_max: int = 0,
-        dialler: Dialler | None = None,
+        dialler: RelayDialler | None = None,
         lane: Lane = Lane.CONTROL,
     ) -> None:
         """With `tls`, nodes are asked over https; `per_node_max` connections to each, 0: any number."""
@@ -143,7 +143,7 @@ class HttpClient:
 
     async def __aenter__(self) -> Self:
         self._session = aiohttp.ClientSession(
-            connector=_Connector(
+            connector=_RelayingConnector(
                 self._dialler,
                 self._lane,
                 ssl=self.tls or True,
@@ -151,7 +151,7 @@ class HttpClient:
                 limit_per_host=self._per_node_max,
                 keepalive_timeout=KEEPALIVE_S,
                 resolver=RESOLVER,
-                socket_factory=limited_socket,
+                socket_factory=create_clamped_socket,
             ),
             cookie_jar=aiohttp.DummyCookieJar(),
             trust_env=False,
@@ -185,27 +185,27 @@ class HttpClient:
         With `pin`, the server may prove its identity with that node key in place of a trusted certificate.
         """
         if self._session is None:
-            raise InvariantError(OUTSIDE)
+            raise InvariantError(NOT_OPEN)
         return await self._session.request(
             method,
-            self._url(address, target),
+            self._build_url(address, target),
             data=body or None,
-            headers=_addressed(address, headers or {}),
+            headers=_add_relay_host_header(address, headers or {}),
             middlewares=None if signing is None else (signing,),
             allow_redirects=False,
             timeout=limits,
             ssl=pin or True,
         )
 
-    async def connect(
+    async def open_websocket(
         self, address: str, target: str, *, headers: Mapping[str, str], bytes_max: int, pin: KeyPin | None = None
     ) -> aiohttp.ClientWebSocketResponse:
         """Open a WebSocket whose messages have at most `bytes_max` bytes."""
         if self._session is None:
-            raise InvariantError(OUTSIDE)
+            raise InvariantError(NOT_OPEN)
         return await self._session.ws_connect(
-            self._url(address, target),
-            headers=_addressed(address, headers),
+            self._build_url(address, target),
+            headers=_add_relay_host_header(address, headers),
             timeout=aiohttp.ClientWSTimeout(ws_close=CLOSE_S),
             max_msg_size=bytes_max,
             ssl=pin or True,
@@ -223,23 +223,23 @@ class HttpClient:
         headers: Mapping[str, str] | None = None,
         pin: KeyPin | None = None,
     ) -> HttpResponse:
-        """Send a request and read the response; TooLargeError for a body of more than `bytes_max` bytes."""
+        """Send a request and read the response; BodyTooLargeError for a body of more than `bytes_max` bytes."""
         async with await self.send(method, address, target, body, limits=limits, headers=headers, pin=pin) as response:
-            content = b"".join([part async for part in bounded(response, bytes_max)])
+            content = b"".join([part async for part in iter_body_chunks(response, bytes_max)])
             return HttpResponse(response.status, response.content_type, content)
 
-    def _url(self, address: str, target: str) -> URL:
+    def _build_url(self, address: str, target: str) -> URL:
         return URL(f"{'http' if self.tls is None else 'https'}://{address}{target}", encoded=True)
 
 
-def _addressed(address: str, headers: Mapping[str, str]) -> Mapping[str, str]:
+def _add_relay_host_header(address: str, headers: Mapping[str, str]) -> Mapping[str, str]:
     """The headers for an address; every node accepts this `Host`, but not that of a relayed address."""
     return {**headers, "Host": "localhost"} if address.endswith(f":{RELAYED_PORT}") else headers
 
 
-async def bounded(response: aiohttp.ClientResponse, bytes_max: int) -> AsyncIterator[bytes]:
-    """The parts of a body as they arrive; TooLargeError if they exceed `bytes_max` bytes."""
-    left, too_large = bytes_max, TooLargeError(f"more than {bytes_max} bytes")
+async def iter_body_chunks(response: aiohttp.ClientResponse, bytes_max: int) -> AsyncIterator[bytes]:
+    """The parts of a body as they arrive; BodyTooLargeError if they exceed `bytes_max` bytes."""
+    left, too_large = bytes_max, BodyTooLargeError(f"more than {bytes_max} bytes")
     if (response.content_length or 0) > bytes_max:
         raise too_large
     async for part in response.content.iter_chunked(PART_BYTES):

@@ -14,7 +14,7 @@ from p2p.net.errors import Handler, RequestError
 
 Handlers = Mapping[str, Handler]  # by method and pattern, such as "GET /jobs/{id}"
 LIMIT_MAX = 1000  # rows in an answer
-LIMIT = 100
+LIMIT_DEFAULT = 100
 
 
 def json_response(record: BaseModel, status: int = 200) -> web.Response:
@@ -27,21 +27,21 @@ def raw_json_response(content: str | bytes, status: int = 200) -> web.Response:
     return web.Response(body=content, status=status, content_type="application/json")
 
 
-def limit_of(request: web.Request) -> int:
-    """The query parameter `limit`, by default LIMIT; RequestError if it is not a number from 1 to LIMIT_MAX."""
-    return number_of(request, "limit", 1, LIMIT_MAX, LIMIT)
+def parse_limit_param(request: web.Request) -> int:
+    """The query parameter `limit`, by default LIMIT_DEFAULT; RequestError if it is not a number from 1 to LIMIT_MAX."""
+    return parse_int_param(request, "limit", 1, LIMIT_MAX, LIMIT_DEFAULT)
 
 
-def number_of(request: web.Request, name: str, least: int, most: int = LIMIT_MAX, usual: int = 0) -> int:
-    """A query parameter, `default` if it is absent; RequestError if it is not a number from `least` to `most`."""
-    text = get_query(request, name) or str(usual)
+def parse_int_param(request: web.Request, name: str, minimum: int, maximum: int = LIMIT_MAX, default: int = 0) -> int:
+    """A query parameter, `default` if it is absent; RequestError if it is not a number from `minimum` to `maximum`."""
+    text = get_query_param(request, name) or str(default)
     number = coerce_value(text, {"type": "integer"})
-    if not (isinstance(number, int) and least <= number <= most):
-        raise RequestError(f"{name} is {text[:20]!r}; use a number from {least} to {most}")
+    if not (isinstance(number, int) and minimum <= number <= maximum):
+        raise RequestError(f"{name} is {text[:20]!r}; use a number from {minimum} to {maximum}")
     return number
 
 
-def get_query(request: web.Request, name: str) -> str | None:
+def get_query_param(request: web.Request, name: str) -> str | None:
     """A query parameter; None if it is absent, or is empty or `null`, as clients send a missing value."""
     text = request.query.get(name, "").strip()
     return None if text in {"", "null"} else text

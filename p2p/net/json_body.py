@@ -43,7 +43,7 @@ def check_json(content: bytes) -> None:
     """RequestError unless a body is empty, or JSON in UTF-8 of at most DEPTH_MAX levels."""
     if not content:
         return
-    if too_deep(content, DEPTH_MAX):
+    if is_nested_too_deep(content, DEPTH_MAX):
         raise RequestError(f"the request body is nested more than {DEPTH_MAX} levels deep")
     try:
         json.loads(content.decode())
@@ -51,7 +51,7 @@ def check_json(content: bytes) -> None:
         raise RequestError("the request body is not valid JSON") from None
 
 
-def too_deep(content: bytes, depth_max: int) -> bool:
+def is_nested_too_deep(content: bytes, depth_max: int) -> bool:
     """Whether lists and objects are nested deeper than `depth_max`; takes linear time for any content."""
     depth = 0
     for token in _TOKEN.finditer(content):

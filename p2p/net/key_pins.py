@@ -17,7 +17,7 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
-from p2p.net.node_key import FOLDER, KEY_BYTES, encode_base64url, node_key
+from p2p.net.node_key import IDENTITY_FOLDER, KEY_BYTES, encode_base64url, load_or_create_key
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import TEMPORARY
 
@@ -58,28 +58,32 @@ def no_pin(_subject: str) -> None:
 
 
 @cache
-def unverified_context() -> ssl.SSLContext:
+def unverified_tls_context() -> ssl.SSLContext:
     """A client context that accepts any certificate: for use with a pin, or where no data is trusted or secret."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     return context
 
 
-def serve_node_key(data_dir: Path, configured: ssl.SSLContext | None) -> ssl.SSLContext:
+def create_node_key_context(data_dir: Path, configured: ssl.SSLContext | None) -> ssl.SSLContext:
     """A server context that presents the node key: by SNI beside a `configured` certificate, else always.
 
     Reads and writes the data folder; StorageError if that fails.
     """
-    pem = node_key(data_dir).export_certificate(SERVER_NAME)
+    pem = load_or_create_key(data_dir).export_certificate(SERVER_NAME)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     try:
-        with tempfile.NamedTemporaryFile(dir=data_dir / FOLDER, prefix=TEMPORARY) as file:  # ssl loads only files
+        with tempfile.NamedTemporaryFile(
+            dir=data_dir / IDENTITY_FOLDER, prefix=TEMPORARY
+        ) as file:  # ssl loads only files
             file.write(pem)
             file.flush()
             context.load_cert_chain(file.name)
     except OSError as error:
-        raise StorageError(f"{data_dir / FOLDER}: cannot create a certificate ({error}); check the disk") from error
+        raise StorageError(
+            f"{data_dir / IDENTITY_FOLDER}: cannot create a certificate ({error}); check the disk"
+        ) from error
     if configured is None:
         return context
 

@@ -27,21 +27,21 @@ CREDENTIALS = struct.Struct("3i")  # SO_PEERCRED: pid, uid, gid
 
 
 @dataclass(frozen=True, slots=True)
-class _Proxy:
+class _ProxyProcess:
     pid: int
     uid: int
 
 
-class LocalProxies:
+class LocalProxyDetector:
     """Checks each connection once, in a thread."""
 
     def __init__(self, monotonic: Callable[[], float]) -> None:
         self._monotonic = monotonic
-        self._running: tuple[_Proxy, ...] = ()
+        self._running: tuple[_ProxyProcess, ...] = ()
         self._listed_at = -FRESH_S
         self._known: WeakKeyDictionary[asyncio.BaseTransport, bool] = WeakKeyDictionary()
 
-    async def opened(self, transport: asyncio.BaseTransport | None, *, changes: bool) -> bool:
+    async def is_proxied(self, transport: asyncio.BaseTransport | None, *, changes: bool) -> bool:
         """Whether a proxy has opened a local connection; `changes`: its request changes something."""
         if sys.platform != "linux":
             return False
@@ -50,35 +50,35 @@ class LocalProxies:
         if transport in self._known:
             return self._known[transport]
         connection = transport.get_extra_info("socket")
-        pid = _client_pid(connection) if connection.family == socket.AF_UNIX else None
+        pid = _read_client_pid(connection) if connection.family == socket.AF_UNIX else None
         is_current = changes or self._monotonic() >= self._listed_at + FRESH_S
         if is_current:
-            self._running, self._listed_at = await asyncio.to_thread(_running_proxies), self._monotonic()
+            self._running, self._listed_at = await asyncio.to_thread(_find_running_proxies), self._monotonic()
         if pid is not None or not self._running:
             found = any(it.pid == pid for it in self._running)
         else:
             ports = transport.get_extra_info("peername")[1], transport.get_extra_info("sockname")[1]
-            found = await asyncio.to_thread(_holds, self._running, *ports)
+            found = await asyncio.to_thread(_is_held_by_proxy, self._running, *ports)
         if is_current or found:
             self._known[transport] = found
         return found
 
 
-def _client_pid(connection: socket.socket) -> int:
+def _read_client_pid(connection: socket.socket) -> int:
     return int(CREDENTIALS.unpack(connection.getsockopt(socket.SOL_SOCKET, SO_PEERCRED, CREDENTIALS.size))[0])
 
 
-def _running_proxies() -> tuple[_Proxy, ...]:
+def _find_running_proxies() -> tuple[_ProxyProcess, ...]:
     found = []
     with suppress(OSError):
         for pid in filter(str.isdigit, os.listdir(PROC)):
             with suppress(OSError), open(f"{PROC}/{pid}/comm", "rb", buffering=0) as name:
                 if name.read(64).strip().decode(errors="replace") in PROGRAMS:
-                    found.append(_Proxy(int(pid), Path(PROC, pid).stat().st_uid))
+                    found.append(_ProxyProcess(int(pid), Path(PROC, pid).stat().st_uid))
     return tuple(found)
 
 
-def _holds(proxies: tuple[_Proxy, ...], port: int, own_port: int) -> bool:
+def _is_held_by_proxy(proxies: tuple[_ProxyProcess, ...], port: int, own_port: int) -> bool:
     """Whether a proxy holds the client's end of a connection; True if that end is closed, since nobody can tell then.
 
     Where the sockets of a proxy are hidden from this user, all connections of the proxy's user count as its own.
@@ -86,22 +86,22 @@ def _holds(proxies: tuple[_Proxy, ...], port: int, own_port: int) -> bool:
     held, users = set[str](), set[int]()
     for proxy in proxies:  # before the table is read, so that a socket that is open there cannot be missed here
         try:
-            held.update(_open_files(proxy.pid))
+            held.update(_list_open_files(proxy.pid))
         except PermissionError:
             users.add(proxy.uid)
         except OSError:  # it has ended
             continue
-    ends = [(uid, inode) for uid, inode in _client_ends(port, own_port) if inode != "0"]
+    ends = [(uid, inode) for uid, inode in _find_client_sockets(port, own_port) if inode != "0"]
     return not ends or any(uid in users or f"socket:[{inode}]" in held for uid, inode in ends)
 
 
-def _open_files(pid: int) -> Iterator[str]:
+def _list_open_files(pid: int) -> Iterator[str]:
     for link in Path(PROC, str(pid), "fd").iterdir():
         with suppress(FileNotFoundError):
             yield str(link.readlink())
 
 
-def _client_ends(port: int, own_port: int) -> Iterator[tuple[int, str]]:
+def _find_client_sockets(port: int, own_port: int) -> Iterator[tuple[int, str]]:
     """The user and the inode of each TCP socket that leads from `port` to `own_port` (proc_net(5))."""
     for table in ("tcp", "tcp6"):
         with suppress(OSError):

@@ -23,11 +23,11 @@ class MemberKeys:
             return None
         return MemberIdentity(
             decode_base64url(member.public_key),
-            Principal.VOTER if votes(state, node_id) else Principal.WORKER,
+            Principal.VOTER if is_acting_voter(state, node_id) else Principal.WORKER,
             state.is_guest(node_id),
         )
 
 
-def votes(state: ClusterState, node: str) -> bool:
+def is_acting_voter(state: ClusterState, node: str) -> bool:
     """Whether a node is a voter; in a cluster without a list of voters, the leader is the only one."""
     return node in state.acting_voters

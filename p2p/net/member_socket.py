@@ -17,7 +17,7 @@ import aiohttp
 from aiohttp import web
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
 
-from p2p.net.node_key import NodeKey, verify
+from p2p.net.node_key import NodeKey, verify_signature
 
 DOMAIN = b"ringrift-member-socket/1"
 KEY_BYTES = 32
@@ -26,14 +26,14 @@ WAITING_MAX = 512  # frames that wait to be sent; a peer that reads so slowly is
 HELLO_S = 3.0  # for the first frame of the called node
 CLOSE_S = 1.0  # for the peer's farewell
 
-Socket = web.WebSocketResponse | aiohttp.ClientWebSocketResponse
+WebSocket = web.WebSocketResponse | aiohttp.ClientWebSocketResponse
 
 
-class SocketError(Exception):
+class MemberSocketError(Exception):
     """The peer is not who it should be, or the connection is gone."""
 
 
-class Parties(NamedTuple):
+class HandshakeParties(NamedTuple):
     """Who is connected with whom."""
 
     cluster_id: str
@@ -41,43 +41,45 @@ class Parties(NamedTuple):
     called: str
 
 
-class Secrets:
+class EphemeralKey:
     """This end's share of a new connection's secrets."""
 
     def __init__(self) -> None:
         self._private = X25519PrivateKey.generate()
         self.public = self._private.public_key().public_bytes_raw()
 
-    def shared(self, theirs: bytes) -> bytes:
+    def derive_shared_secret(self, theirs: bytes) -> bytes:
         """What only the two ends can compute; ValueError for a key that is none."""
         return self._private.exchange(X25519PublicKey.from_public_bytes(theirs))
 
 
-class FrameTags:
+class FrameAuthenticator:
     """Adds tags to the frames that this end sends, and checks those that it receives."""
 
-    def __init__(self, shared: bytes, greeting: bytes, *, is_caller: bool) -> None:
-        derived = blake2b(shared + greeting, digest_size=2 * KEY_BYTES).digest()
+    def __init__(self, shared: bytes, transcript: bytes, *, is_caller: bool) -> None:
+        derived = blake2b(shared + transcript, digest_size=2 * KEY_BYTES).digest()
         keys = derived[:KEY_BYTES], derived[KEY_BYTES:]
         self._out, self._in = keys if is_caller else reversed(keys)
         self._sent = self._received = 0
 
-    def add(self, content: bytes) -> bytes:
+    def sign_frame(self, content: bytes) -> bytes:
         """The next frame."""
         self._sent += 1
-        return _tag(self._out, self._sent, content) + content
+        return _compute_mac(self._out, self._sent, content) + content
 
-    def check(self, frame: bytes) -> bytes | None:
+    def verify_frame(self, frame: bytes) -> bytes | None:
         """The content of the next frame; None if the peer has not sent it, or not as the next one."""
         self._received += 1
         content = frame[TAG_BYTES:]
-        return content if hmac.compare_digest(frame[:TAG_BYTES], _tag(self._in, self._received, content)) else None
+        return (
+            content if hmac.compare_digest(frame[:TAG_BYTES], _compute_mac(self._in, self._received, content)) else None
+        )
 
 
 class MemberSocket:
     """One end of an open connection."""
 
-    def __init__(self, socket: Socket, tags: FrameTags) -> None:
+    def __init__(self, socket: WebSocket, tags: FrameAuthenticator) -> None:
         self._socket = socket
         self._tags = tags
         self._waiting: deque[bytes] = deque()
@@ -89,7 +91,7 @@ class MemberSocket:
         if len(self._waiting) >= WAITING_MAX:
             self.close()
             return
-        self._waiting.append(self._tags.add(content))
+        self._waiting.append(self._tags.sign_frame(content))
         self._wake.set()
 
     def close(self) -> None:
@@ -99,7 +101,7 @@ class MemberSocket:
 
     async def run(self, received: Callable[[bytes], None]) -> None:
         """Call `received` with each frame until either end closes the connection."""
-        self._tasks = (asyncio.create_task(self._read(received)), asyncio.create_task(self._write()))
+        self._tasks = (asyncio.create_task(self._read_loop(received)), asyncio.create_task(self._write_loop()))
         try:
             done, _ = await asyncio.wait(self._tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -110,14 +112,14 @@ class MemberSocket:
             if not task.cancelled() and (error := task.exception()) is not None:
                 raise error
 
-    async def _read(self, received: Callable[[bytes], None]) -> None:
+    async def _read_loop(self, received: Callable[[bytes], None]) -> None:
         async for message in self._socket:
-            content = self._tags.check(message.data) if message.type is aiohttp.WSMsgType.BINARY else None
+            content = self._tags.verify_frame(message.data) if message.type is aiohttp.WSMsgType.BINARY else None
             if content is None:
                 return
             received(content)
 
-    async def _write(self) -> None:
+    async def _write_loop(self) -> None:
         with suppress(ConnectionError, aiohttp.ClientError):
             while True:
                 while self._waiting:
@@ -126,36 +128,38 @@ class MemberSocket:
                 await self._wake.wait()
 
 
-async def greet(socket: Socket, parties: Parties, key: NodeKey, theirs: bytes) -> MemberSocket:
+async def server_handshake(socket: WebSocket, parties: HandshakeParties, key: NodeKey, theirs: bytes) -> MemberSocket:
     """Prove to a caller who this node is; ValueError if `theirs`, the key in its query, is none."""
-    own = Secrets()
-    shared, greeting = own.shared(theirs), _greeting(parties, theirs, own.public)
-    await socket.send_bytes(own.public + key.sign(greeting))
-    return MemberSocket(socket, FrameTags(shared, greeting, is_caller=False))
+    own = EphemeralKey()
+    shared, transcript = own.derive_shared_secret(theirs), _build_transcript(parties, theirs, own.public)
+    await socket.send_bytes(own.public + key.sign(transcript))
+    return MemberSocket(socket, FrameAuthenticator(shared, transcript, is_caller=False))
 
 
-async def greeted(socket: Socket, parties: Parties, own: Secrets, public: bytes) -> MemberSocket:
-    """Wait for the proof that the called node has the private key to `public`; SocketError without it."""
+async def client_handshake(
+    socket: WebSocket, parties: HandshakeParties, own: EphemeralKey, public: bytes
+) -> MemberSocket:
+    """Wait for the proof that the called node has the private key to `public`; MemberSocketError without it."""
     try:
         async with asyncio.timeout(HELLO_S):
             message = await socket.receive()
     except TimeoutError:
-        raise SocketError(f"{parties.called}: no handshake response within {HELLO_S:g} s") from None
+        raise MemberSocketError(f"{parties.called}: no handshake response within {HELLO_S:g} s") from None
     hello = message.data if message.type is aiohttp.WSMsgType.BINARY else b""
-    theirs, greeting = hello[:KEY_BYTES], _greeting(parties, own.public, hello[:KEY_BYTES])
-    if len(theirs) != KEY_BYTES or not verify(public, greeting, hello[KEY_BYTES:]):
-        raise SocketError(f"{parties.called}: this address now belongs to another node")
+    theirs, transcript = hello[:KEY_BYTES], _build_transcript(parties, own.public, hello[:KEY_BYTES])
+    if len(theirs) != KEY_BYTES or not verify_signature(public, transcript, hello[KEY_BYTES:]):
+        raise MemberSocketError(f"{parties.called}: this address now belongs to another node")
     try:
-        return MemberSocket(socket, FrameTags(own.shared(theirs), greeting, is_caller=True))
+        return MemberSocket(socket, FrameAuthenticator(own.derive_shared_secret(theirs), transcript, is_caller=True))
     except ValueError:
-        raise SocketError(f"{parties.called}: its handshake response contains an invalid key") from None
+        raise MemberSocketError(f"{parties.called}: its handshake response contains an invalid key") from None
 
 
-def _greeting(parties: Parties, caller_key: bytes, called_key: bytes) -> bytes:
+def _build_transcript(parties: HandshakeParties, caller_key: bytes, called_key: bytes) -> bytes:
     """What the called node signs; every field with its length, so no two greetings have the same bytes."""
     fields = (DOMAIN, *(text.encode() for text in parties), caller_key, called_key)
     return b"".join(len(it).to_bytes(2) + it for it in fields)
 
 
-def _tag(secret: bytes, number: int, content: bytes) -> bytes:
+def _compute_mac(secret: bytes, number: int, content: bytes) -> bytes:
     return blake2b(number.to_bytes(8) + content, key=secret, digest_size=TAG_BYTES).digest()

@@ -8,21 +8,24 @@ from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
 from config.environment import process_environment, read_secret
-from p2p.net.blocking_http import RequestBody, open_response, whole
+from p2p.net.blocking_http import RequestBody, open_response, read_response_body
 from p2p.net.credentials import ADMIN_VARIABLE
-from p2p.net.node_errors import fault_in
-from p2p.net.node_socket import read_record
+from p2p.net.node_errors import parse_error_body
+from p2p.net.node_socket import read_socket_record
 from ringrift_core.errors import RingriftError
 
 TIMEOUT_S = 15.0
-WITH_TOKEN = {"not_leader", "no_credential"}  # error codes for commands that need the user's token; nothing was done
+NEEDS_TOKEN_CODES = {
+    "not_leader",
+    "no_credential",
+}  # error codes for commands that need the user's token; nothing was done
 
 
-class NotRunning(RingriftError):  # noqa: N818 - an expected condition, which callers handle
+class NodeNotRunningError(RingriftError):  # noqa: N818 - an expected condition, which callers handle
     """No node is running in the data folder."""
 
 
-async def request(
+async def request_json(
     data_dir: Path,
     method: str,
     path: str,
@@ -32,12 +35,12 @@ async def request(
 ) -> dict[str, object]:
     """Send a request to the node in a data folder and return its response, a JSON object.
 
-    NotRunning if no node is running, RequestError with its message if it refuses, RingriftError if no valid response
+    NodeNotRunningError if no node is running, RequestError with its message if it refuses, RingriftError if no valid response
     arrives.
     """
-    connection = _Connection(data_dir, timeout_s)
+    connection = _UnixHttpConnection(data_dir, timeout_s)
     try:
-        found = json.loads(await asyncio.to_thread(_fetched, connection, method, path, body))
+        found = json.loads(await asyncio.to_thread(_send_request, connection, method, path, body))
     except ValueError:
         found = None
     finally:
@@ -47,7 +50,7 @@ async def request(
     return found
 
 
-def fetch(
+def fetch_blocking(
     data_dir: Path,
     method: str,
     path: str,
@@ -56,10 +59,10 @@ def fetch(
     timeout_s: float = TIMEOUT_S,
 ) -> bytes:
     """Send a request, wait, and return the body of the response; errors as `request`."""
-    return _fetched(_Connection(data_dir, timeout_s), method, path, body)
+    return _send_request(_UnixHttpConnection(data_dir, timeout_s), method, path, body)
 
 
-class _Connection(HTTPConnection):
+class _UnixHttpConnection(HTTPConnection):
     """A connection to the node in a data folder."""
 
     def __init__(self, data_dir: Path, timeout_s: float) -> None:
@@ -69,21 +72,21 @@ class _Connection(HTTPConnection):
         self.pid = 0
 
     def connect(self) -> None:
-        """Connect to the Unix socket; NotRunning if nobody listens there."""
-        record = read_record(self.data_dir)
+        """Connect to the Unix socket; NodeNotRunningError if nobody listens there."""
+        record = read_socket_record(self.data_dir)
         if record is None:
-            raise NotRunning(f"no node is running in {self.data_dir}")
+            raise NodeNotRunningError(f"no node is running in {self.data_dir}")
         self.pid = record.pid
         self.sock = socket.socket(socket.AF_UNIX)
         self.sock.settimeout(self.timeout_s)
         try:
             self.sock.connect(record.socket)
         except PermissionError:
-            raise NotRunning(
+            raise NodeNotRunningError(
                 f"no permission to reach the node in {self.data_dir}: run this as the node's user"
             ) from None
         except OSError:
-            raise NotRunning(f"no node is running in {self.data_dir}") from None
+            raise NodeNotRunningError(f"no node is running in {self.data_dir}") from None
 
     def abort(self) -> None:
         """Close the connection permanently, so that a thread stops waiting for the response."""
@@ -92,7 +95,9 @@ class _Connection(HTTPConnection):
             self.sock.shutdown(socket.SHUT_RDWR)
 
 
-def _fetched(connection: _Connection, method: str, path: str, body: RequestBody, token: str | None = None) -> bytes:
+def _send_request(
+    connection: _UnixHttpConnection, method: str, path: str, body: RequestBody, token: str | None = None
+) -> bytes:
     """Send a request and return the body of the response.
 
     Every client of the socket is an admin of this node. A command for the leader may need an admin token that the node
@@ -102,20 +107,20 @@ def _fetched(connection: _Connection, method: str, path: str, body: RequestBody,
     headers = {} if token is None else {"Authorization": f"Bearer {token}"}
     try:
         with open_response(connection, method, path, body, headers) as response:
-            status, content = response.status, whole(response, node, timeout_s)
+            status, content = response.status, read_response_body(response, node, timeout_s)
     except TimeoutError:
         raise RingriftError(f"{node} (process {connection.pid}) has not responded within {timeout_s:g} s") from None
     except (HTTPException, OSError) as error:
         raise RingriftError(f"{node} closed the connection: {error}") from error
     if status < 400 or path == "/health":
         return content
-    fault = fault_in(content)
-    if token is None and fault is not None and fault.code in WITH_TOKEN:
+    error_body = parse_error_body(content)
+    if token is None and error_body is not None and error_body.code in NEEDS_TOKEN_CODES:
         token = read_secret(ADMIN_VARIABLE, process_environment())
         if token is not None:
-            return _fetched(connection, method, path, body, token)
+            return _send_request(connection, method, path, body, token)
     from p2p.net.errors import RequestError  # noqa: PLC0415 - loads aiohttp, which commands do without
 
-    if fault is None:
+    if error_body is None:
         raise RequestError(f"the node refused the request with status {status}", status)
-    raise RequestError(fault.text, status, code=fault.code)
+    raise RequestError(error_body.text, status, code=error_body.code)

@@ -30,7 +30,7 @@ class NodeRefusal(RingriftError):  # noqa: N818
         self.code = code
 
 
-class Fault(NamedTuple):
+class ErrorBody(NamedTuple):
     """The error in the answer of a node: `{"error": {"code": ..., "message": ..., "details": ...}}`."""
 
     code: str
@@ -39,7 +39,7 @@ class Fault(NamedTuple):
     text: str  # the message, and those details that it does not contain
 
 
-def fault_in(content: bytes) -> Fault | None:
+def parse_error_body(content: bytes) -> ErrorBody | None:
     """Parse the body of an error response; None if it has another form, so that probably no node has written it."""
     try:
         error = json.loads(content)["error"]
@@ -49,7 +49,7 @@ def fault_in(content: bytes) -> Fault | None:
         more += [str(it) for it in details if not named and str(it) not in message]
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
         return None
-    return Fault(str(error.get("code", "")), message, named, "; ".join((message, *more)))
+    return ErrorBody(str(error.get("code", "")), message, named, "; ".join((message, *more)))
 
 
 def describe_connect_error(error: BaseException) -> str:

@@ -15,11 +15,11 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from p2p.net.private_file import make_private_folder, read_private, repair_mode, write_new_private
+from p2p.net.private_file import create_private_file, make_private_folder, read_private_file, remove_group_access
 from ringrift_core.errors import StorageError
 
-FOLDER = "identity"
-NAME = "node.key"
+IDENTITY_FOLDER = "identity"
+KEY_FILE = "node.key"
 FILE_HEADER = "ringrift node key 1"
 KEY_BYTES = 32
 SIGNATURE_BYTES = 64
@@ -59,7 +59,7 @@ class NodeKey:
         raise TypeError("a node key cannot be passed to another process")
 
 
-def verify(public: bytes, content: bytes, signature: bytes) -> bool:
+def verify_signature(public: bytes, content: bytes, signature: bytes) -> bool:
     """Whether a signature of this content by this public key is valid; False for malformed keys and signatures too."""
     try:
         Ed25519PublicKey.from_public_bytes(public).verify(signature, content)
@@ -68,19 +68,19 @@ def verify(public: bytes, content: bytes, signature: bytes) -> bool:
     return True
 
 
-def node_key(data_dir: Path) -> NodeKey:
+def load_or_create_key(data_dir: Path) -> NodeKey:
     """Load the node key of a data folder, and create it if there is none; StorageError says what to do.
 
     Two processes that start at the same time get the same key.
     """
-    folder = data_dir / FOLDER
+    folder = data_dir / IDENTITY_FOLDER
     make_private_folder(folder)
-    path = folder / NAME
+    path = folder / KEY_FILE
     if not path.exists():
-        write_new_private(path, encode_key(secrets.token_bytes(KEY_BYTES)))
-    repair_mode(path, folder)
+        create_private_file(path, encode_key(secrets.token_bytes(KEY_BYTES)))
+    remove_group_access(path, folder)
     try:
-        return decode_key(read_private(path, FILE_BYTES_MAX))
+        return decode_key(read_private_file(path, FILE_BYTES_MAX))
     except ValueError:
         raise StorageError(
             f"{path} is damaged; restore it from a backup, or move it aside: the node will then get a new key and "

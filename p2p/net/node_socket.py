@@ -18,7 +18,7 @@ import psutil
 from pydantic import BaseModel, ConfigDict, ValidationError
 
 from config.environment import runtime_dir
-from p2p.net.private_file import repair_mode
+from p2p.net.private_file import remove_group_access
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import read_bounded, write_whole
 
@@ -41,14 +41,14 @@ class SocketRecord(BaseModel):
 
 def make_socket_path(data_dir: Path) -> Path:
     """The path for the socket of a data folder, in a private folder; StorageError if no such folder can be used."""
-    name = socket_name(data_dir)
+    name = socket_file_name(data_dir)
     refusals = []
-    for folder in candidates():
+    for folder in list_socket_folders():
         if len(os.fsencode(folder / name)) > PATH_BYTES_MAX:
             refusals.append(f"{folder}: its name is too long")
             continue
         try:
-            make_private(folder)
+            ensure_private_folder(folder)
         except StorageError as error:
             refusals.append(str(error))
         else:
@@ -56,12 +56,12 @@ def make_socket_path(data_dir: Path) -> Path:
     raise StorageError(f"no usable folder for the node's socket ({'; '.join(refusals)}); set XDG_RUNTIME_DIR")
 
 
-def socket_name(data_dir: Path) -> str:
+def socket_file_name(data_dir: Path) -> str:
     """The file name of the socket for a data folder; it does not depend on the folder that the socket is in."""
     return hashlib.sha256(os.fsencode(data_dir.absolute().resolve())).hexdigest()[:NAME_CHARS] + ".sock"
 
 
-def candidates() -> Iterator[Path]:
+def list_socket_folders() -> Iterator[Path]:
     """Folders that may hold the socket, the best first."""
     runtime = runtime_dir()
     if runtime is not None and runtime.is_absolute() and runtime.is_dir():
@@ -73,13 +73,13 @@ def candidates() -> Iterator[Path]:
         yield base / f"ringrift-{os.getuid()}"
 
 
-def make_private(folder: Path) -> None:
+def ensure_private_folder(folder: Path) -> None:
     """Create a folder that only this user may enter; StorageError if that fails or others own it or may enter it."""
     try:
         with suppress(FileExistsError):
             folder.mkdir(mode=0o700)
         if not folder.is_symlink():
-            repair_mode(folder, folder)
+            remove_group_access(folder, folder)
         found = folder.lstat()
     except OSError as error:
         raise StorageError(f"{folder}: cannot be created ({error.strerror})") from error
@@ -89,20 +89,20 @@ def make_private(folder: Path) -> None:
         raise StorageError(f"{folder}: other users can access it; run chmod 700 on it")
 
 
-def write_record(data_dir: Path, socket: Path) -> None:
+def write_socket_record(data_dir: Path, socket: Path) -> None:
     """Record in the data folder where this process listens."""
     record = SocketRecord(pid=os.getpid(), host=platform.node(), socket=str(socket))
     write_whole(data_dir / RECORD, record.model_dump_json().encode())
 
 
-def remove_record(data_dir: Path, socket: Path) -> None:
+def remove_socket_record(data_dir: Path, socket: Path) -> None:
     """Delete the record and the socket; errors are ignored, since leftover files do no harm."""
     for path in (data_dir / RECORD, socket):
         with suppress(OSError):
             path.unlink(missing_ok=True)
 
 
-def read_record(data_dir: Path) -> SocketRecord | None:
+def read_socket_record(data_dir: Path) -> SocketRecord | None:
     """Read where the node of a data folder listens, or listened before it was killed; None without a valid record.
 
     In a copied data folder, the record is about the node of the original folder, so it does not count.
@@ -111,12 +111,12 @@ def read_record(data_dir: Path) -> SocketRecord | None:
         record = SocketRecord.model_validate_json(read_bounded(data_dir / RECORD, RECORD_BYTES_MAX))
     except (StorageError, ValidationError):
         return None
-    return record if Path(record.socket).name == socket_name(data_dir) else None
+    return record if Path(record.socket).name == socket_file_name(data_dir) else None
 
 
-def living_pid(data_dir: Path) -> int | None:
+def find_running_pid(data_dir: Path) -> int | None:
     """The process id in the record of a data folder; None if no such process runs on this machine."""
-    record = read_record(data_dir)
+    record = read_socket_record(data_dir)
     if record is None or record.host != platform.node() or record.pid < 1 or not psutil.pid_exists(record.pid):
         return None
     return record.pid

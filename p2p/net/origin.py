@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from enum import StrEnum
 from typing import NamedTuple
 
-from p2p.net.peer import normalized_address
+from p2p.net.peer import normalize_address
 
 LOOPBACK_NAMES = frozenset({"localhost", "127.0.0.1", "::1"})
 SOCKET_NAMES = frozenset({"localhost", "node"})  # accepted on the Unix socket, where HTTP requires a `Host` too
@@ -35,13 +35,13 @@ class HostHeader(NamedTuple):
     port: int
 
 
-def host_of(headers: Sequence[str], scheme: str) -> HostHeader | None:
+def parse_host_header(headers: Sequence[str], scheme: str) -> HostHeader | None:
     """Parse the `Host` header; None if it is missing, repeated or invalid."""
     found = HOST.fullmatch(headers[0]) if len(headers) == 1 else None
-    return None if found is None else _host(found[1], found[2], scheme)
+    return None if found is None else _normalize_host(found[1], found[2], scheme)
 
 
-def page_of(
+def classify_page_origin(
     origins: Sequence[str],
     fetch_sites: Sequence[str],
     host: HostHeader,
@@ -57,24 +57,26 @@ def page_of(
     """
     if proxied and list(fetch_sites) == ["same-origin"]:
         return PageOrigin.OWN
-    own = {(scheme, host), public_origin(public_url) or (scheme, host)}
-    if any(_origin(origin) not in own for origin in origins) or any(site not in OWN_SITES for site in fetch_sites):
+    own = {(scheme, host), parse_public_origin(public_url) or (scheme, host)}
+    if any(_parse_origin(origin) not in own for origin in origins) or any(
+        site not in OWN_SITES for site in fetch_sites
+    ):
         return PageOrigin.FOREIGN
     return PageOrigin.OWN if origins or fetch_sites else PageOrigin.NONE
 
 
-def public_origin(public_url: str | None) -> tuple[str, HostHeader] | None:
+def parse_public_origin(public_url: str | None) -> tuple[str, HostHeader] | None:
     """The scheme and host of `node.public_url`; None if it is not set."""
-    return None if public_url is None else _origin("/".join(public_url.split("/")[:3]))
+    return None if public_url is None else _parse_origin("/".join(public_url.split("/")[:3]))
 
 
-def _origin(text: str) -> tuple[str, HostHeader] | None:
+def _parse_origin(text: str) -> tuple[str, HostHeader] | None:
     found = ORIGIN.fullmatch(text)
-    return None if found is None else (found[1], _host(found[2], found[3], found[1]))
+    return None if found is None else (found[1], _normalize_host(found[2], found[3], found[1]))
 
 
-def _host(name: str, port: str | None, scheme: str) -> HostHeader:
+def _normalize_host(name: str, port: str | None, scheme: str) -> HostHeader:
     plain = name.lower()
     if plain.startswith("["):
-        plain = normalized_address(plain[1:-1])
+        plain = normalize_address(plain[1:-1])
     return HostHeader(plain, PORTS[scheme] if port is None else int(port))

@@ -14,11 +14,11 @@ from aiohttp import AddrInfoType
 
 from p2p.net.peer import is_loopback
 from p2p.net.resolver import RESOLVER
-from p2p.net.segments import connected
+from p2p.net.segments import connect_clamped
 
-ANY = 0  # a segment size without a limit
-LEAST_BYTES = 536  # of a segment; every path carries these
-MOST_BYTES = 4000  # of a segment that probes can fill
+UNLIMITED = 0  # a segment size without a limit
+SEGMENT_BYTES_MIN = 536  # of a segment; every path carries these
+SEGMENT_BYTES_MAX = 4000  # of a segment that probes can fill
 HEADER_BYTES: dict[int, int] = {socket.AF_INET: 40, socket.AF_INET6: 60}  # of IP and TCP
 LARGE_FILE = "/dashboard/main.js"
 RESPONSE_BYTES = 3000  # that a probe waits for; the compressed file has more
@@ -27,7 +27,7 @@ LOST_S = 1.0  # timeout of a probe, on top of ten times its usual time
 
 
 @dataclass(frozen=True, slots=True)
-class PacketLoss:
+class MtuBlackHole:
     """What the path to a node drops."""
 
     ip: str
@@ -36,7 +36,7 @@ class PacketLoss:
     outward: bool  # large packets to the node are lost
     inward: bool  # those from it
 
-    def text(self, here: str, there: str) -> str:
+    def describe(self, here: str, there: str) -> str:
         """What is wrong, given the names of both ends."""
         start, end = (there, here) if self.inward and not self.outward else (here, there)
         direction = (
@@ -52,7 +52,7 @@ class PacketLoss:
         )
 
 
-class PathProbe:
+class PathMtuProbe:
     """Probes the path to one node."""
 
     def __init__(self, address: str, addr_info: AddrInfoType, tls: ssl.SSLContext | None) -> None:
@@ -64,7 +64,7 @@ class PathProbe:
         self._limit_s = FIRST_S
 
     @staticmethod
-    async def of(address: str, tls: ssl.SSLContext | None) -> "PathProbe | None":
+    async def from_address(address: str, tls: ssl.SSLContext | None) -> "PathMtuProbe | None":
         """The probe for HOST:PORT; None for an address on this machine, and for one that cannot be dialled."""
         host, _, port = address.rpartition(":")
         with suppress(OSError, ValueError):
@@ -74,39 +74,44 @@ class PathProbe:
                 found, key=lambda it: it[0] != socket.AF_INET
             )  # nodes listen at 0.0.0.0 far more often than ::
             if int(port) and not is_loopback(str(addr_info[4][0])):
-                return PathProbe(address, addr_info, tls)
+                return PathMtuProbe(address, addr_info, tls)
         return None
 
     async def drops_large_packets(self) -> bool | None:
         """Whether the path drops large packets; None if the node does not respond at all."""
         for _ in range(2):
-            if await self._passes(ANY):
+            if await self._send_probe(UNLIMITED):
                 return False
             began = asyncio.get_running_loop().time()
-            if not await self._passes(LEAST_BYTES):
+            if not await self._send_probe(SEGMENT_BYTES_MIN):
                 return None
             self._limit_s = LOST_S + 10 * (asyncio.get_running_loop().time() - began)
         return True
 
-    async def measure(self) -> PacketLoss | None:
+    async def measure_mtu(self) -> MtuBlackHole | None:
         """Find the directions and the MTU of a path that drops large packets; None if the result does not repeat."""
-        outward, inward = not await self._passes(ANY, inward=False), not await self._passes(ANY, outward=False)
-        passing, lost = LEAST_BYTES, MOST_BYTES
+        outward, inward = (
+            not await self._send_probe(UNLIMITED, inward=False),
+            not await self._send_probe(UNLIMITED, outward=False),
+        )
+        passing, lost = SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX
         while lost - passing > 1:
             middle = (passing + lost) // 2
-            passing, lost = (middle, lost) if await self._passes(middle) else (passing, middle)
-        if await self._passes(lost) or not await self._passes(passing):  # the node was busy or restarted meanwhile
+            passing, lost = (middle, lost) if await self._send_probe(middle) else (passing, middle)
+        if await self._send_probe(lost) or not await self._send_probe(
+            passing
+        ):  # the node was busy or restarted meanwhile
             return None
-        return PacketLoss(self.ip, passing, passing + HEADER_BYTES[self._addr_info[0]], outward, inward)
+        return MtuBlackHole(self.ip, passing, passing + HEADER_BYTES[self._addr_info[0]], outward, inward)
 
-    async def _passes(self, segment_bytes: int, *, outward: bool = True, inward: bool = True) -> bool:
+    async def _send_probe(self, segment_bytes: int, *, outward: bool = True, inward: bool = True) -> bool:
         """Whether a probe gets its whole response; `outward`: with a large request, `inward`: a large response."""
-        padding = "x" * MOST_BYTES if outward else ""
+        padding = "x" * SEGMENT_BYTES_MAX if outward else ""
         headers = f"{'GET' if inward else 'HEAD'} {LARGE_FILE} HTTP/1.1\r\nHost: {self._address}\r\nConnection: close"
         name = self._address.rpartition(":")[0].strip("[]") if self._tls else None
         try:
             async with asyncio.timeout(self._limit_s):
-                connection = await connected(self._addr_info, segment_bytes)
+                connection = await connect_clamped(self._addr_info, segment_bytes)
                 reader, writer = await asyncio.open_connection(sock=connection, ssl=self._tls, server_hostname=name)
                 try:
                     writer.write(f"{headers}\r\nAccept-Encoding: gzip\r\nX-Padding: {padding}\r\n\r\n".encode())

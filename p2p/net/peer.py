@@ -30,7 +30,7 @@ class ConnectionKind(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Peer:
+class PeerConnection:
     """Both ends of a connection."""
 
     address: str  # of the client; "socket" for the Unix socket
@@ -39,34 +39,34 @@ class Peer:
     own_port: int
     proxied: bool = False  # a proxy has passed the request on, or may have
 
-    def behind_proxy(self) -> "Peer":
+    def as_proxied(self) -> "PeerConnection":
         """The same connection, once it is known that a proxy may have opened it."""
         return replace(self, kind=ConnectionKind.OUTSIDE, proxied=True)
 
 
-def peer_of(transport: asyncio.BaseTransport | None, header_names: Iterable[str]) -> Peer:
+def identify_peer(transport: asyncio.BaseTransport | None, header_names: Iterable[str]) -> PeerConnection:
     """The peer of a request, from its connection and the names of its headers."""
-    forwarded = any(_forwards(name.lower()) for name in header_names)
+    forwarded = any(_is_forwarding_header(name.lower()) for name in header_names)
     connection = None if transport is None else transport.get_extra_info("socket")
     if transport is None or connection is None:
-        return Peer("nobody", ConnectionKind.OUTSIDE, "", 0)
+        return PeerConnection("nobody", ConnectionKind.OUTSIDE, "", 0)
     if connection.family == socket.AF_UNIX:
-        peer = Peer("socket", ConnectionKind.SOCKET, "", 0)
+        peer = PeerConnection("socket", ConnectionKind.SOCKET, "", 0)
     else:
-        address, own = plain_address(transport, "peername"), transport.get_extra_info("sockname")
+        address, own = get_ip_address(transport, "peername"), transport.get_extra_info("sockname")
         kind = ConnectionKind.LOOPBACK if is_loopback(address) else ConnectionKind.OUTSIDE
-        peer = Peer(address, kind, plain_address(transport, "sockname"), own[1])
-    return peer.behind_proxy() if forwarded else peer
+        peer = PeerConnection(address, kind, get_ip_address(transport, "sockname"), own[1])
+    return peer.as_proxied() if forwarded else peer
 
 
-def plain_address(transport: asyncio.BaseTransport, end: str) -> str:
+def get_ip_address(transport: asyncio.BaseTransport, end: str) -> str:
     """The IP address of one end (`peername` or `sockname`), without port and zone."""
     found = transport.get_extra_info(end)
-    return normalized_address(str(found[0])) if isinstance(found, tuple) and found else "nobody"
+    return normalize_address(str(found[0])) if isinstance(found, tuple) and found else "nobody"
 
 
 @lru_cache(CACHED)
-def normalized_address(address: str) -> str:
+def normalize_address(address: str) -> str:
     """An IPv4-mapped IPv6 address as an IPv4 address; any other address without its zone."""
     plain = address.partition("%")[0]
     try:
@@ -78,7 +78,7 @@ def normalized_address(address: str) -> str:
 
 
 @lru_cache(CACHED)
-def is_address(name: str) -> bool:
+def is_ip_address(name: str) -> bool:
     """Whether a host name is an IP address."""
     try:
         ipaddress.ip_address(name)
@@ -96,10 +96,10 @@ def is_loopback(address: str) -> bool:
         return False
 
 
-def site_of(address: str) -> str:
+def rate_limit_key(address: str) -> str:
     """What limits count as one client: an IPv4 address, or the first 64 bits of an IPv6 address."""
     try:
-        found = ipaddress.ip_address(normalized_address(address))
+        found = ipaddress.ip_address(normalize_address(address))
     except ValueError:
         return address
     if isinstance(found, ipaddress.IPv4Address) or found.is_loopback:
@@ -107,5 +107,5 @@ def site_of(address: str) -> str:
     return str(ipaddress.ip_network((found, IPV6_SITE_BITS), strict=False))
 
 
-def _forwards(name: str) -> bool:
+def _is_forwarding_header(name: str) -> bool:
     return name in FORWARDING or name.startswith(FORWARDING_PREFIX)

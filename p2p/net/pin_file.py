@@ -7,7 +7,7 @@ from typing import Literal
 from pydantic import ValidationError
 
 from managers.state.record import Name, PublicKey, StateRecord
-from p2p.net.node_key import FOLDER
+from p2p.net.node_key import IDENTITY_FOLDER
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import write_whole
 
@@ -23,12 +23,12 @@ class StoredPins(StateRecord):
 
 def save_pins(data_dir: Path, keys: Mapping[str, str]) -> None:
     """Store public keys by node. A node whose folder has them uses TLS."""
-    write_whole(data_dir / FOLDER / PINS_NAME, StoredPins(keys=keys).model_dump_json().encode())
+    write_whole(data_dir / IDENTITY_FOLDER / PINS_NAME, StoredPins(keys=keys).model_dump_json().encode())
 
 
 def load_pins(data_dir: Path) -> Mapping[str, str] | None:
     """The stored public keys by node; None if the node has not joined with pins. StorageError for a damaged file."""
-    path = data_dir / FOLDER / PINS_NAME
+    path = data_dir / IDENTITY_FOLDER / PINS_NAME
     try:
         return StoredPins.model_validate_json(path.read_bytes()).keys
     except (FileNotFoundError, NotADirectoryError):

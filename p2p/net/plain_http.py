@@ -14,12 +14,12 @@ ALLOWED = "/cluster/relay"  # signed, without secrets; what follows is encrypted
 PACKAGE = "/package/"  # public; a rented machine checks it against the digest in its order
 
 
-def is_allowed(request: web.BaseRequest) -> bool:
+def is_request_allowed(request: web.BaseRequest) -> bool:
     """Whether a port with TLS serves a request."""
     return request.secure or request.path == ALLOWED or request.path.startswith((f"{ALLOWED}/", PACKAGE))
 
 
-def refusal() -> web.Response:
+def https_required_response() -> web.Response:
     """The error, in the same form as that of every route."""
     error = {"code": CODE, "message": MESSAGE, "details": []}
     response = web.json_response({"error": error}, status=400)

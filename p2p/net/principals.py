@@ -24,6 +24,6 @@ OUTSIDERS = frozenset({Principal.ANYBODY, Principal.VIEWER})  # make room for al
 EVERYBODY = frozenset(Principal)
 
 
-def always() -> bool:
+def always_valid() -> bool:
     """The validity of a credential that cannot be revoked."""
     return True

@@ -22,10 +22,10 @@ EXPOSED_ADVICE = "create a new one, or run chmod 600 on it if nobody has read it
 logger = logging.getLogger(__name__)
 
 
-def read_private(path: Path, size_max: int) -> bytes:
+def read_private_file(path: Path, size_max: int) -> bytes:
     """Read a file that belongs to this user or root, of at most `size_max` bytes.
 
-    StorageError if it does not exist, if it `is_exposed`, if it is not a regular file, or if it is larger.
+    StorageError if it does not exist, if it `is_exposed_to_others`, if it is not a regular file, or if it is larger.
     """
     try:
         handle = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
@@ -39,7 +39,7 @@ def read_private(path: Path, size_max: int) -> bytes:
             raise StorageError(f"{path} is not a file; move it aside")
         if found.st_uid not in {os.getuid(), 0}:
             raise StorageError(f"{path} belongs to another user; create your own")
-        if is_exposed(handle):
+        if is_exposed_to_others(handle):
             raise StorageError(f"{path}: readable by other users: {EXPOSED_ADVICE}")
         with os.fdopen(handle, "rb", closefd=False) as file:
             content = file.read(size_max + 1)
@@ -52,7 +52,7 @@ def read_private(path: Path, size_max: int) -> bytes:
     return content
 
 
-def is_exposed(file: Path | int) -> bool:
+def is_exposed_to_others(file: Path | int) -> bool:
     """Whether other users can access a secret, apart from a group that reads a read-only one. Raises OSError."""
     status = os.stat(file)
     is_read_only = (
@@ -61,7 +61,7 @@ def is_exposed(file: Path | int) -> bool:
     return bool(status.st_mode & OTHERS & ~(stat.S_IRGRP if is_read_only else 0))
 
 
-def is_repairable(path: Path, folder: Path) -> bool:
+def is_mode_repairable(path: Path, folder: Path) -> bool:
     """Whether a path is inside a folder of the node, belongs to this user, and is shared only with its group."""
     try:
         status = path.stat()
@@ -71,15 +71,15 @@ def is_repairable(path: Path, folder: Path) -> bool:
     return is_group_only and status.st_uid == os.getuid() and path.resolve().is_relative_to(folder.resolve())
 
 
-def repair_mode(path: Path, folder: Path) -> None:
-    """Remove the group's access from a path that `is_repairable`. The caller checks the resulting mode."""
-    if is_repairable(path, folder):
+def remove_group_access(path: Path, folder: Path) -> None:
+    """Remove the group's access from a path that `is_mode_repairable`. The caller checks the resulting mode."""
+    if is_mode_repairable(path, folder):
         with suppress(OSError):
             path.chmod(path.stat().st_mode & stat.S_IRWXU)
             logger.info("%s was accessible to its group; made it private again", path)
 
 
-def write_new_private(path: Path, content: bytes) -> bool:
+def create_private_file(path: Path, content: bytes) -> bool:
     """Create a file that only this user can read, completely or not at all; False if the file exists already.
 
     StorageError on a file system without hard links: such a file system has no file owners either.
@@ -112,7 +112,7 @@ def make_private_folder(folder: Path) -> None:
         with suppress(FileExistsError):
             folder.mkdir(mode=0o700)
             sync_folder(folder.parent)
-        repair_mode(folder, folder)
+        remove_group_access(folder, folder)
         found = folder.stat()
     except OSError as error:
         advice = ADVICE.get(error.errno or 0, "check the disk")

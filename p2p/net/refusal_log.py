@@ -9,7 +9,7 @@ from collections import Counter, OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from p2p.net.peer import site_of
+from p2p.net.peer import rate_limit_key
 from p2p.net.refusal import Refusal
 
 PEER_BURST = 20.0  # lines at once
@@ -24,7 +24,7 @@ logger = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
-class Bucket:
+class RateLimitBucket:
     """A token bucket: `burst` lines at once, refilled with `per_s` lines per second."""
 
     burst: float
@@ -32,7 +32,7 @@ class Bucket:
     left: float
     at_s: float
 
-    def take(self, now: float) -> bool:
+    def try_acquire(self, now: float) -> bool:
         """Whether one more line may be written."""
         self.left = min(self.burst, self.left + max(0.0, now - self.at_s) * self.per_s)
         self.at_s = now
@@ -43,9 +43,9 @@ class Bucket:
 
 
 @dataclass(slots=True)
-class _PeerLines:
-    bucket: Bucket
-    unwritten: int = 0
+class _PeerLogBudget:
+    bucket: RateLimitBucket
+    suppressed: int = 0
 
 
 class RefusalLog:
@@ -54,50 +54,55 @@ class RefusalLog:
     def __init__(self, monotonic: Callable[[], float], *, peers_max: int = PEERS_MAX) -> None:
         self._monotonic = monotonic
         self._peers_max = peers_max
-        self._all = Bucket(ALL_BURST, ALL_PER_S, ALL_BURST, monotonic())
-        self._peers: OrderedDict[str, _PeerLines] = OrderedDict()  # by peer, the latest at the end
-        self._unwritten = 0  # by peers that have lost their bucket
+        self._all = RateLimitBucket(ALL_BURST, ALL_PER_S, ALL_BURST, monotonic())
+        self._peers: OrderedDict[str, _PeerLogBudget] = OrderedDict()  # by peer, the latest at the end
+        self._suppressed = 0  # by peers that have lost their bucket
         self.counts: Counter[str] = Counter()  # of all refusals, by code
 
     def record(self, refusal: Refusal, method: str, target: str, address: str) -> None:
         """Log a refusal, or only count it if the rate limit is reached."""
         self.counts[refusal.code] += 1
-        now, site = self._monotonic(), site_of(address)
-        peer = self._peer_entry(site, now)
-        if not (peer.bucket.take(now) and self._all.take(now)):
-            peer.unwritten += 1
+        now, site = self._monotonic(), rate_limit_key(address)
+        peer = self._get_peer_budget(site, now)
+        if not (peer.bucket.try_acquire(now) and self._all.try_acquire(now)):
+            peer.suppressed += 1
             return
         shown, cut = ascii(target[:PATH_CHARS_MAX]), "..." if len(target) > PATH_CHARS_MAX else ""
         request = f"{ascii(method[:METHOD_CHARS_MAX])[1:-1]} {shown}{cut}"
         logger.warning(
-            "refused %d %s: %s from %s%s", refusal.status, refusal.code, request, site, _more(peer.unwritten)
+            "refused %d %s: %s from %s%s",
+            refusal.status,
+            refusal.code,
+            request,
+            site,
+            _format_suppressed(peer.suppressed),
         )
-        peer.unwritten = 0
+        peer.suppressed = 0
 
     def flush(self) -> None:
         """Log the number of refusals that got no line; called periodically and at shutdown."""
-        count = self.unwritten
+        count = self.suppressed_count
         if count:
-            self._unwritten = 0
+            self._suppressed = 0
             for peer in self._peers.values():
-                peer.unwritten = 0
+                peer.suppressed = 0
             logger.warning("refused %d more requests that were not logged individually", count)
 
     @property
-    def unwritten(self) -> int:
+    def suppressed_count(self) -> int:
         """The number of refusals that are in no log line yet."""
-        return self._unwritten + sum(peer.unwritten for peer in self._peers.values())
+        return self._suppressed + sum(peer.suppressed for peer in self._peers.values())
 
-    def _peer_entry(self, site: str, now: float) -> _PeerLines:
+    def _get_peer_budget(self, site: str, now: float) -> _PeerLogBudget:
         peer = self._peers.get(site)
         if peer is None:
             while len(self._peers) >= self._peers_max:
                 _, oldest = self._peers.popitem(last=False)
-                self._unwritten += oldest.unwritten
-            peer = self._peers[site] = _PeerLines(Bucket(PEER_BURST, PEER_PER_S, PEER_BURST, now))
+                self._suppressed += oldest.suppressed
+            peer = self._peers[site] = _PeerLogBudget(RateLimitBucket(PEER_BURST, PEER_PER_S, PEER_BURST, now))
         self._peers.move_to_end(site)
         return peer
 
 
-def _more(count: int) -> str:
+def _format_suppressed(count: int) -> str:
     return f" ({count} earlier ones were not logged)" if count else ""

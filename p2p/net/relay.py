@@ -1,4 +1,4 @@
-"""Relay: connects members of the cluster with nodes that cannot be dialled, such as a laptop behind NAT.
+"""RelayServer: connects members of the cluster with nodes that cannot be dialled, such as a laptop behind NAT.
 
 Such a node opens connections to this one and leaves them here, parked. When another member asks for one, this node
 copies bytes between the two and does nothing else: over TLS it cannot read them, and it cannot forge signed calls.
@@ -32,17 +32,17 @@ KEEPALIVE_S = 25  # routers forget silent connections, some after 30 s
 KEEPALIVE_AGAIN_S = 10
 KEEPALIVE_TRIES = 3
 
-Pace = Callable[[int], Awaitable[None]]
+Throttle = Callable[[int], Awaitable[None]]
 
 
-def relays_of(node: str, state: ClusterState) -> list[str]:
+def find_own_relays(node: str, state: ClusterState) -> list[str]:
     """The members that may relay calls to a node, in the order in which it parks there and others ask them.
 
     Every member computes the same order (rendezvous hashing), so there is no need to announce where a node parks.
     Machines of strangers are left out.
     """
     dialled = (it.node for it in state.members.values() if it.addresses and it.node != node and not it.is_guest)
-    return _rank(node, dialled)
+    return _rank_relays(node, dialled)
 
 
 def find_rented_relays(node: str, state: ClusterState) -> list[str]:
@@ -50,14 +50,14 @@ def find_rented_relays(node: str, state: ClusterState) -> list[str]:
     if not state.is_known_guest(node):
         return []
     rented = (member for member in state.members.values() if member.is_rented)
-    return _rank(node, (member.node for member in rented if member.addresses and member.node != node))
+    return _rank_relays(node, (member.node for member in rented if member.addresses and member.node != node))
 
 
-def _rank(node: str, relays: Iterable[str]) -> list[str]:
+def _rank_relays(node: str, relays: Iterable[str]) -> list[str]:
     return sorted(relays, key=lambda relay: hashlib.sha256(f"{node} {relay}".encode()).digest())
 
 
-def detached(transport: asyncio.BaseTransport) -> socket.socket:
+def detach_socket(transport: asyncio.BaseTransport) -> socket.socket:
     """Take the TCP connection of a transport, which ends. Nothing that was received or waits to be sent may be left."""
     connection = socket.socket(fileno=os.dup(transport.get_extra_info("socket").fileno()))
     connection.setblocking(False)  # noqa: FBT003 - a method of the library
@@ -75,7 +75,7 @@ def enable_keepalive(connection: socket.socket) -> None:
 
 
 @dataclass(slots=True)
-class _Node:
+class _RelayedNode:
     """A node that parks here."""
 
     parked: dict[socket.socket, bool] = field(default_factory=dict)  # whether it is ready; the oldest first
@@ -91,13 +91,13 @@ class _Node:
         return [connection for connection, is_ready in self.parked.items() if is_ready]
 
 
-class Relay:
+class RelayServer:
     """The connections that other nodes have parked here, and those that are in use."""
 
-    def __init__(self, pace: Pace | None = None) -> None:
+    def __init__(self, pace: Throttle | None = None) -> None:
         """`pace` is called with the file lane's copied bytes, and returns when more may follow; None: at once."""
         self._pace = pace
-        self._nodes: dict[str, _Node] = {}  # all that have ever parked here
+        self._nodes: dict[str, _RelayedNode] = {}  # all that have ever parked here
         self._streams: asyncio.TaskGroup | None = None
         self.bytes = 0  # copied since the start
 
@@ -110,18 +110,18 @@ class Relay:
             self._streams = None
             for node in self._nodes.values():
                 for connection in list(node.parked):
-                    self._drop(node, connection)
+                    self._close_parked(node, connection)
 
     def check_capacity(self) -> None:
         """BusyError if no more connections can be parked."""
         if self._streams is None or sum(len(it.parked) for it in self._nodes.values()) >= PARKED_MAX:
             raise BusyError("this relay cannot hold any more standby connections")
 
-    def park(self, name: str, connection: socket.socket) -> None:
+    def park_connection(self, name: str, connection: socket.socket) -> None:
         """Keep a connection that a node has opened, until it is used or closed."""
-        node = self._nodes.setdefault(name, _Node())
+        node = self._nodes.setdefault(name, _RelayedNode())
         if len(node.parked) >= PARKED_PER_NODE_MAX:
-            self._drop(node, next(iter(node.parked)))
+            self._close_parked(node, next(iter(node.parked)))
         enable_keepalive(connection)
         node.parked[connection] = False
         asyncio.get_running_loop().add_reader(connection, self._on_readable, node, connection)
@@ -131,13 +131,13 @@ class Relay:
         for name, node in self._nodes.items():
             if name not in members:
                 for connection in list(node.parked):
-                    self._drop(node, connection)
+                    self._close_parked(node, connection)
 
-    async def take(self, name: str, lane: Lane = Lane.FILE) -> socket.socket:
+    async def claim_connection(self, name: str, lane: Lane = Lane.FILE) -> socket.socket:
         """Take a connection that a node has parked; RequestError if there is none, BusyError if too many are in use."""
         node = self._nodes.get(name)
         if node is None or self._streams is None:
-            raise _not_parked(name)
+            raise _not_parked_error(name)
         total = sum(other.streams[lane] for other in self._nodes.values())
         if node.streams[lane] >= STREAMS_PER_NODE_MAX or total >= STREAMS_MAX:
             raise BusyError("too many relayed connections on this node")
@@ -149,7 +149,7 @@ class Relay:
                     node.ready.clear()
                     await node.ready.wait()
         except TimeoutError:
-            raise _not_parked(name) from None
+            raise _not_parked_error(name) from None
         finally:
             node.waiting[lane] -= 1
             node.ready.set()
@@ -159,7 +159,9 @@ class Relay:
         node.used_s = loop.time()
         return connection
 
-    def connect(self, name: str, parked: socket.socket, caller: socket.socket, lane: Lane = Lane.FILE) -> None:
+    def splice_connections(
+        self, name: str, parked: socket.socket, caller: socket.socket, lane: Lane = Lane.FILE
+    ) -> None:
         """Copy between a connection that a node had parked and one of its caller, until both have ended."""
         node = self._nodes[name]
         node.streams[lane] += 1
@@ -172,9 +174,9 @@ class Relay:
         if self._streams is None:
             end()
         else:
-            self._streams.create_task(self._stream(parked, caller, lane)).add_done_callback(end)
+            self._streams.create_task(self._copy_both_ways(parked, caller, lane)).add_done_callback(end)
 
-    def _on_readable(self, node: _Node, connection: socket.socket) -> None:
+    def _on_readable(self, node: _RelayedNode, connection: socket.socket) -> None:
         """Called when a parked connection has sent something: that it is ready, or its end."""
         try:
             content = connection.recv(len(READY) + 1)
@@ -184,22 +186,24 @@ class Relay:
             node.parked[connection] = True
             node.ready.set()
         else:
-            self._drop(node, connection)
+            self._close_parked(node, connection)
 
-    def _drop(self, node: _Node, connection: socket.socket) -> None:
+    def _close_parked(self, node: _RelayedNode, connection: socket.socket) -> None:
         del node.parked[connection]
         asyncio.get_running_loop().remove_reader(connection)
         connection.close()
 
-    async def _stream(self, parked: socket.socket, caller: socket.socket, lane: Lane) -> None:
+    async def _copy_both_ways(self, parked: socket.socket, caller: socket.socket, lane: Lane) -> None:
         try:
             async with asyncio.timeout(IDLE_S) as idle, asyncio.TaskGroup() as directions:
-                directions.create_task(self._copy(parked, caller, idle, lane))
-                directions.create_task(self._copy(caller, parked, idle, lane))
+                directions.create_task(self._copy_bytes(parked, caller, idle, lane))
+                directions.create_task(self._copy_bytes(caller, parked, idle, lane))
         except* OSError:
             pass  # one of the two is gone, or both were silent for too long
 
-    async def _copy(self, source: socket.socket, target: socket.socket, idle: asyncio.Timeout, lane: Lane) -> None:
+    async def _copy_bytes(
+        self, source: socket.socket, target: socket.socket, idle: asyncio.Timeout, lane: Lane
+    ) -> None:
         """Copy until the source sends no more, no faster than the target reads."""
         loop, buffer = asyncio.get_running_loop(), memoryview(bytearray(PART_BYTES))
         while size := await loop.sock_recv_into(source, buffer):
@@ -212,5 +216,5 @@ class Relay:
         target.shutdown(socket.SHUT_WR)
 
 
-def _not_parked(name: str) -> RequestError:
+def _not_parked_error(name: str) -> RequestError:
     return RequestError(f"{name} has no connection here", 404, code=NOT_PARKED)

@@ -1,4 +1,4 @@
-"""Relays: how a node uses others as relays, to call nodes that it cannot dial and to be called itself.
+"""RelayClient: how a node uses others as relays, to call nodes that it cannot dial and to be called itself.
 
 relay.py has the part in the middle. A relay is asked in plain HTTP, even in a cluster with TLS: the requests are signed
 and hold no secret, and what is sent through the connection afterwards is encrypted from end to end.
@@ -15,12 +15,30 @@ from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.every import wait_for_tick
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import BusyError, StateSource
-from p2p.net.connection_limits import first_byte
+from p2p.net.connection_limits import peek_first_byte
 from p2p.net.errors import RequestError
 from p2p.net.lanes import Lane
-from p2p.net.node_calls import Caller, CallError, CallRefused, IsThere, NodeCalls, NodeRequest, Unreachable, anywhere
-from p2p.net.relay import NOT_PARKED, READY, Pace, Relay, detached, enable_keepalive, find_rented_relays, relays_of
-from p2p.net.tls import NodeTrust
+from p2p.net.node_calls import (
+    CallerIdentity,
+    CallError,
+    CallRefusedError,
+    NodeRequest,
+    SignedClient,
+    UnreachableError,
+    VerifyAddress,
+    trust_any_address,
+)
+from p2p.net.relay import (
+    NOT_PARKED,
+    READY,
+    RelayServer,
+    Throttle,
+    detach_socket,
+    enable_keepalive,
+    find_own_relays,
+    find_rented_relays,
+)
+from p2p.net.tls import RelayedNodeVerifier
 
 PARKED_AT = 3  # own relays, and for a guest as many rented ones
 PARKED_EACH = 2  # connections; a new one takes two round trips
@@ -36,35 +54,35 @@ Serve = Callable[[socket.socket, str], None]  # takes a connection, and the name
 FindRelays = Callable[[str, ClusterState], list[str]]
 
 
-class Relays:
+class RelayClient:
     """The relays that a node uses, and its own work as one (`relay`); `async with` opens and closes the client."""
 
     def __init__(
         self,
-        caller: Caller,
+        caller: CallerIdentity,
         addresses_of: Callable[[str], Sequence[str]],
         source: StateSource,
-        trust: NodeTrust | None = None,
-        pace: Pace | None = None,
-        is_there: IsThere = anywhere,
+        trust: RelayedNodeVerifier | None = None,
+        pace: Throttle | None = None,
+        is_there: VerifyAddress = trust_any_address,
     ) -> None:
         """`trust` verifies the certificates of nodes that are called through relays; None: plain HTTP.
 
-        `pace` limits what this node copies for others; `is_there` is that of NodeCalls.
+        `pace` limits what this node copies for others; `is_there` is that of SignedClient.
         """
-        self.relay = Relay(pace)
+        self.relay = RelayServer(pace)
         self.trust = trust
         self.serve: Serve | None = None  # the server of this node, which gets the connections that others use
         self._node = caller.node
         self._source = source
         self._calls = {
-            lane: NodeCalls(caller, addresses_of, CircuitBreaker(reset_timeout_seconds=BUSY_S), is_there=is_there)
+            lane: SignedClient(caller, addresses_of, CircuitBreaker(reset_timeout_seconds=BUSY_S), is_there=is_there)
             for lane in Lane
         }
         self._refused: dict[tuple[str, Lane], float] = {}  # until when a relay is not asked, in the event loop's time
         self._parked_by_relay = Counter[str]()  # connections by relay, also those that are about to be parked
         self.parked = 0  # connections through which others can call this node
-        self._good: dict[tuple[str, Lane], str] = {}  # the relay that last had a connection, by node
+        self._last_good_relay: dict[tuple[str, Lane], str] = {}  # the relay that last had a connection, by node
 
     async def __aenter__(self) -> Self:
         for calls in self._calls.values():
@@ -80,19 +98,22 @@ class Relays:
 
         File traffic prefers rented relays, and control traffic the owner's.
         """
-        relays = [*self._candidates(relays_of, node, lane), *self._candidates(find_rented_relays, node, lane)]
-        good, prefers_rented = self._good.get((node, lane)), lane is Lane.FILE
+        relays = [
+            *self._list_usable_relays(find_own_relays, node, lane),
+            *self._list_usable_relays(find_rented_relays, node, lane),
+        ]
+        good, prefers_rented = self._last_good_relay.get((node, lane)), lane is Lane.FILE
         is_guest = self._source.state.is_guest
         relays.sort(key=lambda relay: (relay != self._node and is_guest(relay) != prefers_rented, relay != good))
         for relay in relays:
             try:
                 if relay == self._node:
-                    connection = await self.relay.take(node, lane)
+                    connection = await self.relay.claim_connection(node, lane)
                 else:
                     connection = await self._open_tunnel(relay, f"/cluster/relay/{node}?lane={lane}", lane)
             except (CallError, RequestError, BusyError):
                 continue
-            self._good[node, lane] = relay
+            self._last_good_relay[node, lane] = relay
             return connection
         raise OSError(0, f"it has no relay connection at {', '.join(relays) or 'another node'}")
 
@@ -100,36 +121,36 @@ class Relays:
         """Work as a relay, and park connections at others while `is_needed`, until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.relay.run())
-            tasks.create_task(self._close_removed())
+            tasks.create_task(self._drop_non_members_loop())
             for _ in range(PARKED_AT * PARKED_EACH):
-                tasks.create_task(self._keep_parked(relays_of, is_needed))
+                tasks.create_task(self._keep_connection_parked(find_own_relays, is_needed))
                 if self._source.state.is_guest(self._node):
-                    tasks.create_task(self._keep_parked(find_rented_relays, is_needed))
+                    tasks.create_task(self._keep_connection_parked(find_rented_relays, is_needed))
 
-    async def _close_removed(self) -> None:
+    async def _drop_non_members_loop(self) -> None:
         while True:
             await wait_for_tick(POLL_S)
             self.relay.drop_non_members({*self._source.state.members, *self._source.state.invitations})
 
-    async def _keep_parked(self, find: FindRelays, is_needed: Callable[[], bool]) -> None:
+    async def _keep_connection_parked(self, find: FindRelays, is_needed: Callable[[], bool]) -> None:
         """Keep one connection parked, at the first relay that takes it."""
         while True:
-            relay = self._free_relay(find) if is_needed() else None
-            if relay is None or self.serve is None or not await self._park(find, relay, self.serve):
+            relay = self._find_free_relay(find) if is_needed() else None
+            if relay is None or self.serve is None or not await self._park_connection(find, relay, self.serve):
                 await wait_for_tick(POLL_S)
 
-    def _free_relay(self, find: FindRelays) -> str | None:
-        relays = self._candidates(find, self._node, Lane.CONTROL)
+    def _find_free_relay(self, find: FindRelays) -> str | None:
+        relays = self._list_usable_relays(find, self._node, Lane.CONTROL)
         return next((relay for relay in relays if self._parked_by_relay[relay] < PARKED_EACH), None)
 
-    async def _park(self, find: FindRelays, relay: str, serve: Serve) -> bool:
+    async def _park_connection(self, find: FindRelays, relay: str, serve: Serve) -> bool:
         """Park a connection until another node uses it, and serve it then; False if that fails."""
         self._parked_by_relay[relay] += 1
         try:
             with await self._open_tunnel(relay, "/cluster/relay") as connection:
                 enable_keepalive(connection)
                 await asyncio.get_running_loop().sock_sendall(connection, READY)
-                is_used = await self._is_used(connection, find, relay)
+                is_used = await self._wait_until_used(connection, find, relay)
                 if is_used:
                     serve(connection, relay)  # detaches it
                 return is_used
@@ -138,21 +159,21 @@ class Relays:
         finally:
             self._parked_by_relay[relay] -= 1
 
-    async def _is_used(self, connection: socket.socket, find: FindRelays, relay: str) -> bool:
+    async def _wait_until_used(self, connection: socket.socket, find: FindRelays, relay: str) -> bool:
         """Wait until another node uses a parked connection; False if the relay closes it or new members outrank it."""
         self.parked += 1
         try:
             while True:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(RANK_CHECK_S):
-                        return bool(await first_byte(connection))
+                        return bool(await peek_first_byte(connection))
                 is_paused = self._refused.get((relay, Lane.CONTROL), 0.0) > asyncio.get_running_loop().time()
-                if not is_paused and relay not in self._candidates(find, self._node, Lane.CONTROL):
+                if not is_paused and relay not in self._list_usable_relays(find, self._node, Lane.CONTROL):
                     return False
         finally:
             self.parked -= 1
 
-    def _candidates(self, find: FindRelays, node: str, lane: Lane) -> list[str]:
+    def _list_usable_relays(self, find: FindRelays, node: str, lane: Lane) -> list[str]:
         now, relays = asyncio.get_running_loop().time(), find(node, self._source.state)
         return [relay for relay in relays if self._refused.get((relay, lane), now) <= now][:TRIED_MAX]
 
@@ -160,12 +181,12 @@ class Relays:
         """Send a request that a relay answers with 101, and take over the connection; CallError."""
         request = NodeRequest(relay, "GET", path, headers=UPGRADE, timeout_s=REQUEST_S)
         try:
-            async with self._calls[lane].open(request) as response:
+            async with self._calls[lane].open_response(request) as response:
                 if response.connection is None or response.connection.transport is None:
-                    raise Unreachable(relay, "it responded without opening a relay connection")
-                return detached(response.connection.transport)
+                    raise UnreachableError(relay, "it responded without opening a relay connection")
+                return detach_socket(response.connection.transport)
         except CallError as error:
-            if not (isinstance(error, CallRefused) and error.code == NOT_PARKED):
-                pause_s = OLD_S if isinstance(error, CallRefused) and error.status < 500 else BUSY_S
+            if not (isinstance(error, CallRefusedError) and error.code == NOT_PARKED):
+                pause_s = OLD_S if isinstance(error, CallRefusedError) and error.status < 500 else BUSY_S
                 self._refused[relay, lane] = asyncio.get_running_loop().time() + pause_s
             raise

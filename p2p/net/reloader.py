@@ -1,4 +1,4 @@
-"""Reloader: loads certificates and token files again when they change, and keeps the last good ones if that fails.
+"""SecretReloader: loads certificates and token files again when they change, and keeps the last good ones if that fails.
 
 Files are polled through their links, which also sees Kubernetes and certbot swap a link. A change is loaded once it has
 lasted for two polls, so that a file in the middle of a write, or a certificate ahead of its key, is not.
@@ -31,7 +31,7 @@ logger = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
-class _Watch:
+class _WatchedFiles:
     subject: str
     paths: Sequence[Path]
     load: Callable[[], None]
@@ -40,25 +40,27 @@ class _Watch:
     error: str = ""
 
 
-class Reloader:
+class SecretReloader:
     """The reloadable files of one process."""
 
     def __init__(self, monotonic: Callable[[], float] = time.monotonic) -> None:
         self._monotonic = monotonic
-        self._watches: list[_Watch] = []
+        self._watches: list[_WatchedFiles] = []
         self._is_requested = False
         self._wake = asyncio.Event()
         self._poll_started_s = math.inf
         self.listeners: list[Callable[[], None]] = []  # called in a worker thread after each successful reload
 
-    def watch(self, subject: str, paths: Sequence[Path], load: Callable[[], None], *, required: bool = True) -> None:
+    def watch_files(
+        self, subject: str, paths: Sequence[Path], load: Callable[[], None], *, required: bool = True
+    ) -> None:
         """Call `load` now, and in a worker thread whenever a file has changed. `subject` names the files for people.
 
         `load` takes effect completely, or raises ConfigError and changes nothing. The error of this first call is
         raised if the files are `required`.
         """
-        stamps = [_read_stamp(path) for path in paths]
-        watch = _Watch(subject, paths, load, stamps, stamps)
+        stamps = [_read_file_stamp(path) for path in paths]
+        watch = _WatchedFiles(subject, paths, load, stamps, stamps)
         try:
             load()
         except ConfigError:
@@ -68,19 +70,19 @@ class Reloader:
         if paths:
             self._watches.append(watch)
 
-    def request(self) -> None:
+    def request_reload(self) -> None:
         """Reload all files at once, changed or not."""
         self._is_requested = True
         self._wake.set()
 
     @asynccontextmanager
-    async def running(self) -> AsyncIterator[None]:
+    async def poll_in_background(self) -> AsyncIterator[None]:
         """Poll until the block ends."""
-        services = [Service(name="RELOAD", run=self._run)] if self._watches else []
+        services = [Service(name="RELOAD", run=self._poll_loop)] if self._watches else []
         async with Supervisor(services, np.random.default_rng()):
             yield
 
-    async def _run(self, _beat: Beat) -> None:
+    async def _poll_loop(self, _beat: Beat) -> None:
         async def poll() -> None:
             force, self._is_requested = self._is_requested, False
             await asyncio.to_thread(self.poll, force=force)
@@ -92,12 +94,12 @@ class Reloader:
         """Reload what has changed, and retry what has failed. Reads the disk."""
         self._poll_started_s = min(self._poll_started_s, self._monotonic())
         for watch in self._watches:
-            previous, watch.polled = watch.polled, [_read_stamp(path) for path in watch.paths]
+            previous, watch.polled = watch.polled, [_read_file_stamp(path) for path in watch.paths]
             if force or previous == watch.polled != watch.loaded:
                 self._reload(watch)
         self._poll_started_s = math.inf
 
-    def _reload(self, watch: _Watch) -> None:
+    def _reload(self, watch: _WatchedFiles) -> None:
         try:
             watch.load()
         except ConfigError as error:
@@ -132,7 +134,7 @@ class Reloader:
             )
 
 
-def _read_stamp(path: Path) -> FileStamp:
+def _read_file_stamp(path: Path) -> FileStamp:
     try:
         status = path.stat()
     except OSError:

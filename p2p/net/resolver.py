@@ -16,7 +16,7 @@ from concurrent.futures import Future
 from aiohttp import AddrInfoType
 from aiohttp.abc import AbstractResolver, ResolveResult
 
-from p2p.net.peer import is_address
+from p2p.net.peer import is_ip_address
 
 STALE_AFTER_S = 1.0  # wait for a lookup before the last addresses are used; less than every connect timeout
 NAMES_MAX = 1024  # pending lookups, and names whose last addresses are stored
@@ -28,7 +28,7 @@ Endpoint = tuple[str, int]
 logger = logging.getLogger(__name__)
 
 
-class Resolver(AbstractResolver):
+class DnsResolver(AbstractResolver):
     """Safe to use from several event loops."""
 
     def __init__(self) -> None:
@@ -39,7 +39,7 @@ class Resolver(AbstractResolver):
 
     async def lookup(self, host: str, port: int) -> list[AddrInfoType]:
         """The TCP addresses of a host; raises what `socket.getaddrinfo` raises. The caller sets the timeout."""
-        if is_address(host):
+        if is_ip_address(host):
             return list(await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM))
         stale = self._last_addresses.get((host, port))
         try:
@@ -47,7 +47,7 @@ class Resolver(AbstractResolver):
             async with asyncio.timeout(None if stale is None else started_at + STALE_AFTER_S - time.monotonic()):
                 return await asyncio.wrap_future(future)
         except OSError as error:
-            if stale is None or not _is_temporary(error):
+            if stale is None or not _is_temporary_error(error):
                 raise
         if time.monotonic() >= self._warned_at + WARNING_S:
             self._warned_at = time.monotonic()
@@ -86,7 +86,7 @@ class Resolver(AbstractResolver):
         except (OSError, ValueError, OverflowError) as error:
             with self._lock:
                 del self._pending[endpoint]
-                if not _is_temporary(error):
+                if not _is_temporary_error(error):
                     self._last_addresses.pop(endpoint, None)
             future.set_exception(error)
             return
@@ -99,10 +99,10 @@ class Resolver(AbstractResolver):
         future.set_result(addresses)
 
 
-RESOLVER = Resolver()  # one per process, like the thread pool that it replaces: many clients live for one request
+RESOLVER = DnsResolver()  # one per process, like the thread pool that it replaces: many clients live for one request
 
 
-def _is_temporary(error: Exception) -> bool:
+def _is_temporary_error(error: Exception) -> bool:
     return isinstance(error, TimeoutError) or (isinstance(error, socket.gaierror) and error.errno == socket.EAI_AGAIN)
 
 

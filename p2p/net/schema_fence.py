@@ -24,7 +24,7 @@ def parse_schema_header(headers: Mapping[str, str]) -> int:
     return int(text) if re.fullmatch("[1-9][0-9]{0,5}", text) else 1
 
 
-def refuse_outdated(node: str, supported: int, needed: int) -> Refusal | None:
+def check_schema_support(node: str, supported: int, needed: int) -> Refusal | None:
     """The refusal for a node that is too old. Earlier releases show its message to their operators."""
     if supported >= needed:
         return None

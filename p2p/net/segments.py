@@ -17,36 +17,36 @@ from p2p.net.resolver import RESOLVER
 
 SAFE_BYTES = 1200  # with headers less than the 1,280 bytes that every IPv6 path, and nearly every VPN, carries
 # The largest segments that reach an IP address, as far as the node of this task has found limits (path_watch.py)
-LIMITS: ContextVar[Mapping[str, int]] = ContextVar("segment limits", default=MappingProxyType({}))
+SEGMENT_LIMITS: ContextVar[Mapping[str, int]] = ContextVar("segment limits", default=MappingProxyType({}))
 
 
-def limited_socket(addr_info: AddrInfoType, segment_bytes: int | None = None) -> socket.socket:
+def create_clamped_socket(addr_info: AddrInfoType, segment_bytes: int | None = None) -> socket.socket:
     """A socket for a result of getaddrinfo whose segments have at most this size, by default the address's limit."""
     family, kind, protocol, _, address = addr_info
-    made = socket.socket(family, kind, protocol)
-    limit = LIMITS.get().get(str(address[0])) if segment_bytes is None else segment_bytes
+    sock = socket.socket(family, kind, protocol)
+    limit = SEGMENT_LIMITS.get().get(str(address[0])) if segment_bytes is None else segment_bytes
     if limit and not is_loopback(str(address[0])):
         with suppress(OSError):  # macOS takes no limit before a socket is connected
-            made.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, limit)
-    return made
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, limit)
+    return sock
 
 
-async def connected(addr_info: AddrInfoType, segment_bytes: int) -> socket.socket:
+async def connect_clamped(addr_info: AddrInfoType, segment_bytes: int) -> socket.socket:
     """A connection whose segments have at most this size, 0 for any; OSError if it cannot be opened."""
-    made = limited_socket(addr_info, segment_bytes)
+    sock = create_clamped_socket(addr_info, segment_bytes)
     try:
-        made.setblocking(False)  # noqa: FBT003 - the library's signature
-        await asyncio.get_running_loop().sock_connect(made, addr_info[4])
+        sock.setblocking(False)  # noqa: FBT003 - the library's signature
+        await asyncio.get_running_loop().sock_connect(sock, addr_info[4])
     except BaseException:
-        made.close()
+        sock.close()
         raise
-    return made
+    return sock
 
 
-async def safe_connection(host: str, port: int) -> socket.socket:
+async def connect_with_safe_mss(host: str, port: int) -> socket.socket:
     """A connection with segments of SAFE_BYTES to the first address of a host that takes one; OSError if none does."""
     *others, last = await RESOLVER.lookup(host, port)
     for addr_info in others:
         with suppress(OSError):
-            return await connected(addr_info, SAFE_BYTES)
-    return await connected(last, SAFE_BYTES)
+            return await connect_clamped(addr_info, SAFE_BYTES)
+    return await connect_clamped(last, SAFE_BYTES)

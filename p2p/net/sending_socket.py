@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from _typeshed import ReadableBuffer as Buffer
 
 
-class SendingSocket(socket.socket):
+class SendTrackingSocket(socket.socket):
     """A socket that records when the kernel last accepted data.
 
     asyncio's own buffers do not show that under TLS: it counts encrypted data as sent, even while it waits.
@@ -31,7 +31,7 @@ class SendingSocket(socket.socket):
         return count
 
 
-class RelayedSocket(SendingSocket):
+class RelayedSocket(SendTrackingSocket):
     """A connection that another node has made through a relay.
 
     It comes from elsewhere, so it has the name of the relay in place of an address: that of a relay on this machine

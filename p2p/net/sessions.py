@@ -8,7 +8,7 @@ import hashlib
 from collections import OrderedDict
 from dataclasses import dataclass
 
-from p2p.net.credentials import Grant
+from p2p.net.credentials import AccessGrant
 from p2p.net.node_key import decode_base64url, encode_base64url
 
 SESSIONS_MAX = 64  # of each principal, so that observers cannot push out the sessions of admins
@@ -19,11 +19,11 @@ COOKIE = "ringrift_session"
 
 @dataclass(frozen=True, slots=True)
 class _Session:
-    grant: Grant
+    grant: AccessGrant
     end_s: float
 
 
-class Sessions:
+class BrowserSessions:
     """The open sessions; `now` is monotonic time in seconds."""
 
     def __init__(self, sessions_max: int = SESSIONS_MAX, ttl_s: float = TTL_S) -> None:
@@ -31,30 +31,30 @@ class Sessions:
         self._ttl_s = ttl_s
         self._sessions: OrderedDict[bytes, _Session] = OrderedDict()  # the oldest first
 
-    def begin(self, grant: Grant, session_id: bytes, now: float) -> str:
+    def create(self, grant: AccessGrant, session_id: bytes, now: float) -> str:
         """Open a session from 32 random bytes and return the cookie's value; beyond the limit, the oldest one ends."""
         if len(session_id) != NAME_BYTES:
             raise ValueError(f"a session needs {NAME_BYTES} random bytes, not {len(session_id)}")
         same = [key for key, session in self._sessions.items() if session.grant.principal is grant.principal]
         if len(same) >= self._sessions_max:
             del self._sessions[same[0]]
-        self._sessions[_hash(session_id)] = _Session(grant, now + self._ttl_s)
+        self._sessions[_hash_session_id(session_id)] = _Session(grant, now + self._ttl_s)
         return encode_base64url(session_id)
 
-    def grant_of(self, name: str, now: float) -> Grant | None:
+    def authenticate(self, name: str, now: float) -> AccessGrant | None:
         """What the token of a session allows, by its cookie's value; None if it has ended or never existed."""
-        key = _key(name)
+        key = _parse_cookie_key(name)
         session = None if key is None else self._sessions.get(key)
         if session is None or key is None:
             return None
-        if now >= session.end_s or not session.grant.stands():
+        if now >= session.end_s or not session.grant.is_valid():
             del self._sessions[key]
             return None
         return session.grant
 
-    def end(self, name: str) -> bool:
+    def revoke(self, name: str) -> bool:
         """End a session; False if there is none."""
-        key = _key(name)
+        key = _parse_cookie_key(name)
         return key is not None and self._sessions.pop(key, None) is not None
 
     def __len__(self) -> int:
@@ -66,14 +66,14 @@ def cookie_name(port: int) -> str:
     return f"{COOKIE}_{port}"
 
 
-def _key(name: str) -> bytes | None:
+def _parse_cookie_key(name: str) -> bytes | None:
     if len(name) > 2 * NAME_BYTES:
         return None
     try:
-        return _hash(decode_base64url(name))
+        return _hash_session_id(decode_base64url(name))
     except ValueError:
         return None
 
 
-def _hash(session_id: bytes) -> bytes:
+def _hash_session_id(session_id: bytes) -> bytes:
     return hashlib.sha256(session_id).digest()

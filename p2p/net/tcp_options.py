@@ -31,11 +31,11 @@ def set_tcp_option(connection: socket.socket, option: TcpOption, value: int) -> 
         connection.setsockopt(socket.IPPROTO_TCP, option, value)
     except OSError as error:
         if error.errno in {errno.ENOPROTOOPT, errno.EOPNOTSUPP}:
-            _warn_once(option)
+            _warn_unsupported_once(option)
         else:  # macOS refuses options after a reset by the peer, which the next read reports
             logger.debug("cannot set TCP_%s: %s", option.name, error)
 
 
 @cache
-def _warn_once(option: TcpOption) -> None:
+def _warn_unsupported_once(option: TcpOption) -> None:
     logger.warning("this system does not support TCP_%s, so slow or idle connections may be dropped", option.name)

@@ -19,7 +19,7 @@ from p2p.net.private_file import EXPOSED_ADVICE
 EVERYBODY_READS = 0o004
 
 
-def server_context(cert: Path, key: Path) -> ssl.SSLContext:
+def create_server_context(cert: Path, key: Path) -> ssl.SSLContext:
     """The context of a server with this certificate; ConfigError says which file is wrong and what to do."""
     for name, path in (("node.tls_cert", cert), ("node.tls_key", key)):
         try:
@@ -33,7 +33,7 @@ def server_context(cert: Path, key: Path) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     try:
-        context.load_cert_chain(cert, key, password=_no_password)
+        context.load_cert_chain(cert, key, password=_reject_encrypted_key)
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
             raise ConfigError(f"node.tls_key: {key} does not match the certificate {cert}") from error
@@ -48,7 +48,7 @@ def server_context(cert: Path, key: Path) -> ssl.SSLContext:
     return context
 
 
-def client_context(cert: Path | None = None) -> ssl.SSLContext:
+def create_client_context(cert: Path | None = None) -> ssl.SSLContext:
     """The context of a client that trusts the system's CAs and the certificates in a file.
 
     If SSL_CERT_FILE is set, OpenSSL reads the CAs from there.
@@ -59,9 +59,9 @@ def client_context(cert: Path | None = None) -> ssl.SSLContext:
     return context
 
 
-def trusting_context(certificates: Sequence[bytes]) -> ssl.SSLContext:
+def create_trusting_context(certificates: Sequence[bytes]) -> ssl.SSLContext:
     """The context of a client that trusts the system's CAs and these DER certificates."""
-    context = client_context()
+    context = create_client_context()
     if certificates:
         context.load_verify_locations(cadata=b"".join(certificates))
     return context
@@ -77,41 +77,43 @@ class RenewableContext(ssl.SSLContext):
 
     def wrap_bio(self, *args: Any, **kwargs: Any) -> ssl.SSLObject:  # noqa: ANN401 - passed on
         """Start a connection of asyncio."""
-        return self._select().wrap_bio(*args, **kwargs)
+        return self._current_context().wrap_bio(*args, **kwargs)
 
     def wrap_socket(self, *args: Any, **kwargs: Any) -> ssl.SSLSocket:  # noqa: ANN401 - passed on
         """Start a blocking connection."""
-        return self._select().wrap_socket(*args, **kwargs)
+        return self._current_context().wrap_socket(*args, **kwargs)
 
-    def _select(self) -> ssl.SSLContext:
+    def _current_context(self) -> ssl.SSLContext:
         context = self.current
         if context.sni_callback is not self.sni_callback:
             context.sni_callback = self.sni_callback
         return context
 
 
-class NodeTrust:
+class RelayedNodeVerifier:
     """Verifies nodes without an address: their certificate is that of this node, which all share, or has their name."""
 
     def __init__(self, cert: Path | None = None) -> None:
-        """Without `cert` nobody is trusted until `renew` is called."""
+        """Without `cert` nobody is trusted until `update_certificate` is called."""
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         self._own: frozenset[object] = frozenset()
         if cert is not None:
-            self.renew(client_context(cert), x509.load_pem_x509_certificate(cert.read_bytes()))
+            self.update_certificate(create_client_context(cert), x509.load_pem_x509_certificate(cert.read_bytes()))
 
-    def renew(self, context: ssl.SSLContext, own: x509.Certificate) -> None:
+    def update_certificate(self, context: ssl.SSLContext, own: x509.Certificate) -> None:
         """Take over a new client context, and this node's certificate."""
         context.check_hostname = False
-        self.context, self._own = context, _read_identity(own.public_bytes(Encoding.DER))
+        self.context, self._own = context, _read_subject_names(own.public_bytes(Encoding.DER))
 
-    def covers(self, connection: ssl.SSLObject, node: str) -> bool:
+    def is_valid_for_node(self, connection: ssl.SSLObject, node: str) -> bool:
         """Whether the certificate of a connection, which `context` has verified, is that of a node."""
         names = {str(it[1]).lower() for it in (connection.getpeercert() or {}).get("subjectAltName", ())}
-        return node.lower() in names or _read_identity(connection.getpeercert(binary_form=True) or b"") == self._own
+        return (
+            node.lower() in names or _read_subject_names(connection.getpeercert(binary_form=True) or b"") == self._own
+        )
 
 
-def _read_identity(der: bytes) -> frozenset[object]:
+def _read_subject_names(der: bytes) -> frozenset[object]:
     """What stays the same when a certificate is renewed: all its names. Without any, the certificate itself."""
     try:
         certificate = x509.load_der_x509_certificate(der)
@@ -124,9 +126,9 @@ def _read_identity(der: bytes) -> frozenset[object]:
         return frozenset({der})
 
 
-def warning_for(host: str, *, tls: bool, token: bool) -> str | None:
+def plain_http_warning(host: str, *, tls: bool, token: bool) -> str | None:
     """A warning if a node that listens at `host` gets tokens over plain HTTP from other machines, else None."""
-    if tls or not token or is_loopback(host):
+    if tls or not token or is_loopback_host(host):
         return None
     return (
         f"tokens are sent over plain HTTP to {host}, so anyone on the network path can read and use them; set "
@@ -134,7 +136,7 @@ def warning_for(host: str, *, tls: bool, token: bool) -> str | None:
     )
 
 
-def is_loopback(host: str) -> bool:
+def is_loopback_host(host: str) -> bool:
     """Whether a host can only be this machine: `localhost` or a loopback address."""
     try:
         return ipaddress.ip_address(host.strip("[]")).is_loopback
@@ -142,5 +144,5 @@ def is_loopback(host: str) -> bool:
         return host.lower() == "localhost"
 
 
-def _no_password() -> str:
+def _reject_encrypted_key() -> str:
     raise ValueError("encrypted")

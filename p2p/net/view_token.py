@@ -22,16 +22,16 @@ def make_view_token(until: float) -> tuple[AddViewToken, str]:
     """Make a token that is valid until a time (unix seconds); the command that adds it to the state, and its text."""
     name = secrets.token_hex(NAME_BYTES)
     text = f"{VIEW_TOKEN_PREFIX}{name}.{encode_base64url(secrets.token_bytes(SECRET_BYTES))}"
-    return AddViewToken(name=NAME_PREFIX + name, digest=_digest(text), expires_at=int(until)), text
+    return AddViewToken(name=NAME_PREFIX + name, digest=_hash_view_token(text), expires_at=int(until)), text
 
 
-def may_view(state: ClusterState, text: str, now: float) -> bool:
+def is_valid_view_token(state: ClusterState, text: str, now: float) -> bool:
     """Whether a string is a view token that is valid now."""
     if not text.startswith(VIEW_TOKEN_PREFIX):
         return False
     token = state.view_tokens.get(f"{NAME_PREFIX}{text.removeprefix(VIEW_TOKEN_PREFIX).partition('.')[0]}")
-    return token is not None and now < token.expires_at and hmac.compare_digest(token.digest, _digest(text))
+    return token is not None and now < token.expires_at and hmac.compare_digest(token.digest, _hash_view_token(text))
 
 
-def _digest(text: str) -> str:
+def _hash_view_token(text: str) -> str:
     return encode_base64url(hashlib.sha256(DOMAIN + text.encode("utf-8", "surrogatepass")).digest())

@@ -25,11 +25,11 @@ from p2p.membership.gossip_service import GossipService
 from p2p.membership.peer_calls import KeyProofClient
 from p2p.membership.peer_finder import MovedVoterFinder
 from p2p.membership.reach import is_member_at_address
-from p2p.net.address_proofs import AddressProofs
+from p2p.net.address_proofs import AddressVerifier
 from p2p.net.key_pins import KeyPin
 from p2p.net.lanes import Lane
-from p2p.net.node_calls import Caller, NodeCalls
-from p2p.net.relays import Relays
+from p2p.net.node_calls import CallerIdentity, SignedClient
+from p2p.net.relays import RelayClient
 from p2p.net.tls_files import ClientContext
 from p2p.node.data_folder import NodeBasics, log_settings
 
@@ -66,7 +66,7 @@ class ClusterLink:
         self._listeners: list[Callable[[], None]] = []
         self.journal = EventJournal()
         self.finder = MovedVoterFinder(node.peers, KeyProofClient(basics.tls), self)
-        caller = Caller(
+        caller = CallerIdentity(
             node.node_id,
             lambda: self.state.cluster_id or cluster_id,
             basics.key,
@@ -78,11 +78,11 @@ class ClusterLink:
         pace = BandwidthLimiter(basics.settings.exchange.bandwidth_mbit * MBIT_BYTES)
         proof_calls = KeyProofClient(basics.tls, PROVE_S, self.find_key_pin)
         prove = partial(is_member_at_address, proof_calls)
-        proofs = AddressProofs(prove, self, time.monotonic, RNG, node.peers)
-        self.relays = Relays(caller, self.addresses_of, self, trust, pace, proofs.is_there)
+        proofs = AddressVerifier(prove, self, time.monotonic, RNG, node.peers)
+        self.relays = RelayClient(caller, self.addresses_of, self, trust, pace, proofs.verify_address)
         create_calls = partial(
-            NodeCalls, caller, self.addresses_of,
-            tls=basics.tls, dialler=self.relays, is_there=proofs.is_there, find_pin=self.find_pin,
+            SignedClient, caller, self.addresses_of,
+            tls=basics.tls, dialler=self.relays, is_there=proofs.verify_address, find_pin=self.find_pin,
             find_tls_fault=proof_calls.find_tls_failure,
         )  # fmt: skip
         self.calls = create_calls(self.breaker, lane=Lane.CONTROL)

@@ -21,7 +21,7 @@ from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER
 from p2p.consensus.following import NodeRequester
-from p2p.net.node_calls import CallError, CallRefused
+from p2p.net.node_calls import CallError, CallRefusedError
 from p2p.notify.notifier import Notifier, Sender
 from p2p.notify.records import LOGS_BYTES_MAX, NotificationLogs
 
@@ -90,7 +90,7 @@ class ClusterSender(Sender):
         except (CallError, ValidationError) as error:
             logger.debug("cannot exchange notification logs: %s", error)
             # Release 0.3.0 lacks the route, and sends by the same ranking without asking
-            is_old = isinstance(error, CallRefused) and error.status == HTTPStatus.NOT_FOUND
+            is_old = isinstance(error, CallRefusedError) and error.status == HTTPStatus.NOT_FOUND
             if is_old and peer == rank_senders(self._node.state)[0]:
                 self._announced_until = self._node.clock()
             return own.logs.keys() if is_old else ()

@@ -79,9 +79,9 @@ from p2p.membership.admin_token import AdminTokenSync
 from p2p.membership.heartbeat import Clocks
 from p2p.membership.peer_calls import KeyProofClient, PreJoinClient
 from p2p.membership.reach import DialBackService
-from p2p.net.cluster_tokens import ClusterTokens
-from p2p.net.envelope import Verifier
-from p2p.net.expiry import token_conditions
+from p2p.net.cluster_tokens import ClusterTokenVerifier
+from p2p.net.envelope import RequestVerifier
+from p2p.net.expiry import check_token_expiry
 from p2p.net.json_answer import Handlers
 from p2p.net.member_keys import MemberKeys
 from p2p.net.schema_fence import SchemaFence
@@ -114,7 +114,7 @@ class NodeServer:
         self.board = StatusCache(node.pipeline, node, self._on_outcome, time.monotonic)
         self.incidents = IncidentMonitor(node, self.board, self._url)
         self._facade = NodeFacade(node.pipeline, self.board, provenance)
-        self._tokens = ClusterTokens(access.credentials, local.name, local, wall)
+        self._tokens = ClusterTokenVerifier(access.credentials, local.name, local, wall)
         self._forwarder = LeaderForwarder(local, node.voters, node.link.calls.tls, access.credentials, self._tokens)
         self._streams = EventStreams(local.router.journal)
         self._feed = WatchFeed(node.link.consensus, StateMachine().dump)
@@ -129,7 +129,7 @@ class NodeServer:
         self.moves = MoveWorkerPool(1, log=local.folder.logs / "moves.log", on_demand=True)
         local.conditions.add_source(lambda: access.conditions(local.name, wall()))
         if not node.link.basics.is_guest:
-            local.conditions.add_source(lambda: token_conditions(local.state, wall()))
+            local.conditions.add_source(lambda: check_token_expiry(local.state, wall()))
 
     @asynccontextmanager
     async def serving(self, ports: NodeSettings, *, must_listen: bool = False) -> AsyncIterator[None]:
@@ -169,7 +169,7 @@ class NodeServer:
         """Create the gate that checks requests: signed calls are accepted from members whose keys are in the state."""
         local, cluster = self._local, self._local.state.cluster_id
         keys = MemberKeys(lambda: local.state, local.name)
-        verifier = Verifier(cluster, local.name, keys, since=wall()) if cluster else None
+        verifier = RequestVerifier(cluster, local.name, keys, since=wall()) if cluster else None
         fence = SchemaFence(lambda: local.state.schema_version, self.node.upgrade.record_node_schema)
         return self._access.build_auth_context(
             wall, time.monotonic, verifier=verifier, epoch=lambda: local.state.epoch, cluster=self._tokens, fence=fence

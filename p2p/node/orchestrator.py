@@ -61,7 +61,7 @@ from p2p.membership.upgrade import ClusterUpgrade
 from p2p.membership.voter_view import VoterMonitor
 from p2p.membership.whereabouts import POLL_S, POLL_TIMEOUT_S, AddressMonitor
 from p2p.net.key_pins import KeyPin
-from p2p.net.node_key import node_key
+from p2p.net.node_key import load_or_create_key
 from p2p.net.pin_file import load_pins, save_pins
 from p2p.node.cluster_link import ClusterLink, wall
 from p2p.node.data_folder import (
@@ -135,7 +135,7 @@ async def opened(
         if kind is not ConsensusMode.ALONE and duty != EVERYTHING:
             raise StorageError(f"{folder.root}: {NOT_ALONE}")
         settings = named_as_before(settings, known.get(NAME_FACT))
-        key, is_guest = await asyncio.to_thread(node_key, folder.root), bool(known.get(GUEST_FACT))
+        key, is_guest = await asyncio.to_thread(load_or_create_key, folder.root), bool(known.get(GUEST_FACT))
         await require_no_running_clone(
             last_run_addresses(known), key.text, KeyProofClient(tls, find_pin=KeyPin), folder.root
         )

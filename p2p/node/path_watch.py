@@ -14,9 +14,9 @@ from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.every import every
 from managers.runtime.task_group import exit_task_group
-from p2p.net.key_pins import unverified_context
-from p2p.net.path_probe import LEAST_BYTES, PacketLoss, PathProbe
-from p2p.net.segments import LIMITS
+from p2p.net.key_pins import unverified_tls_context
+from p2p.net.path_probe import SEGMENT_BYTES_MIN, MtuBlackHole, PathMtuProbe
+from p2p.net.segments import SEGMENT_LIMITS
 from p2p.node.cluster_link import ClusterLink
 
 ROUND_S = 15.0
@@ -36,22 +36,22 @@ class PathWatch:
         """`peers` are the addresses that are known before the node is in a cluster."""
         self.peers = set(peers)
         self._link: ClusterLink | None = None
-        self._tls = None if tls is None else unverified_context()  # probes measure only which packets arrive
+        self._tls = None if tls is None else unverified_tls_context()  # probes measure only which packets arrive
         self._probed: dict[str, int] = {}  # the round in which each address was last probed
         self._round = 0
-        self._losses: dict[str, PacketLoss] = {}  # by address
+        self._losses: dict[str, MtuBlackHole] = {}  # by address
         self._limits: dict[str, int] = {}  # by IP address
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
         """Probe until the block ends; requests within the block keep to the limits that are found."""
-        before, group = LIMITS.set(self._limits), await asyncio.TaskGroup().__aenter__()
+        before, group = SEGMENT_LIMITS.set(self._limits), await asyncio.TaskGroup().__aenter__()
         task = group.create_task(every(ROUND_S, self.probe_some, timeout_s=ROUND_TIMEOUT_S), name="path watch")
         try:
             yield
         finally:
             task.cancel()
-            LIMITS.reset(before)
+            SEGMENT_LIMITS.reset(before)
             await exit_task_group(group, None)
 
     def follow(self, link: ClusterLink) -> None:
@@ -67,7 +67,9 @@ class PathWatch:
 
     def failed(self) -> Collection[str]:
         """The nodes to which calls have failed since this was last asked."""
-        return () if self._link is None else self._link.calls.take_failed() | self._link.file_calls.take_failed()
+        return (
+            () if self._link is None else self._link.calls.pop_failed_nodes() | self._link.file_calls.pop_failed_nodes()
+        )
 
     def conditions(self, node: str) -> tuple[Condition, ...]:
         """What is wrong with the paths from this node, whose name is `node`."""
@@ -76,7 +78,7 @@ class PathWatch:
         return tuple(
             Condition(
                 type=ConditionType.PATH_MTU_TOO_SMALL,
-                message=it.text(node, name or address),
+                message=it.describe(node, name or address),
                 remedy=it.advice,
                 node=name,
                 subject=address,
@@ -100,7 +102,7 @@ class PathWatch:
                 probes.create_task(self._probe(address))
 
     async def _probe(self, address: str) -> None:
-        probe = await PathProbe.of(address, self._tls)
+        probe = await PathMtuProbe.from_address(address, self._tls)
         drops = None if probe is None else await probe.drops_large_packets()
         if drops is not None or self._round > FIRST_MAX:  # in the first rounds the other node may still be starting
             self._probed[address] = self._round
@@ -110,7 +112,7 @@ class PathWatch:
             self._losses.pop(address, None)
             self._limits.pop(probe.ip, None)
         elif address not in self._losses:
-            self._limits[probe.ip] = LEAST_BYTES  # requests get through while the path is measured
-            if (loss := await probe.measure()) is not None:
+            self._limits[probe.ip] = SEGMENT_BYTES_MIN  # requests get through while the path is measured
+            if (loss := await probe.measure_mtu()) is not None:
                 self._losses[address], self._limits[probe.ip] = loss, loss.segment_bytes
-                logger.warning("%s: %s", loss.text("this node", address), loss.advice)
+                logger.warning("%s: %s", loss.describe("this node", address), loss.advice)

@@ -34,7 +34,7 @@ from p2p.api.promotion_forms import RollbackRequest
 from p2p.client.node_http import NodeHttp
 from p2p.client.promotion_client import PromotionClient, ShowMessage, promotion_client
 from p2p.net.errors import RequestError
-from p2p.net.node_client import NotRunning
+from p2p.net.node_client import NodeNotRunningError
 from p2p.net.node_errors import NodeRefusal
 from p2p.node.coordination_log import logging_to
 from p2p.node.data_folder import opened_state
@@ -62,7 +62,7 @@ async def promote(
     """Promote a net if it passes a gauntlet, or without one if that is forced."""
     if http is None:
         request = await asyncio.to_thread(_registered, settings, request)
-    with suppress(NotRunning):
+    with suppress(NodeNotRunningError):
         return await promotion_client(http, settings.node.data_dir).promote(request, show_message)
     async with _own_node(settings, REQUESTED_PROMOTIONS) as pipeline:
         pipeline.node.report_listeners.append(lambda _job, report: _show_report(show_message, report))
@@ -104,7 +104,7 @@ def dry_run(settings: Settings, request: PromotionRequest, show_message: ShowMes
 
 async def rollback(settings: Settings, request: RollbackRequest, http: NodeHttp | None = None) -> RollbackResult:
     """Make an earlier version champion again and block the present champion."""
-    with suppress(NotRunning):
+    with suppress(NodeNotRunningError):
         return await promotion_client(http, settings.node.data_dir).roll_back(request)
     async with _own_node(settings, REQUESTED_PROMOTIONS) as node:
         return await node.rollback.rollback_model(request.game, request.to_version, request.reason, request.to_sha256)
@@ -112,7 +112,7 @@ async def rollback(settings: Settings, request: RollbackRequest, http: NodeHttp 
 
 async def games_with_champions(settings: Settings, http: NodeHttp | None = None) -> tuple[str, ...]:
     """The configurations that have a champion, which can be rolled back."""
-    with suppress(NotRunning):
+    with suppress(NodeNotRunningError):
         return await promotion_client(http, settings.node.data_dir).champions()
     learners = (await _stored_state(settings)).learners.values()
     return tuple(sorted(it.game for it in learners if it.champion is not None))
@@ -123,7 +123,7 @@ async def wait_distributed(settings: Settings, key: ConfigKey, sha256: str, http
     patience_s = settings.promotion.distribution_timeout_seconds
     try:
         return await promotion_client(http, settings.node.data_dir).spread(key, sha256, patience_s)
-    except NotRunning:
+    except NodeNotRunningError:
         return "no node is running here, so the net is only in this folder"
     except (RequestError, NodeRefusal) as refusal:
         if refusal.code != CONFLICT:
@@ -138,7 +138,7 @@ async def watch(settings: Settings, interval_s: float, show_message: ShowMessage
     """
     try:
         await _watch_node(promotion_client(http, settings.node.data_dir), interval_s, show_message)
-    except NotRunning:
+    except NodeNotRunningError:
         await _evaluate(settings, interval_s, show_message)
 
 
@@ -188,7 +188,7 @@ def _registered(settings: Settings, request: PromotionRequest) -> PromotionReque
 async def _plan(settings: Settings, request: PromotionRequest) -> GauntletPlan:
     """The gauntlet that the net would have to pass now."""
     node = promotion_client(None, settings.node.data_dir)
-    with suppress(NotRunning):
+    with suppress(NodeNotRunningError):
         return await node.plan(request)
     state = await _stored_state(settings)
     effective = resolve_settings(settings, state, prefer_local=True)
@@ -223,7 +223,7 @@ async def _watch_node(node: PromotionClient, interval_s: float, show_message: Sh
         await asyncio.sleep(interval_s)
         try:
             latest = await node.last_evaluation()
-        except NotRunning:
+        except NodeNotRunningError:
             show_message("the loop has stopped")
             return
         if latest is not None and latest != previous:

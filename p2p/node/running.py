@@ -101,7 +101,7 @@ async def _run_until(
     """Run a node until it ends or should stop, again whenever its address has changed."""
     access = await asyncio.to_thread(load_listener_security, settings.node, process_environment())
     access.reloader.listeners.append(lambda: hide_secrets(access.credentials.secret_texts()))
-    stop.reload = access.reloader.request
+    stop.reload = access.reloader.request_reload
     paths = PathWatch(exclude_own_addresses(settings.node.peers, own_addresses(settings.node)), access.client_tls)
 
     async def arrive(
@@ -124,7 +124,7 @@ async def _run_until(
     sources = sources_of(settings) if provenance is None else provenance
     began_s, goes_on = time.monotonic(), True
     with suppress(StoppedError):
-        async with access.reloader.running(), paths.running():
+        async with access.reloader.poll_in_background(), paths.running():
             while goes_on:
                 async with whole_node(settings, arrive=arrive, tls=access.client_tls, paths=paths) as node:
                     display.show_message(_describe_start(node.local))
@@ -141,7 +141,7 @@ async def running_node(settings: Settings, *, duty: frozenset[str] = EVERYTHING)
     node or the block fails.
     """
     access = await asyncio.to_thread(load_listener_security, settings.node, process_environment())
-    async with access.reloader.running(), whole_node(settings, duty=duty, tls=access.client_tls) as node:
+    async with access.reloader.poll_in_background(), whole_node(settings, duty=duty, tls=access.client_tls) as node:
         server = NodeServer(node, access, NullDisplay(), sources_of(settings))
         async with server.serving(node.local.settings.node.model_copy(update=NO_PORTS)):
             yield node.pipeline

@@ -19,7 +19,7 @@ from p2p.membership.voter_report import VoterReport
 from p2p.membership.voter_view import fetch_voter_reports
 from p2p.net.envelope import SKEW_S
 from p2p.net.node_calls import CallError
-from p2p.net.unreached import EXPIRED, TLS_FAULTS
+from p2p.net.unreached import EXPIRED, TLS_ERROR_CODES
 
 SILENCE_S = 20.0  # without a heartbeat, however short the lease: a busy node may take this long
 CLOCK = "clock_off"  # code of a refusal
@@ -154,7 +154,7 @@ def describe_voter_problem(response: VoterReport | CallError, *, connected: bool
         return SET_CLOCK
     if EXPIRED in response.codes:
         return "its TLS certificate has expired, or that of its CA: renew it; no restart is needed"
-    if response.codes & TLS_FAULTS:
+    if response.codes & TLS_ERROR_CODES:
         return f"TLS connections to it fail: {response}"
     if connected:
         return (

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 import aiohttp
 
 from p2p.net.node_errors import describe_connect_error
-from p2p.net.tls import client_context
+from p2p.net.tls import create_client_context
 from p2p.notify.records import Delivery
 
 TIMEOUT_S = 10.0
@@ -27,7 +27,7 @@ class Webhook:
         delivered = False
         try:
             # aiohttp's default context would never see renewed CA certificates
-            tls = await asyncio.to_thread(client_context) if self._url.lower().startswith("https") else True
+            tls = await asyncio.to_thread(create_client_context) if self._url.lower().startswith("https") else True
             async with (
                 aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=TIMEOUT_S)) as session,
                 session.post(self._url, json=payload, allow_redirects=False, ssl=tls) as response,

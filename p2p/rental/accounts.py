@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 
 from managers.rental.provider import Provider
-from p2p.net.credentials import Token
+from p2p.net.credentials import SecretToken
 from p2p.rental import runpod, vast
 from p2p.rental.provider_calls import ProviderCalls
 
@@ -12,7 +12,9 @@ URLS: Mapping[str, str] = {vast.NAME: vast.URL, runpod.NAME: runpod.URL}
 
 
 @asynccontextmanager
-async def open_account(provider: str, key: Token, clock: Callable[[], float], url: str = "") -> AsyncIterator[Provider]:
+async def open_account(
+    provider: str, key: SecretToken, clock: Callable[[], float], url: str = ""
+) -> AsyncIterator[Provider]:
     """An account with one of the providers in URLS, until the block ends.
 
     `clock`: unix seconds. `url`: another address of its API, for tests.

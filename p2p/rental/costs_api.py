@@ -15,7 +15,7 @@ from pydantic import ValidationError
 
 from managers.rental.costs import BudgetRequest, CostReport
 from p2p.api.elsewhere import PeerQueries
-from p2p.net.errors import RequestError, body_of
+from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 from p2p.rental.renting import Renting
 from p2p.rental.traffic_poller import read_own_counters
@@ -35,7 +35,7 @@ def costs_handlers(renting: Renting, elsewhere: PeerQueries) -> Handlers:
         return json_response(renting.costs())
 
     async def order(request: web.Request) -> web.Response:
-        budget, other = await body_of(request, BudgetRequest), renting.other
+        budget, other = await parse_request_body(request, BudgetRequest), renting.other
         if other is not None:
             raise RequestError(
                 f"{other} rents the machines for this cluster: send the request there",

@@ -21,7 +21,7 @@ from managers.rental.traffic import FREE, GB, TrafficPrice
 from managers.runtime.steady_clock import SteadyClock
 from managers.state.record import StateRecord
 from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S
-from p2p.net.credentials import Token
+from p2p.net.credentials import SecretToken
 from p2p.rental import runpod, vast
 from p2p.rental.accounts import open_account
 from p2p.rental.renter import fetch_choices
@@ -63,7 +63,7 @@ class Forecast(StateRecord):
 
 
 async def fetch_forecast(
-    settings: RentalSettings, games: int, keys: Mapping[str, Token], costs: CostReport
+    settings: RentalSettings, games: int, keys: Mapping[str, SecretToken], costs: CostReport
 ) -> Forecast:
     """The forecast at current offers; an entry whose offers cannot be read counts at its maximum price."""
     choices, notes, urls = list[MatchedOffer](), list[str](), settings.provider_urls

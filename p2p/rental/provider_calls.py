@@ -25,8 +25,8 @@ from pydantic import BaseModel, ValidationError
 
 from managers.rental.provider import OrderRefusedError, ProviderError
 from managers.state.line import one_line
-from p2p.net.credentials import Token
-from p2p.net.http_client import HttpClient, bounded
+from p2p.net.credentials import SecretToken
+from p2p.net.http_client import HttpClient, iter_body_chunks
 from p2p.net.node_errors import describe_connect_error
 
 RESPONSE_BYTES_MAX = 8 << 20
@@ -93,7 +93,7 @@ class ProviderCalls:
         self,
         provider: str,
         url: str,
-        key: Token,
+        key: SecretToken,
         *,
         monotonic: Callable[[], float] = time.monotonic,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
@@ -182,7 +182,7 @@ class ProviderCalls:
             async with await self._http.send(
                 endpoint.method, self._address, target, content, limits=limits, headers=headers, signing=_once()
             ) as response:
-                parts = [part async for part in bounded(response, RESPONSE_BYTES_MAX)]
+                parts = [part async for part in iter_body_chunks(response, RESPONSE_BYTES_MAX)]
                 found = b"".join(parts).replace(secret.encode(), b"(key)")
                 logger.debug("%s: status %d", what, response.status)
                 return Reply(response.status, found, _break_s(response.headers))

@@ -32,7 +32,7 @@ from managers.state.cluster_role import ExclusiveRole
 from managers.state.members import RENTER, RoleLease
 from p2p.consensus.following import NodeRequester
 from p2p.membership.member_orders import MemberAdmin
-from p2p.net.credentials import Token
+from p2p.net.credentials import SecretToken
 from p2p.net.node_calls import CallError
 from p2p.rental.accounts import URLS, open_account
 from p2p.rental.ledger_file import BYTES_MAX, LedgerFile
@@ -67,7 +67,7 @@ class Renting:
         self,
         node: LocalNode,
         orders: MemberAdmin,
-        keys: Mapping[str, Token],
+        keys: Mapping[str, SecretToken],
         calls: NodeRequester,
         withdrawn: Container[str] = (),
     ) -> None:

@@ -11,7 +11,7 @@ from managers.rental.ledger import Ledger
 from managers.rental.life_cycle import RenterRoleGrant, take_over_ledger
 from managers.rental.provider import MachineOrder
 from managers.runtime.steady_clock import SteadyClock
-from p2p.net.credentials import Token
+from p2p.net.credentials import SecretToken
 from p2p.rental.accounts import open_account
 from p2p.rental.ledger_file import LedgerFile
 from p2p.rental.renter import Renter
@@ -56,7 +56,7 @@ async def give_plan(file: LedgerFile, plan: RentalPlan) -> None:
 
 
 async def end_all(
-    file: LedgerFile, settings: RentalSettings, keys: Mapping[str, Token], show: Callable[[Ledger], None]
+    file: LedgerFile, settings: RentalSettings, keys: Mapping[str, SecretToken], show: Callable[[Ledger], None]
 ) -> None:
     """Return when no machine is left. RingriftError if this folder does not say which belong to its cluster."""
     ledger, clock = await file.read(), SteadyClock()

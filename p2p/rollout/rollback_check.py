@@ -16,7 +16,7 @@ from managers.log.log_recovery import read_log_folder
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.node_store import NodeStore
 from p2p.membership.resting import SCHEMA_FACT
-from p2p.net.node_client import fetch
+from p2p.net.node_client import fetch_blocking
 from ringrift_core.errors import RingriftError
 from ringrift_core.storage import exists
 
@@ -28,7 +28,7 @@ QUERY_S = 60.0
 def read_needed_schema(root: Path) -> int:
     """The state schema of the node in a folder, running or stopped; changes nothing."""
     with suppress(RingriftError):
-        return int(json.loads(fetch(root, "GET", "/status")).get("schema_version", 1))
+        return int(json.loads(fetch_blocking(root, "GET", "/status")).get("schema_version", 1))
     folder = NodeFolder(root)
     logs = (read_log_folder(DiskFolder(path)) for path in (folder.log, folder.group) if exists(path))
     return max([_read_last_schema(folder), *(log.tail.content.version for log in logs if log is not None)])

@@ -7,10 +7,10 @@ from pathlib import Path
 from config.environment import ConfigError
 from managers.runtime.condition import Condition
 from p2p.net.credentials import Credentials, load_cluster_tokens
-from p2p.net.expiry import certificate_conditions
-from p2p.net.reloader import Reloader
-from p2p.net.tls import server_context
-from p2p.net.tls_files import TlsFiles
+from p2p.net.expiry import check_certificate_expiry
+from p2p.net.reloader import SecretReloader
+from p2p.net.tls import create_server_context
+from p2p.net.tls_files import ReloadingTlsContexts
 from p2p.serve.callers import Tokens
 from p2p.serve.door import ServeRequestGuard
 from p2p.serve.options import ServeOptions
@@ -20,10 +20,10 @@ class ServeAccess:
     """The constructor reads the files and raises ConfigError; `reloader` reads them again while it runs."""
 
     def __init__(self, options: ServeOptions, environment: Mapping[str, str]) -> None:
-        self.reloader = Reloader()
+        self.reloader = SecretReloader()
         self.credentials = Credentials()  # for the followed cluster
         uses_tls = options.tls is not None or any(url.scheme == "https" for url in options.nodes)
-        self._files = files = TlsFiles(self.reloader, options.tls, _load_server) if uses_tls else None
+        self._files = files = ReloadingTlsContexts(self.reloader, options.tls, _load_server) if uses_tls else None
         self.tls = files.server if files and options.tls else None
         self.trust = files.client if files else None
         path = options.cluster_token_file
@@ -33,7 +33,7 @@ class ServeAccess:
             self.credentials.replace(Credentials(cluster=next(iter(tokens), None)))
 
         if options.nodes:
-            self.reloader.watch("cluster token file", [] if path is None else [path], load)
+            self.reloader.watch_files("cluster token file", [] if path is None else [path], load)
 
     def watch_callers(self, path: Path, guard: ServeRequestGuard) -> None:
         """Admit the callers that a file lists, now and whenever it changes."""
@@ -41,17 +41,17 @@ class ServeAccess:
         def load() -> None:
             guard.tokens = Tokens(path)
 
-        self.reloader.watch("token file", [path], load)
+        self.reloader.watch_files("token file", [path], load)
 
     def conditions(self, now: float) -> Iterator[Condition]:
         """Files that cannot be reloaded, and certificates that expire."""
         yield from self.reloader.conditions()
         if self._files is not None:
-            yield from certificate_conditions(self._files.chain, now)
+            yield from check_certificate_expiry(self._files.chain, now)
 
 
 def _load_server(cert: Path, key: Path) -> ssl.SSLContext:
     try:
-        return server_context(cert, key)
+        return create_server_context(cert, key)
     except ConfigError as error:
         raise ConfigError(str(error).replace("node.tls_", "--tls-")) from error

@@ -9,10 +9,10 @@ from pathlib import Path
 
 from config.environment import ConfigError, strip_quotes
 from config.text_file import decode_text
-from p2p.net.credentials import CHARS_MAX, CHARS_MIN, is_token
+from p2p.net.credentials import CHARS_MAX, CHARS_MIN, is_well_formed_token
 from p2p.net.errors import RequestError
-from p2p.net.private_file import read_private
-from p2p.net.refusal_log import Bucket
+from p2p.net.private_file import read_private_file
+from p2p.net.refusal_log import RateLimitBucket
 from ringrift_core.errors import StorageError
 
 FILE_BYTES_MAX = 1 << 20
@@ -27,7 +27,7 @@ class Tokens:
     def __init__(self, path: Path) -> None:
         """Read a file with a name and a token on each line; ConfigError names the wrong line, but never a token."""
         try:
-            text = decode_text(read_private(path, FILE_BYTES_MAX), str(path))
+            text = decode_text(read_private_file(path, FILE_BYTES_MAX), str(path))
         except (StorageError, ValueError) as error:
             raise ConfigError(f"--tokens: {error}") from error
         if not text.strip():  # as while it is being rewritten
@@ -37,7 +37,7 @@ class Tokens:
             if not (content := line.partition("#")[0].strip()):
                 continue
             found = LINE.fullmatch(content)
-            if found is None or not is_token(token := strip_quotes(found[2])):
+            if found is None or not is_well_formed_token(token := strip_quotes(found[2])):
                 raise ConfigError(
                     f"{path}:{number}: expected a name, a space and a token of {CHARS_MIN} to {CHARS_MAX} letters, "
                     "digits and -._~+/="
@@ -58,7 +58,7 @@ class CallerLimits:
         self._open_max = open_max
         self._per_s = per_s
         self._open: Counter[str] = Counter()
-        self._buckets: OrderedDict[str, Bucket] = OrderedDict()  # the latest caller last
+        self._buckets: OrderedDict[str, RateLimitBucket] = OrderedDict()  # the latest caller last
 
     @contextmanager
     def admitted(self, caller: str, now: float) -> Iterator[None]:
@@ -67,7 +67,7 @@ class CallerLimits:
             raise _too_many(
                 f"you have reached the limit of {self._open_max} concurrent requests; wait for them to finish"
             )
-        if self._per_s is not None and not self._bucket(caller, self._per_s, now).take(now):
+        if self._per_s is not None and not self._bucket(caller, self._per_s, now).try_acquire(now):
             raise _too_many(f"rate limit exceeded: you may send {self._per_s:g} requests per second")
         self._open[caller] += 1
         try:
@@ -77,9 +77,9 @@ class CallerLimits:
             if not self._open[caller]:
                 del self._open[caller]
 
-    def _bucket(self, caller: str, per_s: float, now: float) -> Bucket:
+    def _bucket(self, caller: str, per_s: float, now: float) -> RateLimitBucket:
         burst = max(1.0, BURST_S * per_s)
-        bucket = self._buckets.setdefault(caller, Bucket(burst, per_s, burst, now))
+        bucket = self._buckets.setdefault(caller, RateLimitBucket(burst, per_s, burst, now))
         self._buckets.move_to_end(caller)
         if len(self._buckets) > CALLERS_MAX:
             self._buckets.popitem(last=False)

@@ -12,12 +12,12 @@ from aiohttp import web
 from config.networks import is_in_network
 from p2p.api.guard import BODY_S, CHALLENGE, NEEDS_TOKEN, NO_CREDENTIAL
 from p2p.api.routes import Route
-from p2p.net.connection_limits import admitted
-from p2p.net.credentials import bearer_of
+from p2p.net.connection_limits import mark_authenticated
+from p2p.net.credentials import parse_bearer_token
 from p2p.net.errors import CLIENT_GONE, CODES, Handler, RequestError, error_middleware
 from p2p.net.json_body import read_body
-from p2p.net.peer import is_loopback, peer_of, site_of
-from p2p.net.principals import EVERYBODY, always
+from p2p.net.peer import identify_peer, is_loopback, rate_limit_key
+from p2p.net.principals import EVERYBODY, always_valid
 from p2p.net.refusal import Refusal
 from p2p.net.refusal_log import RefusalLog
 from p2p.serve.callers import CallerLimits, Tokens
@@ -89,7 +89,7 @@ class ServeRequestGuard:
         with self._limits.admitted(self._caller(request), time.monotonic()):
             if route is not None:
                 await read_body(request, BODY_S, route.body_bytes_max)
-            admitted(request.transport, known=True, stands=always)
+            mark_authenticated(request.transport, known=True, is_valid=always_valid)
             return await handler(request)
 
     def _is_allowed(self, origin: str) -> bool:
@@ -97,7 +97,7 @@ class ServeRequestGuard:
 
     def _is_from_allowed_network(self, request: web.Request) -> bool:
         """A proxy inside the network must not admit everyone outside it. Without tokens, this machine is allowed."""
-        peer = peer_of(request.transport, request.headers)
+        peer = identify_peer(request.transport, request.headers)
         is_listed = any(is_in_network(peer.address, network) for network in self._networks)
         return not peer.proxied and (is_listed or (self.tokens is None and is_loopback(peer.address)))
 
@@ -112,12 +112,12 @@ class ServeRequestGuard:
                     403,
                     code="foreign_network",
                 )
-            return site_of(request.remote or "")
+            return rate_limit_key(request.remote or "")
         if header is None and self._is_from_allowed_network(request):
-            return site_of(request.remote or "")
+            return rate_limit_key(request.remote or "")
         if header is None:
             raise RequestError(NEEDS_TOKEN, 401, code=NO_CREDENTIAL)
-        name = self.tokens.name_of(bearer_of(header) or "")
+        name = self.tokens.name_of(parse_bearer_token(header) or "")
         if name is None:
             raise RequestError("invalid token: this server does not accept it", 401, code="wrong_token")
         request[CALLER] = name

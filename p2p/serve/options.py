@@ -12,7 +12,7 @@ from yarl import URL
 from config.addresses import split_list
 from config.environment import ConfigError, cache_dir, format_value
 from config.networks import parse_network
-from p2p.net.tls import is_loopback
+from p2p.net.tls import is_loopback_host
 
 ORIGIN = re.compile(r"\*|https?://[^/\s]+")
 WORKERS_USUAL_MAX = 8  # without --workers; the one process that speaks HTTP keeps about this many busy
@@ -40,7 +40,7 @@ class ServeOptions:
     def __post_init__(self) -> None:
         if self.public and self.networks:
             raise ConfigError("--public allows anyone, and --allow-network only some callers; use one of them")
-        if self.tokens is None and not self.public and not self.networks and not is_loopback(self.host):
+        if self.tokens is None and not self.public and not self.networks and not is_loopback_host(self.host):
             raise ConfigError(
                 f"other machines can reach {self.host}, and no tokens are set; use --tokens FILE, or --public to "
                 "allow anyone, or --allow-network for callers that cannot send a token"

@@ -9,7 +9,7 @@ from aiohttp import web
 
 from p2p.api.node_api import build_route_defs
 from p2p.api.server import MONITORING_LIMITS, bind_tcp_socket, describe_bind_error
-from p2p.net.connection_limits import Acceptor, limited_runner
+from p2p.net.connection_limits import ConnectionAcceptor, create_limited_runner
 from p2p.net.errors import error_middleware
 from p2p.net.json_answer import Handlers
 from p2p.net.refusal_log import RefusalLog
@@ -34,8 +34,8 @@ async def serve_probes(handlers: Handlers, host: str, port: int | None) -> Async
             else:
                 app, refusals = web.Application(middlewares=[error_middleware]), RefusalLog(time.monotonic)
                 app.add_routes(build_route_defs(handlers))
-                runner = limited_runner(app, MONITORING_LIMITS, refusals)
+                runner = create_limited_runner(app, MONITORING_LIMITS, refusals)
                 await runner.setup()
                 stack.push_async_callback(runner.cleanup)
-                await stack.enter_async_context(Acceptor(runner, listener, MONITORING_LIMITS, refusals, None))
+                await stack.enter_async_context(ConnectionAcceptor(runner, listener, MONITORING_LIMITS, refusals, None))
         yield

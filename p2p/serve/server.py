@@ -34,12 +34,12 @@ from p2p.api.probes import probe_handlers
 from p2p.api.request_metrics import METRICS_TYPE
 from p2p.api.routes import GAME_BYTES_MAX, MOVE_ROUTES, PROBE_ROUTES, get
 from p2p.api.server import bind_tcp_socket, describe_bind_error
-from p2p.net.connection_limits import Acceptor, limited_runner
+from p2p.net.connection_limits import ConnectionAcceptor, create_limited_runner
 from p2p.net.connection_places import ConnectionLimits
 from p2p.net.json_answer import json_response, raw_json_response
 from p2p.net.principals import EVERYBODY
 from p2p.net.refusal_log import RefusalLog
-from p2p.net.tls import is_loopback
+from p2p.net.tls import is_loopback_host
 from p2p.node.stop import handle_sighup
 from p2p.node.systemd import Systemd
 from p2p.notify.notifier import Sender, standalone_service
@@ -121,7 +121,10 @@ class MoveServer:
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[str]:
         """Serve until the block ends, and yield the URL; StorageError if the port or the workers cannot be used."""
-        async with self.access.reloader.running(), Supervisor([self._workers.service], np.random.default_rng()):
+        async with (
+            self.access.reloader.poll_in_background(),
+            Supervisor([self._workers.service], np.random.default_rng()),
+        ):
             while not self._workers.pids:
                 if self._workers.failures >= self._workers.count:
                     raise StorageError("the workers failed to start; see the errors above")
@@ -136,11 +139,11 @@ class MoveServer:
         listener, refusals = await self._listener(), RefusalLog(time.monotonic)
         most = min(2 * PENDING_MAX * self._workers.count, _most_files() - SPARE_FILES)
         limits = ConnectionLimits(total=most, per_site=min(most, 2 * self._options.open_max))
-        runner = limited_runner(self._app(), limits, refusals)
+        runner = create_limited_runner(self._app(), limits, refusals)
         await runner.setup()
         host, port = self._options.host, listener.getsockname()[1]
         try:
-            async with Acceptor(runner, listener, limits, refusals, self._tls):
+            async with ConnectionAcceptor(runner, listener, limits, refusals, self._tls):
                 yield f"http{'s' if self._tls else ''}://{f'[{host}]' if ':' in host else host}:{port}"
             self._guard.is_closing = True
             with suppress(TimeoutError):
@@ -243,14 +246,14 @@ async def serve(options: ServeOptions, environment: Mapping[str, str]) -> None:
     """Run a server until a signal stops it; ConfigError or StorageError if it cannot start."""
     server, task = MoveServer(options, environment), asyncio.current_task()
     assert task is not None, "this is a coroutine"
-    if options.tokens is not None and options.tls is None and not is_loopback(options.host):
+    if options.tokens is not None and options.tls is None and not is_loopback_host(options.host):
         logger.warning("tokens are sent in plain text; use --tls-cert and --tls-key, or a proxy with TLS")
     loop, stop = asyncio.get_running_loop(), asyncio.Event()
     systemd = Systemd(environment.get("NOTIFY_SOCKET", ""), environment.get("WATCHDOG_USEC", ""))
     for number in SIGNALS:
         loop.add_signal_handler(number, task.cancel)
     with (
-        handle_sighup(server.access.reloader.request, stop.set),
+        handle_sighup(server.access.reloader.request_reload, stop.set),
         suppress(asyncio.CancelledError),  # a signal before the server is ready
     ):
         async with serve_probes(server.probes, options.host, options.probe_port), server.serving() as url:

@@ -17,8 +17,8 @@ from managers.jobs.move_workers import ChampionFile
 from managers.runtime.node_folder import NodeFolder
 from p2p.net.credentials import CLUSTER_VARIABLE, Credentials
 from p2p.net.http_client import HttpClient
-from p2p.net.tls import client_context
-from p2p.net.unreached import what_happened
+from p2p.net.tls import create_client_context
+from p2p.net.unreached import describe_request_error
 from p2p.node.settings_sync import load_started
 from p2p.serve.champion_folder import read_champion
 from ringrift_core.errors import StorageError
@@ -78,7 +78,7 @@ class NodeSource:
         self.name = str(url)
         self._url = url
         self._credentials = credentials or Credentials()
-        self._tls = (trust or client_context()) if url.scheme == "https" else None
+        self._tls = (trust or create_client_context()) if url.scheme == "https" else None
 
     async def list_champions(self) -> Listing:
         """The champions in the node's state."""
@@ -114,7 +114,7 @@ class NodeSource:
                 )
         except (aiohttp.ClientError, OSError, ValueError) as error:
             waited_s = STALL_S if isinstance(error, aiohttp.ServerTimeoutError) else timeout_s
-            raise FollowError(f"it {what_happened(error, waited_s)}") from error
+            raise FollowError(f"it {describe_request_error(error, waited_s)}") from error
         if (status := response.status) in {401, 403}:
             raise FollowError(
                 f"it {'refused the token' if headers else 'requires a token'} (status {status})",

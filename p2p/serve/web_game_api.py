@@ -18,7 +18,7 @@ from p2p.net.connection_limits import expect_large_body
 from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers, raw_json_response
 from p2p.net.json_body import read_body
-from p2p.net.refusal_log import Bucket
+from p2p.net.refusal_log import RateLimitBucket
 from p2p.serve.metrics import ServeMetrics
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.serving.web_game import messages, responses
@@ -53,7 +53,7 @@ class WebGameApi:
         self._metrics = metrics
         self._clock = clock
         self._uploads_bytes = 0
-        self._warnings = Bucket(WARNINGS_BURST, WARNINGS_PER_S, WARNINGS_BURST, time.monotonic())
+        self._warnings = RateLimitBucket(WARNINGS_BURST, WARNINGS_PER_S, WARNINGS_BURST, time.monotonic())
         self.handlers: Handlers = {
             "POST /ai/move": self._move,
             "POST /ai/evaluate_position": self._evaluate_position,
@@ -74,7 +74,7 @@ class WebGameApi:
         except RulesError as error:
             result, detail = WebTaskResult(), str(error)
             self._metrics.count_null_move()
-            if self._warnings.take(time.monotonic()):
+            if self._warnings.try_acquire(time.monotonic()):
                 logger.warning("no move for game %r, so the game plays a random one: %r", body.game_state.id, detail)
         response = responses.build_move_response(body, result, champion and champion.player, time.monotonic() - start)
         return _respond(response | {"detail": detail})

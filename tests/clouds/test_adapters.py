@@ -22,7 +22,7 @@ from managers.rental.provider import (
     ProviderError,
 )
 from managers.rental.traffic import TrafficPrice
-from p2p.net.credentials import Token
+from p2p.net.credentials import SecretToken
 from p2p.rental import own_machine
 from p2p.rental.order import machine_order
 from p2p.rental.provider_calls import ProviderCalls
@@ -58,7 +58,10 @@ class Cloud:
     def use(self, work: Callable[[Provider], Awaitable[None]]) -> None:
         async def run() -> None:
             time = {"monotonic": lambda: self.now, "sleep": self.pass_time}
-            async with self.server, ProviderCalls(self.name, self.server.url, Token(KEY, "test"), **time) as calls:
+            async with (
+                self.server,
+                ProviderCalls(self.name, self.server.url, SecretToken(KEY, "test"), **time) as calls,
+            ):
                 await work(Vast(calls) if self.name == "vast" else Runpod(calls, lambda: self.now))
 
         asyncio.run(run())
@@ -194,7 +197,7 @@ def test_a_stopped_machine_still_costs_money(cloud: Cloud):
 
 def test_a_wrong_key_says_that_a_person_must_act(cloud: Cloud):
     async def work(_: Provider) -> None:
-        async with ProviderCalls(cloud.name, cloud.server.url, Token("another-key-0123456789", "test")) as calls:
+        async with ProviderCalls(cloud.name, cloud.server.url, SecretToken("another-key-0123456789", "test")) as calls:
             with pytest.raises(AccountBlockedError):
                 await (Vast(calls) if cloud.name == "vast" else Runpod(calls, lambda: cloud.now)).list_machines()
 

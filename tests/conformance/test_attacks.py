@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from p2p.net.envelope import HEADER
+from p2p.net.envelope import ENVELOPE_HEADER
 from p2p.net.principals import Principal
 from p2p.net.sessions import TTL_S
 from tests.guarded_node import (
@@ -178,8 +178,8 @@ ATTACKS: dict[str, tuple[Attack, int, str]] = {
     "worker key on an admin route": (sealed("POST", "/admin/halt", b"{}"), 403, "not_allowed"),
     "voter key on an admin route": (sealed("POST", "/admin/halt", sender=VOTER), 403, "not_allowed"),
     "worker key on a question of admins": (sealed("GET", "/admin/promote"), 403, "not_allowed"),
-    "no envelope in the header": (ask("GET", "/status", {HEADER: "e30"}), 400, "malformed_envelope"),
-    "long envelope": (ask("GET", "/status", {HEADER: "a" * 1025}), 400, "malformed_envelope"),
+    "no envelope in the header": (ask("GET", "/status", {ENVELOPE_HEADER: "e30"}), 400, "malformed_envelope"),
+    "long envelope": (ask("GET", "/status", {ENVELOPE_HEADER: "a" * 1025}), 400, "malformed_envelope"),
     # sessions
     "session from a foreign page": (with_session("GET", "/status", EVIL), 401, "foreign_page"),
     "session from a cross-site stream": (with_session("GET", "/status", CROSS), 401, "foreign_page"),

@@ -16,7 +16,7 @@ from time import monotonic
 import pytest
 
 from managers.rental.provider import MachineOrder, OfferSearch
-from p2p.net.credentials import Token
+from p2p.net.credentials import SecretToken
 from p2p.rental import own_machine
 from p2p.rental.accounts import open_account
 from p2p.rental.order import machine_order
@@ -104,7 +104,7 @@ def use(provider: str, folder: Path, order: MachineOrder, work: Callable[[Contai
         async with SERVERS[provider](market, monotonic) as server:
             more = {"PIP_NO_INDEX": "1", "TORCH_BUILD": "cuda", own_machine.URL: server.url}
             sent = replace(order, environment={**order.environment, **more})
-            async with open_account(provider, Token(KEY, "test"), monotonic, server.url) as account:
+            async with open_account(provider, SecretToken(KEY, "test"), monotonic, server.url) as account:
                 machine_id = await account.rent((await account.search_offers(OfferSearch()))[0], sent)
             container = Container(folder / "machine", provider, machine_id, market.existing()[0].order, PATH)
             try:

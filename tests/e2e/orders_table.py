@@ -18,7 +18,7 @@ from pathlib import Path
 from time import sleep
 
 from managers.runtime.node_folder import NodeFolder
-from p2p.net.node_socket import read_record
+from p2p.net.node_socket import read_socket_record
 from tests.mesh_cluster import Cluster, agreed
 from tests.unit.registry.nets import saved_net
 
@@ -100,7 +100,7 @@ class Follower:
     def curls(self, way: str, method: str, path: str, body: str = "") -> tuple[int, str]:
         """The same of `curl`."""
         line = ["curl", "-sS", "-X", method, *(("-d", body) if body else ())]
-        record = read_record(self.folder)
+        record = read_socket_record(self.folder)
         if way == SOCKET and record is not None:
             return self._run(way, [*line, "--unix-socket", record.socket, f"http://localhost{path}"])
         shown = ("-H", f"Authorization: Bearer {TOKENS['RINGRIFT_ADMIN_TOKEN']}") if way == TOKEN else ()

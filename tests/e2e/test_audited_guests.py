@@ -12,7 +12,7 @@ from managers.state.tasks import SelfplayTask
 from p2p.exchange.audits import guest_shards
 from p2p.exchange.exchange import PeerFileExchange
 from p2p.exchange.shard_reader import ShardReaderProcess
-from p2p.net.node_calls import CallRefused
+from p2p.net.node_calls import CallRefusedError
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.names import UNIFORM_DIGEST
 from ringrift_core.search.evaluator import UniformEvaluator
@@ -248,7 +248,7 @@ def test_a_leader_of_an_earlier_release_is_asked_for_its_policy_once(tmp_path):
 def test_a_guest_cannot_order_audits(tmp_path):
     async def test(world: World) -> None:
         body = AuditRequest(guest=A, after=0).model_dump_json().encode()
-        with pytest.raises(CallRefused, match="403"):
+        with pytest.raises(CallRefusedError, match="403"):
             await world[A].exchange.calls.request(OWNER, "POST", "/cluster/audits", body, timeout_s=10, bytes_max=1000)
 
     run(tmp_path, test, (OWNER, A))

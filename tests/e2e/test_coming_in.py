@@ -23,7 +23,7 @@ from p2p.membership.bootstrap import BootstrapResult, BootstrapRole
 from p2p.membership.kept import load_own_addresses
 from p2p.membership.peer_calls import KeyProofClient
 from p2p.membership.reach import DialBackService
-from p2p.net.credentials import Credentials, Token
+from p2p.net.credentials import Credentials, SecretToken
 from p2p.node.cluster_link import wall
 from p2p.node.joining import Arrival, come_in
 from tests.admitting import admission_of
@@ -36,9 +36,9 @@ SOON_S = 30.0
 
 
 def access(token: str | None = TOKEN) -> ListenerSecurity:
-    cluster = None if token is None else Token(token, "a test")
+    cluster = None if token is None else SecretToken(token, "a test")
     return ListenerSecurity(
-        Credentials(Token("admin-token-of-a-test", "a test"), cluster), None, frozenset({"localhost"}), None
+        Credentials(SecretToken("admin-token-of-a-test", "a test"), cluster), None, frozenset({"localhost"}), None
     )
 
 

@@ -9,7 +9,7 @@ from time import monotonic, sleep
 
 import psutil
 
-from p2p.net.node_socket import living_pid
+from p2p.net.node_socket import find_running_pid
 
 GUARD = """
 import asyncio, os, sys
@@ -24,7 +24,7 @@ BACK_S = 120.0
 def next_pid(folder: Path, before: int | None) -> int:
     """The process of the node in a folder, once it is another one than before."""
     until = monotonic() + BACK_S
-    while (pid := living_pid(folder)) in {None, before}:
+    while (pid := find_running_pid(folder)) in {None, before}:
         assert monotonic() < until, f"no node but {before} runs"
         sleep(0.1)
     assert pid is not None

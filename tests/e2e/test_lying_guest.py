@@ -29,12 +29,12 @@ from p2p.api.node_api import build_node_app
 from p2p.api.request_metrics import RequestMetrics
 from p2p.membership.invitation import redeem_join_token
 from p2p.net.credentials import Credentials
-from p2p.net.envelope import Verifier
+from p2p.net.envelope import RequestVerifier
 from p2p.net.member_keys import MemberKeys
-from p2p.net.node_calls import Caller, CallRefused, NodeCalls
-from p2p.net.node_key import node_key
+from p2p.net.node_calls import CallerIdentity, CallRefusedError, SignedClient
+from p2p.net.node_key import load_or_create_key
 from p2p.net.refusal_log import RefusalLog
-from p2p.net.sessions import Sessions
+from p2p.net.sessions import BrowserSessions
 from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletOpponent, GauntletSettings
 from ringrift_core.evaluation.stored_match import MatchAgent
 from ringrift_core.evaluation.thresholds import OpponentRole
@@ -75,7 +75,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 class Liar:
     """A member that sends what a node would send."""
 
-    def __init__(self, cluster: Cluster, name: str, folder: Path, calls: NodeCalls) -> None:
+    def __init__(self, cluster: Cluster, name: str, folder: Path, calls: SignedClient) -> None:
         self.cluster = cluster
         self.name = name
         self.folder = NodeFolder(folder)
@@ -130,27 +130,27 @@ async def joined(cluster: Cluster, folder: Path) -> AsyncIterator[Liar]:
     token = re.search(r"rr1[.]\S+", printed)
     assert token is not None, printed
     name = await asyncio.to_thread(redeem_join_token, folder, token[0])
-    key, status = node_key(folder), cluster.request("own")
+    key, status = load_or_create_key(folder), cluster.request("own")
     own = next(it for it in cluster.request("own", "GET", "/nodes")["nodes"] if it["node_id"] == "own")
     known = Commanded()
     known.do(Join(node="own", session=1, cores=1, public_key=own["public_key"]))
     gate = AuthContext(
         credentials=Credentials(None, None),
-        sessions=Sessions(),
+        sessions=BrowserSessions(),
         refusals=RefusalLog(time.monotonic),
         names=frozenset({name}),
         wall=time.time,
         monotonic=time.monotonic,
-        verifier=Verifier(status["cluster_id"], name, MemberKeys(lambda: known.state, name), since=0.0),
+        verifier=RequestVerifier(status["cluster_id"], name, MemberKeys(lambda: known.state, name), since=0.0),
         epoch=lambda: 0,
     )
-    caller = Caller(name, lambda: status["cluster_id"], key, lambda: status["epoch"], time.time)
+    caller = CallerIdentity(name, lambda: status["cluster_id"], key, lambda: status["epoch"], time.time)
     trials: Any = None
     handlers = {**Holder(folder).handlers(), **reachability_handlers(key, trials)}
     server = TestServer(build_node_app(handlers, gate, RequestMetrics({})))
     async with (
         server,
-        NodeCalls(caller, lambda _: (f"127.0.0.1:{cluster.ports['own']}",), CircuitBreaker()) as calls,
+        SignedClient(caller, lambda _: (f"127.0.0.1:{cluster.ports['own']}",), CircuitBreaker()) as calls,
     ):
         liar = Liar(cluster, name, folder, calls)
         address = f"127.0.0.1:{server.port}"
@@ -162,7 +162,7 @@ async def joined(cluster: Cluster, folder: Path) -> AsyncIterator[Liar]:
 async def the_story(cluster: Cluster, folder: Path) -> None:
     async with joined(cluster, folder) as liar:
         count = DataCount(games=10**8, rows=10**10, evaluations=1, newest_at=time.time())
-        with pytest.raises(CallRefused, match="403"):
+        with pytest.raises(CallRefusedError, match="403"):
             await liar.say(ReportDataCount(node=liar.name, game=GAME, count=count))
         training = await liar.job("training")
         net = saved_net(folder, 1)

@@ -13,7 +13,7 @@ import pytest
 from config.environment import ensure_temporary_folder
 from config.hosts_file import SshHost
 from p2p.doctor.machine_probe import probe_disk
-from p2p.net.node_key import node_key
+from p2p.net.node_key import load_or_create_key
 from p2p.net.node_socket import make_socket_path
 from p2p.rollout.remote import RemoteError, run_as_root
 from ringrift_core.errors import StorageError
@@ -46,7 +46,7 @@ def test_a_disk_without_permissions_cannot_hold_a_node(tmp_path: Path, monkeypat
     monkeypatch.setattr(os, "mkdir", lambda path, _mode=0: mkdir(path, 0o755))
     try:
         with pytest.raises(StorageError, match=r"cannot store node data; choose another --data-dir"):
-            node_key(tmp_path)
+            load_or_create_key(tmp_path)
         assert "cannot store node data" in probe_disk(tmp_path, 0).write_trouble
     finally:
         os.umask(umask)

@@ -11,7 +11,7 @@ from managers.state.commands import Cancel, Release, TakeRole
 from managers.state.jobs import Job
 from p2p.api.run_copies_api import run_replica_handlers
 from p2p.exchange.refs import RunCopyRef
-from p2p.net.node_calls import CallRefused
+from p2p.net.node_calls import CallRefusedError
 from ringrift_core.blob import BlobRef
 from ringrift_core.storage import make_folder
 from ringrift_core.training.run_copy import RunCopy, pack_run, read_run_copy
@@ -145,17 +145,17 @@ def test_only_the_node_of_a_training_may_store_a_copy_and_only_of_that_training(
             )
 
         for sender, job in (("n3", name), ("n1", "training-99")):
-            with pytest.raises(CallRefused, match="is not a training job assigned to"):
+            with pytest.raises(CallRefusedError, match="is not a training job assigned to"):
                 await offered(sender, job, ref)
         other = tmp_path / "other"
         pack_run(begun, other, RunCopy(job="training-99", game=GAME, step=5))
         store, catalogue = world["n1"].exchange.runs.store, world["n1"].exchange.catalogue
         lie = RunCopyRef(sha256="5" * 64, size_bytes=5, step=5)
-        with pytest.raises(CallRefused, match="cannot be fetched"):
+        with pytest.raises(CallRefusedError, match="cannot be fetched"):
             await offered("n1", name, lie)
         blob = BlobRef.of(other.read_bytes())
         catalogue.serve_unlisted(blob.sha256, other)
-        with pytest.raises(CallRefused, match="does not belong to"):
+        with pytest.raises(CallRefusedError, match="does not belong to"):
             await offered("n1", name, RunCopyRef(sha256=blob.sha256, size_bytes=blob.size_bytes, step=5))
         assert store.path(ref.sha256).exists()
         assert copies(world) == {"n1": 1}

@@ -20,7 +20,7 @@ from p2p.api.run_helper_api import ddp_group_handlers, run_helper_handlers
 from p2p.exchange import helper_team
 from p2p.exchange.exchange import PeerFileExchange
 from p2p.exchange.round_transfer import WeightsRef
-from p2p.net.node_calls import CallRefused
+from p2p.net.node_calls import CallRefusedError
 from ringrift_core.training.round_files import CHANGE, CLOSED, START, ClosedRound, RoundHeader
 from tests.commanded import training
 from tests.exchange_files import fresh, intake_of
@@ -215,7 +215,7 @@ def test_nodes_that_recruit_by_calls_are_declined(team):
 
     async def test():
         assert json.loads(await call("team", alone_s=500.0)) == {"machines": 1, "nodes": []}
-        with pytest.raises(CallRefused, match="cannot help"):
+        with pytest.raises(CallRefusedError, match="cannot help"):
             await call("helpers", fence=team.job.fence, size="nano", machines=2)
 
     asyncio.run(team.run(test))

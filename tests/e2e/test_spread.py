@@ -16,7 +16,7 @@ from p2p.exchange.send_speed import UploadSpeedMeter
 from p2p.exchange.spread_download import STARVED_S
 from p2p.exchange.spread_plans import RelayChainPlanner
 from p2p.net.errors import Handler
-from p2p.net.node_calls import NodeCalls
+from p2p.net.node_calls import SignedClient
 from ringrift_core.blob import CHUNK_BYTES
 from tests.exchange_files import GAME, SOON, Holder, content_of, intake_of, lying
 from tests.mesh_nodes import Mesh
@@ -41,7 +41,7 @@ class Swarm:
     async def start(self, stack: AsyncExitStack, name: str, blob: Handler | None = None) -> None:
         """Let a node answer and fetch; `blob` answers in its place when it is asked for chunks."""
         holder = self.holders[name]
-        calls: NodeCalls = await stack.enter_async_context(self.mesh.calls(name))
+        calls: SignedClient = await stack.enter_async_context(self.mesh.calls(name))
         plans = RelayChainPlanner(name, calls, lambda: self.mesh.state, UploadSpeedMeter())
         fetcher = FileFetcher(calls, holder.catalogue, intake_of(holder.folder), SOON, plans)
         holder.arriving = fetcher.incoming

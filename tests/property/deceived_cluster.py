@@ -52,7 +52,7 @@ from p2p.membership.event_seal import EventSigner
 from p2p.membership.event_spread import EventBroadcaster
 from p2p.membership.heartbeat import Clocks
 from p2p.net.errors import RequestError
-from p2p.net.node_calls import Unreachable
+from p2p.net.node_calls import UnreachableError
 from ringrift_core.errors import RulesError, StorageError
 from tests.lone_node import StandIn
 from tests.mesh_nodes import CLUSTER, key_of
@@ -118,7 +118,7 @@ class Unheard:
     """Calls to members that answer nothing."""
 
     async def request(self, node: str, *_request: object, **_limits: object) -> bytes:
-        raise Unreachable(node, "it is down")
+        raise UnreachableError(node, "it is down")
 
 
 class Request(dict[Any, Any]):

@@ -10,19 +10,19 @@ from contextlib import suppress
 
 from p2p.api.forms import LoginRequest
 from p2p.api.routes import find_route, is_allowed
-from p2p.net.credentials import bearer_of
-from p2p.net.envelope import Address, Call, Verifier, open_header, seal
+from p2p.net.credentials import parse_bearer_token
+from p2p.net.envelope import Recipient, RequestVerifier, SignedRequestParts, parse_envelope_header, sign_request
 from p2p.net.errors import RequestError
-from p2p.net.json_body import DEPTH_MAX, check_json, too_deep
+from p2p.net.json_body import DEPTH_MAX, check_json, is_nested_too_deep
 from p2p.net.node_key import decode_key, encode_key
-from p2p.net.origin import HOST, PageOrigin, host_of, page_of
-from p2p.net.peer import is_loopback, site_of
+from p2p.net.origin import HOST, PageOrigin, classify_page_origin, parse_host_header
+from p2p.net.peer import is_loopback, rate_limit_key
 from p2p.net.principals import Principal
 from p2p.net.refusal import Refusal
-from p2p.net.sessions import Sessions
+from p2p.net.sessions import BrowserSessions
 from tests.guarded_node import CLUSTER, NODE, WALL, WORKER, Members, key_of
 
-CALL = Call.of("GET", "/status", b"")
+CALL = SignedRequestParts.of("GET", "/status", b"")
 PIECES = (
     b"{", b"}", b"[", b"]", b'"', b"\\", b":", b",", b"null", b"1e999", b"-", b"\xff", b"\x00", b"Bearer ", b"http://",
     b"localhost", b"127.0.0.1", b"[::1]", b"%2f", b"..", b"/", b"/admin/halt", b"?", b"#", b"=", b"@", b"\r\n",
@@ -33,7 +33,7 @@ PIECES = (
 
 def good_ones() -> list[bytes]:
     """Inputs that are right, for others to be made of."""
-    header = seal(CALL, WORKER, Address(NODE, CLUSTER, 5), key_of(WORKER), now=WALL, nonce=bytes(12))
+    header = sign_request(CALL, WORKER, Recipient(NODE, CLUSTER, 5), key_of(WORKER), now=WALL, nonce=bytes(12))
     texts = (header, "Bearer a-token-of-24-characters", '{"token": "a-token-of-24-characters"}', "localhost:8770")
     return [text.encode() for text in texts] + [encode_key(bytes(32))]
 
@@ -46,25 +46,25 @@ def decode_all(content: bytes) -> None:
     assert not is_allowed("POST", text, Principal.ANYBODY) or text == "/session"
     route = find_route("GET", text)
     assert route is None or text.isascii()
-    assert Sessions().grant_of(text, 0.0) is None
+    assert BrowserSessions().authenticate(text, 0.0) is None
     assert is_loopback(text) in {True, False}
-    assert site_of(text) is not None
+    assert rate_limit_key(text) is not None
     with suppress(ValueError):
         decode_key(content)
 
 
 def decode_headers(text: str) -> None:
     """As they stand in a request."""
-    found = Verifier(CLUSTER, NODE, Members(), since=0.0).check(CALL, text, now=WALL, epoch=5)
-    envelope = open_header(text)
+    found = RequestVerifier(CLUSTER, NODE, Members(), since=0.0).check(CALL, text, now=WALL, epoch=5)
+    envelope = parse_envelope_header(text)
     assert isinstance(found, Refusal) or (envelope is not None and envelope.sender == WORKER)
-    token = bearer_of(text)
+    token = parse_bearer_token(text)
     assert token is None or (token.isascii() and token in text)
-    host = host_of((text,), "http")
+    host = parse_host_header((text,), "http")
     assert (host is None) == (HOST.fullmatch(text) is None)
     if host is not None:
-        assert page_of((f"http://{text}",), ("same-origin",), host, "http") is PageOrigin.OWN
-        assert page_of((text,), (), host, "http") is PageOrigin.FOREIGN
+        assert classify_page_origin((f"http://{text}",), ("same-origin",), host, "http") is PageOrigin.OWN
+        assert classify_page_origin((text,), (), host, "http") is PageOrigin.FOREIGN
 
 
 def decode_body(content: bytes) -> None:
@@ -75,7 +75,7 @@ def decode_body(content: bytes) -> None:
         return
     if content:
         assert depth_of(json.loads(content)) <= DEPTH_MAX
-        assert not too_deep(content, DEPTH_MAX)
+        assert not is_nested_too_deep(content, DEPTH_MAX)
     with suppress(ValueError):
         form = LoginRequest.model_validate(json.loads(content or b"{}"))
         assert form.token not in repr(form) or len(form.token) < 16

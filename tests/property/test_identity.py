@@ -6,8 +6,17 @@ from dataclasses import fields, replace
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from p2p.net.envelope import Address, Call, MemberIdentity, NonceLimits, Sender, Verifier, open_header, seal
-from p2p.net.json_body import too_deep
+from p2p.net.envelope import (
+    MemberIdentity,
+    NonceLimits,
+    Recipient,
+    RequestVerifier,
+    SignedRequestParts,
+    VerifiedSender,
+    parse_envelope_header,
+    sign_request,
+)
+from p2p.net.json_body import is_nested_too_deep
 from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url
 from p2p.net.principals import Principal
 from tests.property import SCALE
@@ -16,7 +25,7 @@ from tests.property.hostile_bytes import decode_all, depth_of, soak
 KEYS = {name: NodeKey(name.encode().ljust(32)) for name in ("a", "b", "c")}
 NOW = 1_700_000_000.0
 NAMES = st.text("abcXYZ019", min_size=1, max_size=8)
-CALLS = st.builds(Call.of, st.sampled_from(["GET", "POST"]), st.text(max_size=30), st.binary(max_size=30))
+CALLS = st.builds(SignedRequestParts.of, st.sampled_from(["GET", "POST"]), st.text(max_size=30), st.binary(max_size=30))
 
 
 class Keys:
@@ -32,16 +41,16 @@ class AllOneKey:
 @given(CALLS, NAMES, NAMES, st.integers(0, 1 << 40), st.binary(min_size=12, max_size=12), st.data())
 @settings(max_examples=150 * SCALE, deadline=None)
 def test_any_change_of_any_signed_field_is_refused(call, audience, cluster, epoch, nonce, data):
-    header = seal(call, "a", Address(audience, cluster, epoch), KEYS["a"], now=NOW, nonce=nonce)
+    header = sign_request(call, "a", Recipient(audience, cluster, epoch), KEYS["a"], now=NOW, nonce=nonce)
 
-    def found(call: Call, header: str) -> object:
-        return Verifier(cluster, audience, AllOneKey(), since=0).check(call, header, now=NOW, epoch=0)
+    def found(call: SignedRequestParts, header: str) -> object:
+        return RequestVerifier(cluster, audience, AllOneKey(), since=0).check(call, header, now=NOW, epoch=0)
 
-    assert found(call, header) == Sender("a", Principal.VOTER)
-    name = data.draw(st.sampled_from([it.name for it in fields(Call)]))
+    assert found(call, header) == VerifiedSender("a", Principal.VOTER)
+    name = data.draw(st.sampled_from([it.name for it in fields(SignedRequestParts)]))
     other = data.draw(CALLS)
     if getattr(other, name) != getattr(call, name):
-        assert not isinstance(found(replace(call, **{name: getattr(other, name)}), header), Sender)
+        assert not isinstance(found(replace(call, **{name: getattr(other, name)}), header), VerifiedSender)
     content = json.loads(decode_base64url(header))
     field = data.draw(st.sampled_from(sorted(content)))
     change: object = data.draw(st.integers(0, 1 << 40) if field == "epoch" else NAMES)
@@ -52,19 +61,21 @@ def test_any_change_of_any_signed_field_is_refused(call, audience, cluster, epoc
         change = f"{data.draw(st.floats(NOW - 50, NOW + 50)):.6f}"
     if change != content[field]:
         changed = encode_base64url(json.dumps(content | {field: change}).encode())
-        assert open_header(changed) is not None
-        assert not isinstance(found(call, changed), Sender)
+        assert parse_envelope_header(changed) is not None
+        assert not isinstance(found(call, changed), VerifiedSender)
 
 
 @given(CALLS, st.integers(0, 5000), st.integers(0, 255))
 @settings(max_examples=150 * SCALE, deadline=None)
 def test_any_other_byte_in_the_header_is_refused(call, place, byte):
-    header = seal(call, "a", Address("here", "c", 1), KEYS["a"], now=NOW, nonce=bytes(12)).encode()
+    header = sign_request(call, "a", Recipient("here", "c", 1), KEYS["a"], now=NOW, nonce=bytes(12)).encode()
     place %= len(header)
     other = header[:place] + bytes([byte]) + header[place + 1 :]
     if other != header:
-        found = Verifier("c", "here", AllOneKey(), since=0).check(call, other.decode("latin-1"), now=NOW, epoch=0)
-        assert not isinstance(found, Sender)
+        found = RequestVerifier("c", "here", AllOneKey(), since=0).check(
+            call, other.decode("latin-1"), now=NOW, epoch=0
+        )
+        assert not isinstance(found, VerifiedSender)
 
 
 STEPS = st.lists(
@@ -82,8 +93,8 @@ STEPS = st.lists(
 @given(STEPS)
 @settings(max_examples=150 * SCALE, deadline=None)
 def test_nothing_is_taken_twice_however_the_clock_jumps(steps):
-    one = Verifier("c", "here", Keys(), since=NOW - 1, limits=NonceLimits(senders=2, each=3))
-    call, now = Call.of("GET", "/", b""), NOW
+    one = RequestVerifier("c", "here", Keys(), since=NOW - 1, limits=NonceLimits(senders=2, each=3))
+    call, now = SignedRequestParts.of("GET", "/", b""), NOW
     sent: list[str] = []
     taken: set[str] = set()
     for number, (sender, nonce, step, skew, again) in enumerate(steps):
@@ -91,11 +102,11 @@ def test_nothing_is_taken_twice_however_the_clock_jumps(steps):
         if again and sent:
             header = sent[nonce * number % len(sent)]
         else:
-            address = Address("here", "c", 1)
+            address = Recipient("here", "c", 1)
             unique = bytes(10) + bytes([nonce, 0])
-            header = seal(call, sender, address, KEYS[sender], now=max(0, now + skew), nonce=unique)
+            header = sign_request(call, sender, address, KEYS[sender], now=max(0, now + skew), nonce=unique)
         sent.append(header)
-        if isinstance(one.check(call, header, now=now, epoch=1), Sender):
+        if isinstance(one.check(call, header, now=now, epoch=1), VerifiedSender):
             assert header not in taken
             taken.add(header)
 
@@ -121,12 +132,12 @@ VALUES = st.recursive(
 @settings(max_examples=200 * SCALE, deadline=None)
 def test_depth_is_counted_as_it_is(value, limit: int, ascii_only: bool):
     content = json.dumps(value, ensure_ascii=ascii_only).encode()
-    assert too_deep(content, limit) == (depth_of(value) > limit)
+    assert is_nested_too_deep(content, limit) == (depth_of(value) > limit)
 
 
 def test_depth_is_counted_in_one_pass_over_hostile_texts():
     """Quadratic work on these would take minutes."""
     for content in (b'"' * (1 << 16), b'\\"' * (1 << 15), b'"' + b'\\"' * (1 << 15) + b"\\", b"[]" * (1 << 15)):
-        assert not too_deep(content, 32)
-    assert too_deep(b"[" * (1 << 16), 32)
-    assert not too_deep(b'"' + b"[" * 1000, 32)
+        assert not is_nested_too_deep(content, 32)
+    assert is_nested_too_deep(b"[" * (1 << 16), 32)
+    assert not is_nested_too_deep(b'"' + b"[" * 1000, 32)

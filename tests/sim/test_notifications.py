@@ -14,7 +14,7 @@ from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutyStatus
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER, Member, NodeOrigin, RoleLease
-from p2p.net.node_calls import CallRefused, Unreachable
+from p2p.net.node_calls import CallRefusedError, UnreachableError
 from p2p.node.cluster_sender import ClusterSender
 from p2p.notify.notifier import Notifier, Sender, standalone_service
 from p2p.notify.records import Delivery, NotificationLogs
@@ -112,9 +112,9 @@ class World:
     async def request(self, peer, _method, _path, body, **_limits):
         self.calls += 1
         if peer in self.old_release:
-            raise CallRefused(peer, 404, "not_found", "no such path", {})
+            raise CallRefusedError(peer, 404, "not_found", "no such path", {})
         if peer in self.down or peer not in self.nodes:
-            raise Unreachable(peer, "no connection")
+            raise UnreachableError(peer, "no connection")
         self.nodes[peer].notifier.merge(NotificationLogs.model_validate_json(body))
         return self.nodes[peer].notifier.logs.model_dump_json().encode()
 

@@ -41,7 +41,7 @@ from managers.state.schema import SCHEMA_NEWEST
 from p2p.consensus.following import NonVoterConsensus, NonVoterTiming
 from p2p.membership.heartbeat import BEATS_PER_LEASE, Clocks, HeartbeatSender
 from p2p.membership.invitation import JoinTokenContent
-from p2p.net.envelope import HEADER, Address, Call, seal
+from p2p.net.envelope import ENVELOPE_HEADER, Recipient, SignedRequestParts, sign_request
 from p2p.net.http_client import HEADERS
 from p2p.net.node_calls import CallError
 from p2p.net.node_key import NodeKey, decode_base64url
@@ -68,7 +68,10 @@ class Fleet:
 
     def __init__(self, node: NodeProcess) -> None:
         status = json.loads(node.get("/status"))
-        self.url, self.leader = f"http://127.0.0.1:{node.port}", Address("owner", status["cluster_id"], status["epoch"])
+        self.url, self.leader = (
+            f"http://127.0.0.1:{node.port}",
+            Recipient("owner", status["cluster_id"], status["epoch"]),
+        )
         self.state, self.jobs = ClusterState(), {}
         self.calls, self.response_bytes, self.failures = Counter(), Counter(), Counter()
 
@@ -102,7 +105,11 @@ class Guest:
 
     async def request(self, node, method, path, body=b"", *, timeout_s, bytes_max=0) -> bytes:
         fleet, route, nonce = self.fleet, path.partition("?")[0], secrets.token_bytes(12)
-        signed = {HEADER: seal(Call.of(method, path, body), self.name, fleet.leader, self.key, now=wall(), nonce=nonce)}
+        signed = {
+            ENVELOPE_HEADER: sign_request(
+                SignedRequestParts.of(method, path, body), self.name, fleet.leader, self.key, now=wall(), nonce=nonce
+            )
+        }
         try:
             async with asyncio.timeout(timeout_s), self.http.request(method, path, data=body, headers=signed) as reply:
                 content = await reply.read()

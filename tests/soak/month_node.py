@@ -23,7 +23,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Command, ReportDataCount, encode
 from managers.state.learners import DataCount
 from managers.state.machine import StateMachine
-from p2p.net.node_client import request
+from p2p.net.node_client import request_json
 from tests.commanded import GAME
 from tests.sim.month_state import month_state
 
@@ -78,7 +78,7 @@ def main() -> None:
         assert {*log.glob(SNAPSHOTS)} == before
         pauses = beside.submit(delays_ms, node, "/health", WATCHED_S, 0.01)
         for job in jobs[:ROOM]:
-            asyncio.run(request(wish.folder / "node", "POST", f"/admin/jobs/{job}/cancel", {}))
+            asyncio.run(request_json(wish.folder / "node", "POST", f"/admin/jobs/{job}/cancel", {}))
             sleep(WATCHED_S / ROOM / 4)
         row |= {"health_ms": median(pauses.result()), "longest_ms": sorted(pauses.result())[-3:]}
         assert {*log.glob(SNAPSHOTS)} > before

@@ -23,7 +23,7 @@ from pathlib import Path
 
 import psutil
 
-from p2p.net.node_client import request
+from p2p.net.node_client import request_json
 from ringrift_core.players.names import NET_FREE_DIGESTS
 from tests.certificates import write_certificate
 from tests.clouds.market import Host, Rented
@@ -103,8 +103,8 @@ class Night:
         return len({job["node"] for job in self.status["jobs"] if job["status"] == "running"})
 
     async def poll(self) -> None:
-        self.status = await request(self.owner.folder, "GET", "/status")
-        self.costs = await request(self.owner.folder, "GET", "/costs")
+        self.status = await request_json(self.owner.folder, "GET", "/status")
+        self.costs = await request_json(self.owner.folder, "GET", "/costs")
         (self.game,) = self.status["games"]
         champion, installed = self.game["champion"], self.owner.folder.glob("models/canonical_*.pth")
         if champion and champion["sha256"] in {hashlib.sha256(path.read_bytes()).hexdigest() for path in installed}:

@@ -24,7 +24,7 @@ from time import monotonic, sleep
 import pytest
 
 from managers.runtime.node_folder import NodeFolder
-from p2p.net.node_socket import read_record
+from p2p.net.node_socket import read_socket_record
 from ringrift_core.registry.model_files import digest_of
 from tests.mesh_cluster import SETTINGS, Cluster, JsonResponse, agreed
 from tests.skips import NEEDS_ROOT, skip_missing
@@ -87,7 +87,7 @@ class Servers(Cluster):
 
     def connection(self, name: str, timeout_s: float) -> http.client.HTTPConnection:
         """A connection to the node's socket, which is a file and so the same on all hosts."""
-        record = read_record(self.folder / name)
+        record = read_socket_record(self.folder / name)
         if record is None:
             raise ConnectionRefusedError(f"{name} does not run")
         return SocketConnection(record.socket, timeout_s)

@@ -21,10 +21,10 @@ import aiohttp
 from aiohttp import web
 from yarl import URL
 
-from p2p.net.connection_limits import Acceptor, limited_runner
+from p2p.net.connection_limits import ConnectionAcceptor, create_limited_runner
 from p2p.net.connection_places import ConnectionLimits
 from p2p.net.refusal_log import RefusalLog
-from p2p.net.tls import server_context
+from p2p.net.tls import create_server_context
 from tests.certificates import write_certificate
 from tests.slow_reader import read_slowly
 
@@ -49,12 +49,12 @@ async def echoing(cert: Path, key: Path) -> AsyncIterator[str]:
     app, log = web.Application(client_max_size=2 * BYTES_MAX), RefusalLog(lambda: 0.0)
     app.add_routes([web.post("/", echo), web.get("/", largest)])
     limits = ConnectionLimits()
-    runner = limited_runner(app, limits, log)
+    runner = create_limited_runner(app, limits, log)
     await runner.setup()
     listener = socket.create_server(("127.0.0.1", 0))
     url = f"https://localhost:{listener.getsockname()[1]}/"
     try:
-        async with Acceptor(runner, listener, limits, log, server_context(cert, key)):
+        async with ConnectionAcceptor(runner, listener, limits, log, create_server_context(cert, key)):
             yield url
     finally:
         await runner.cleanup()

@@ -16,8 +16,8 @@ from managers.state.ports import LaunchError
 from p2p.consensus.state_copy import read_state_copy
 from p2p.exchange.shard_reader import ShardReaderProcess
 from p2p.exchange.withdrawn_guests import WithdrawnGuests
-from p2p.net.node_client import NotRunning, fetch
-from p2p.net.node_socket import RECORD, socket_name, write_record
+from p2p.net.node_client import NodeNotRunningError, fetch_blocking
+from p2p.net.node_socket import RECORD, socket_file_name, write_socket_record
 from p2p.node.data_folder import has_group, has_local_log
 from ringrift_core.commands.paths import files_below
 from ringrift_core.errors import StorageError
@@ -162,9 +162,12 @@ def test_a_check_does_not_pass_by_skipping_an_unreadable_folder(tmp_path):
 
 def test_the_node_of_another_user_is_not_said_to_be_stopped(tmp_path):
     (tmp_path / RECORD).parent.mkdir(exist_ok=True)
-    write_record(tmp_path, tmp_path / socket_name(tmp_path))
-    with patch("socket.socket.connect", side_effect=PermissionError), pytest.raises(NotRunning, match="no permission"):
-        fetch(tmp_path, "GET", "/status")
+    write_socket_record(tmp_path, tmp_path / socket_file_name(tmp_path))
+    with (
+        patch("socket.socket.connect", side_effect=PermissionError),
+        pytest.raises(NodeNotRunningError, match="no permission"),
+    ):
+        fetch_blocking(tmp_path, "GET", "/status")
 
 
 def test_a_gauntlet_that_cannot_be_read_is_not_refuted(folder):

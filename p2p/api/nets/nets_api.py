@@ -26,7 +26,7 @@ from p2p.exchange.blob_api import send_file
 from p2p.exchange.download import FetchError
 from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.send_speed import UploadSpeedMeter
-from p2p.net.errors import RequestError, body_of
+from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
@@ -49,7 +49,7 @@ class NetsApi:
         }
 
     async def _add_net(self, request: web.Request) -> web.Response:
-        body = await body_of(request, AddNetRequest)
+        body = await parse_request_body(request, AddNetRequest)
         key = ConfigKey.parse_typed(body.game)
         digest = VERSION.fullmatch(body.model_path)
         sha256 = digest[1] if digest else (await find_net_file(self._node, body.model_path, key))[1]
@@ -85,7 +85,7 @@ class NetsApi:
         return choose_free_name(state.learners, suggestion)
 
     async def _set_label(self, request: web.Request) -> web.Response:
-        body, net = await body_of(request, LabelRequest), await self._find_net(request.match_info["sha256"])
+        body, net = await parse_request_body(request, LabelRequest), await self._find_net(request.match_info["sha256"])
         await self._write_label(self._build_label(net.game, net.sha256, body))
         return json_response(await self._find_net(net.sha256))
 
@@ -103,7 +103,7 @@ class NetsApi:
             await self._write_command(label)
 
     async def _queue_dry_run(self, request: web.Request) -> web.Response:
-        body, net = await body_of(request, DryRunRequest), await self._find_net(request.match_info["sha256"])
+        body, net = await parse_request_body(request, DryRunRequest), await self._find_net(request.match_info["sha256"])
         state, settings = self._node.state, self._node.settings
         require_schema(state.schema_version, 2, "a dry run on the cluster")
         if state.halt is not None:

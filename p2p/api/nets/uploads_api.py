@@ -19,8 +19,8 @@ from p2p.api.nets.operations import BackgroundOperations
 from p2p.api.nets.records import UploadRequest, UploadStatus
 from p2p.api.node_facade import NodeFacade
 from p2p.exchange.retention import GB
-from p2p.net.errors import RequestError, body_of
-from p2p.net.json_answer import Handlers, json_response, number_of
+from p2p.net.errors import RequestError, parse_request_body
+from p2p.net.json_answer import Handlers, json_response, parse_int_param
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.model_files import SIZE_MAX, digest_of
@@ -48,7 +48,7 @@ class UploadsApi:
         await self.operations.run(cleanup)
 
     async def _start_upload(self, request: web.Request) -> web.Response:
-        body = await body_of(request, UploadRequest)
+        body = await parse_request_body(request, UploadRequest)
         filename, key = one_line(body.filename), None if body.game is None else ConfigKey.parse_typed(body.game)
         if body.size_bytes > SIZE_MAX:
             raise RequestError(f"{filename} is larger than {SIZE_MAX >> 30} GiB, the limit for a net", 413)
@@ -64,7 +64,7 @@ class UploadsApi:
 
     async def _write_chunk(self, request: web.Request) -> web.Response:
         upload = self._require_upload(request)
-        await self._store.write_chunk(upload, number_of(request, "offset", 0, SIZE_MAX), await request.read())
+        await self._store.write_chunk(upload, parse_int_param(request, "offset", 0, SIZE_MAX), await request.read())
         return await self._respond_with_status(upload)
 
     async def _complete(self, request: web.Request) -> web.Response:

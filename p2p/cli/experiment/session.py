@@ -24,7 +24,7 @@ from p2p.cli.node_target import NodeTarget, call_node, choose_node
 from p2p.cli.table import TerminalTable
 from p2p.client.experiments import ExperimentClient
 from p2p.client.nets import NetClient
-from p2p.net.node_client import NotRunning, fetch
+from p2p.net.node_client import NodeNotRunningError, fetch_blocking
 from ringrift_core.commands.progress import progress
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.players.names import existing_net, parse_player
@@ -130,8 +130,8 @@ def open_session(
 
 def _is_node_running(data_dir: Path) -> bool:
     try:
-        fetch(data_dir, "GET", "/livez")
-    except NotRunning:
+        fetch_blocking(data_dir, "GET", "/livez")
+    except NodeNotRunningError:
         return False
     return True
 

@@ -21,7 +21,7 @@ from managers.runtime.every import periodic_service
 from managers.state.members import LEADER, NodeOrigin
 from p2p.exchange.refs import Withdrawals
 from p2p.exchange.withdrawn_guests import BYTES_MAX, WithdrawnGuests
-from p2p.net.node_calls import CallError, NodeCalls
+from p2p.net.node_calls import CallError, SignedClient
 
 PASS_S = 5.0
 CALL_S = 10.0
@@ -42,7 +42,7 @@ class AuditPolicy(PeerMessage):
 class AuditPolicySync:
     """The policy as one node knows it; until it has heard from a leader, that of its own settings."""
 
-    def __init__(self, node: LocalNode, calls: NodeCalls, withdrawn: WithdrawnGuests) -> None:
+    def __init__(self, node: LocalNode, calls: SignedClient, withdrawn: WithdrawnGuests) -> None:
         self._node, self._calls, self._withdrawn = node, calls, withdrawn
         self._leader_choice: NodeOrigin | None = None  # matters only while the state has no settings
         self._polled_at = -inf

@@ -8,7 +8,7 @@ from config.environment import DEFAULT_URL, ConfigError
 from p2p.cli.node_target import NodeTarget, call_node, choose_node
 from p2p.client.node_http import NodeHttp
 from p2p.net.node_errors import NO_PATH, NodeUnreachable
-from p2p.net.node_socket import socket_name, write_record
+from p2p.net.node_socket import socket_file_name, write_socket_record
 from ringrift_core.errors import RingriftError
 from tests.http_door import Client, FakeFacade, answering, run_with_client
 from tests.recorded_node import RecordedNode
@@ -31,7 +31,7 @@ def test_options_go_before_variables_and_those_before_this_folder(tmp_path: Path
         http = choose_node(None, None, said).http
         assert http is not None
         assert http.url == url
-    write_record(tmp_path, Path("/nowhere") / socket_name(tmp_path))
+    write_socket_record(tmp_path, Path("/nowhere") / socket_file_name(tmp_path))
     assert choose_node(None, None, {}) == NodeTarget(data_dir=Path())
 
 

@@ -10,7 +10,7 @@ from config.loading import load_settings
 from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.state.commands import ChangeSettings
 from p2p.cli.node import main
-from p2p.net.node_client import fetch
+from p2p.net.node_client import fetch_blocking
 from p2p.node.orchestrator import whole_node
 from p2p.node.running import running_node
 from ringrift_core.errors import RingriftError
@@ -59,7 +59,7 @@ def test_set_show_undo_and_history(config):
         config("undo", 2)
         assert (node.settings.seed, node.settings.training.steps) == (1, 800)
         assert "set by admin at a: a trial\n  seed: 1 -> 5\n" in config("history")
-        events = json.loads(fetch(config.folder, "GET", "/events?types=SETTINGS_CHANGED"))["events"]
+        events = json.loads(fetch_blocking(config.folder, "GET", "/events?types=SETTINGS_CHANGED"))["events"]
         assert [event["payload"]["revision"] for event in events] == [2, 3, 4, 5]
 
     config.run(scenario, profile="demo")
@@ -94,7 +94,7 @@ def test_a_refused_change_names_the_cause_and_secrets_stay_out_of_the_state(conf
         for line, cause in REFUSED.items():
             assert cause in config(*line.split(), code=2), line
         with pytest.raises(RingriftError, match="per-node"):
-            fetch(config.folder, "POST", "/admin/config", {"set": secret})
+            fetch_blocking(config.folder, "POST", "/admin/config", {"set": secret})
         assert (node.state.settings.revision, node.state.settings.values) == (1, {})
 
     config.run(scenario, **secret)
@@ -119,7 +119,7 @@ def test_apply_sets_a_file_with_its_profile(config, tmp_path):
 
 def test_games_are_added_concurrently_paused_resumed_and_removed(config):
     def add(game):
-        return fetch(config.folder, "POST", "/admin/config/games", {"action": "add", "game": game})
+        return fetch_blocking(config.folder, "POST", "/admin/config/games", {"action": "add", "game": game})
 
     def scenario(node):
         with ThreadPoolExecutor() as pool:
@@ -159,7 +159,7 @@ def test_changes_need_a_finalized_upgrade_which_stores_the_settings_in_force(con
         assert "upgrade finalize" in config("set", "seed=5", code=2)
         assert "upgrade finalize" in config("history")
         assert "seed: 4" in config("diff")
-        fetch(config.folder, "POST", "/admin/upgrade/finalize", {})
+        fetch_blocking(config.folder, "POST", "/admin/upgrade/finalize", {})
         assert node.state.settings.values == {"seed": 4}
 
     config.run(scenario, seed=4, **{"node.initial_schema": 1})

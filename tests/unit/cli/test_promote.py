@@ -34,9 +34,9 @@ from p2p.cli.main import app
 from p2p.client import promotion_client as promotion_orders
 from p2p.client.promotion_client import PromotionClient
 from p2p.net.errors import RequestError, error_middleware
-from p2p.net.node_client import NotRunning
+from p2p.net.node_client import NodeNotRunningError
 from p2p.net.node_errors import NodeUnreachable
-from p2p.net.node_socket import make_socket_path, write_record
+from p2p.net.node_socket import make_socket_path, write_socket_record
 from p2p.node import promotion, promotion_command
 from p2p.node.promotion_command import settings_of
 from ringrift_core.errors import RulesError, StorageError
@@ -342,7 +342,7 @@ def beside_a_loop(root: Path, ask: Callable[[Pipeline], Awaitable[Any]], *, serv
             await runner.setup()
             socket = make_socket_path(root)
             await web.UnixSite(runner, socket).start()
-            write_record(root, socket)
+            write_socket_record(root, socket)
             desk = asyncio.create_task(pipeline.promotion.run(lambda: None)) if serving else None
             try:
                 return await ask(pipeline)
@@ -385,7 +385,7 @@ def test_the_daemon_watches_a_loop_until_it_ends(tmp_path, monkeypatch):
         try:
             return {"last_evaluation": next(answers)}
         except StopIteration:
-            raise NotRunning("no loop") from None
+            raise NodeNotRunningError("no loop") from None
 
     said: list[str] = []
     asyncio.run(promotion._watch_node(PromotionClient(answer), 0.0, said.append))

@@ -17,7 +17,7 @@ from managers.state.members import LEADER
 from p2p.api.access import load_listener_security
 from p2p.api.node_api import build_node_app
 from p2p.api.request_metrics import RequestMetrics
-from p2p.net.envelope import HEADER, NONCE_BYTES, Address, Call, seal
+from p2p.net.envelope import ENVELOPE_HEADER, NONCE_BYTES, Recipient, SignedRequestParts, sign_request
 from p2p.net.member_keys import MemberKeys
 from p2p.net.node_key import NodeKey
 from p2p.net.principals import Principal
@@ -66,9 +66,9 @@ def signed(
     epoch: int = 0,
 ) -> dict[str, str]:
     """The headers of a call without a body, from outside."""
-    call, address = Call.of(method, target, b""), Address("here", cluster, epoch)
-    envelope = seal(call, sender, address, key, now=wall(), nonce=secrets.token_bytes(NONCE_BYTES))
-    return FAR | {HEADER: envelope}
+    call, address = SignedRequestParts.of(method, target, b""), Recipient("here", cluster, epoch)
+    envelope = sign_request(call, sender, address, key, now=wall(), nonce=secrets.token_bytes(NONCE_BYTES))
+    return FAR | {ENVELOPE_HEADER: envelope}
 
 
 def test_a_member_asks_with_its_key_and_may_order_nothing(tmp_path: Path):

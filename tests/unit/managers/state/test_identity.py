@@ -26,9 +26,9 @@ from managers.state.machine import StateMachine
 from managers.state.members import RENTER, NodeOrigin
 from managers.state.schema import NotFinalizedError
 from p2p.backup.restore import build_new_cluster_state
-from p2p.net.command_rights import refusal_of
+from p2p.net.command_rights import authorize_command
 from p2p.net.member_keys import MemberKeys
-from p2p.net.view_token import make_view_token, may_view
+from p2p.net.view_token import is_valid_view_token, make_view_token
 from tests.commanded import GAME, Commanded
 
 SESSION = 1_800_000_000_000
@@ -74,7 +74,7 @@ def check_rights(cluster, node, body, version=2):
     """The command of a node, and whether a voter lets it into the log."""
     command = Command(version=version, client=f"{node}/1/X", sequence=1, at=cluster.now, body=body)
     decoded = decode_command(encode(command), cluster.state)
-    return command, refusal_of(decoded, node, cluster.state, clock=cluster.now, wall=cluster.now) is None
+    return command, authorize_command(decoded, node, cluster.state, clock=cluster.now, wall=cluster.now) is None
 
 
 def test_schema_1_has_the_bytes_of_the_earlier_release_after_every_command():
@@ -100,7 +100,7 @@ def test_tokens_survive_finalization_without_their_old_encodings():
     assert (list(stored["members"]), list(stored["roles"])) == (["owner"], [RENTER])
     assert b"schema1" not in snapshot
     for state in (before, decode_state(snapshot)):
-        assert may_view(state, token, cluster.now)
+        assert is_valid_view_token(state, token, cluster.now)
         assert (state.admin_token.digest, state.unconfirmed_rentals) == ("d" * 64, (RENTED,))
         assert MemberKeys(lambda state=state: state, "owner").known(RENTED).is_guest
         restored = decode_state(encode_state(build_new_cluster_state(state, "e" * 32)))

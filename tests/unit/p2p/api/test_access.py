@@ -7,7 +7,7 @@ import pytest
 from config.environment import ConfigError
 from config.node_section import NodeSettings
 from p2p.api.access import load_listener_security
-from p2p.net.origin import host_of
+from p2p.net.origin import parse_host_header
 
 TOKEN = {"RINGRIFT_ADMIN_TOKEN": "a-token-of-a-test-0"}
 
@@ -22,7 +22,7 @@ def test_a_node_without_an_admin_token_listens_on_loopback(host: str):
 @pytest.mark.parametrize("advertised", ["[2001:DB8:0:0::1]:8770", "[2001:db8::1]:8770"])
 def test_an_address_is_a_name_however_it_is_written(advertised: str):
     """As `Host` headers are read."""
-    host = host_of(["[2001:db8:0::1]:8770"], "http")
+    host = parse_host_header(["[2001:db8:0::1]:8770"], "http")
     assert host is not None
     assert host.name in load_listener_security(NodeSettings(advertise=advertised), {}).allowed_hosts
 

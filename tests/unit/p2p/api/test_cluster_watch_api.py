@@ -18,7 +18,7 @@ from p2p.api.cluster_watch_api import non_voter_handlers
 from p2p.consensus.following import NonVoterConsensus, NonVoterTiming
 from p2p.consensus.watch import WatchFeed
 from p2p.consensus.watch_form import COMPRESSED, SNAPSHOT, decode_response
-from p2p.net.node_calls import CallRefused, NodeCalls
+from p2p.net.node_calls import CallRefusedError, SignedClient
 from tests.mesh_nodes import WALL, Mesh
 
 SOON_S = 10.0
@@ -28,7 +28,7 @@ TIMING = NonVoterTiming(wait_s=2.0, interval_min_s=0.0, startup_s=SOON_S)
 @asynccontextmanager
 async def voter(
     *, serves: bool = True, slept_s: float = 0.0
-) -> AsyncIterator[tuple[LocalConsensus[ClusterState, CommandResult], NodeCalls]]:
+) -> AsyncIterator[tuple[LocalConsensus[ClusterState, CommandResult], SignedClient]]:
     """A voter v of two members, and the calls of the other one, w."""
     mesh, machine = Mesh(), StateMachine()
     mesh.join("v", "w")
@@ -71,7 +71,7 @@ def test_a_command_may_be_larger_than_other_bodies():
     async def run() -> None:
         async with voter() as (_, calls):
             body = b'{"x":"' + b"a" * 100_000 + b'"}'
-            with pytest.raises(CallRefused) as refused:
+            with pytest.raises(CallRefusedError) as refused:
                 await calls.request("v", "POST", "/cluster/propose", body, timeout_s=SOON_S, bytes_max=1 << 20)
             assert refused.value.code == "bad_request"  # read, and no command
 
@@ -82,7 +82,7 @@ def test_who_does_not_vote_serves_nobody():
     async def run() -> None:
         async with voter(serves=False) as (_, calls):
             for method, path, body in (("GET", "/cluster/watch", b""), ("POST", "/cluster/propose", b"{}")):
-                with pytest.raises(CallRefused) as refused:
+                with pytest.raises(CallRefusedError) as refused:
                     await calls.request("v", method, path, body, timeout_s=SOON_S, bytes_max=1 << 20)
                 assert (refused.value.status, refused.value.code) == (409, "not_voter")
 
@@ -93,7 +93,7 @@ def test_who_does_not_vote_serves_nobody():
 def test_numbers_that_are_none_are_refused(query: str):
     async def run() -> None:
         async with voter() as (_, calls):
-            with pytest.raises(CallRefused, match="use a number"):
+            with pytest.raises(CallRefusedError, match="use a number"):
                 await calls.request("v", "GET", f"/cluster/watch?{query}", timeout_s=SOON_S, bytes_max=1 << 20)
 
     asyncio.run(run())
@@ -106,7 +106,7 @@ def test_a_voter_that_does_not_know_what_the_node_knew_says_so(monkeypatch: pyte
         async with voter() as (consensus, calls):
             body = command(HaltAll(by="w", reason="r"), 1)
             path = f"/cluster/propose?version={consensus.version + 1}"
-            with pytest.raises(CallRefused) as refused:
+            with pytest.raises(CallRefusedError) as refused:
                 await calls.request("v", "POST", path, body, timeout_s=SOON_S, bytes_max=1 << 20)
             assert (refused.value.status, refused.value.code) == (503, "behind")
 

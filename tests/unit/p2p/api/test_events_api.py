@@ -10,10 +10,10 @@ from aiohttp import ClientResponse, web
 from managers.events.event_journal import LAST, EventJournal
 from managers.state.commands import HaltAll, ResumeAll
 from p2p.api.node_api import build_node_app
-from p2p.net.cluster_tokens import ClusterTokens
-from p2p.net.connection_limits import limited_runner
+from p2p.net.cluster_tokens import ClusterTokenVerifier
+from p2p.net.connection_limits import create_limited_runner
 from p2p.net.connection_places import ConnectionLimits
-from p2p.net.credentials import Credentials, Token
+from p2p.net.credentials import Credentials, SecretToken
 from p2p.net.view_token import make_view_token
 from tests.commanded import NODE, Commanded
 from tests.http_door import Client, FakeFacade, answering, run_with_client
@@ -133,7 +133,7 @@ def test_what_is_no_event_is_refused(body: dict[str, object], word: str):
 
 
 def test_with_an_admin_token_only_admins_publish():
-    credentials = Credentials(Token("admin-token-of-a-test", "a test"))
+    credentials = Credentials(SecretToken("admin-token-of-a-test", "a test"))
 
     async def use(client: Client) -> None:
         body = {"type": "LOOP_RESUMED"}
@@ -209,7 +209,7 @@ def test_people_who_may_only_look_leave_streams_for_others():
     cluster, found = Commanded(), answering(with_events())
     record, token = make_view_token(until=cluster.now + 60)
     cluster.do(record)
-    tokens = ClusterTokens(None, NODE, cluster, lambda: cluster.now)
+    tokens = ClusterTokenVerifier(None, NODE, cluster, lambda: cluster.now)
     found = replace(found, auth=replace(found.auth, cluster=tokens))
     looks = {**STREAM, "Authorization": f"Bearer {token}"}
 
@@ -224,7 +224,7 @@ def test_people_who_may_only_look_leave_streams_for_others():
 
 def test_a_stream_ends_with_the_session_that_began_it():
     token = "admin-token-of-a-test"
-    found = answering(with_events(), credentials=Credentials(Token(token, "a test")), heartbeat_s=3600)
+    found = answering(with_events(), credentials=Credentials(SecretToken(token, "a test")), heartbeat_s=3600)
     outside = {"Via": "1.1 x"}  # who has nothing but the session
 
     async def use(client: Client) -> None:
@@ -245,7 +245,7 @@ def test_a_client_that_has_gone_leaves_its_place_long_before_the_next_heartbeat(
     app = build_node_app(found.handlers, found.auth, found.metrics)
 
     async def run() -> None:
-        runner = limited_runner(app, ConnectionLimits(), found.auth.refusals)
+        runner = create_limited_runner(app, ConnectionLimits(), found.auth.refusals)
         await runner.setup()
         await web.TCPSite(runner, "127.0.0.1", 0).start()
         _, writer = await asyncio.open_connection("127.0.0.1", runner.addresses[0][1])

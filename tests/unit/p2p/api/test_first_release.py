@@ -9,8 +9,8 @@ import pytest
 
 from p2p.api.first_release import drop_unknown_fields
 from p2p.client.node_http import NodeHttp
-from p2p.net.node_client import request
-from p2p.net.node_socket import read_record
+from p2p.net.node_client import request_json
+from p2p.net.node_socket import read_socket_record
 from tests.http_door import FakeFacade, answering, run_with_client
 from tests.unit.p2p.client.test_attached import inside
 
@@ -43,11 +43,11 @@ def test_only_the_first_client_is_recognized_over_tcp():
 @pytest.mark.parametrize(("host", "is_complete"), [("node", False), ("localhost", True)])
 def test_only_the_first_client_is_recognized_on_the_socket(tmp_path, host, is_complete):
     async def scenario(_door):
-        connector = aiohttp.UnixConnector(read_record(tmp_path).socket)
+        connector = aiohttp.UnixConnector(read_socket_record(tmp_path).socket)
         async with aiohttp.ClientSession(connector=connector) as session:
             assert has_later_fields(await (await session.get(f"http://{host}/status")).json()) == is_complete
             assert "error" in await (await session.get(f"http://{host}/status?peers=x")).json()
-        assert has_later_fields(await request(tmp_path, "GET", "/status"))
+        assert has_later_fields(await request_json(tmp_path, "GET", "/status"))
 
     inside(scenario, tmp_path)
 

@@ -21,11 +21,11 @@ from p2p.api.guard import PRINCIPAL
 from p2p.api.node_api import build_node_app
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.routes import ROUTES
-from p2p.net.credentials import Credentials, Token
+from p2p.net.credentials import Credentials, SecretToken
 from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers
-from p2p.net.node_client import request
-from p2p.net.node_socket import make_socket_path, write_record
+from p2p.net.node_client import request_json
+from p2p.net.node_socket import make_socket_path, write_socket_record
 from tests.guarded_node import bearer
 
 ADMIN = "admin-token-of-a-test"
@@ -86,7 +86,7 @@ async def serving(
 
 
 def tokens() -> Credentials:
-    return Credentials(Token(ADMIN, "a test"), Token(CLUSTER, "a test"))
+    return Credentials(SecretToken(ADMIN, "a test"), SecretToken(CLUSTER, "a test"))
 
 
 async def told(answer: ClientResponse) -> tuple[int, str, str]:
@@ -107,7 +107,7 @@ async def pair(
     first, second = Node("f", leads=False), Node("l", leads=second_leads)
     socket = None if folder is None else make_socket_path(folder)
     if folder is not None and socket is not None:
-        write_record(folder, socket)
+        write_socket_record(folder, socket)
     async with serving(second, credentials) as at_leader, serving(first, of_first or credentials, socket) as client:
         first.leader = LeaderInfo("l", (f"{host}:{at_leader.port}",))
         second.leader = LeaderInfo("f", (f"127.0.0.1:{client.port}",))
@@ -187,8 +187,8 @@ def test_a_leader_that_is_unknown_or_gone_is_said():
 def test_whoever_may_open_the_socket_of_a_node_orders_through_it_and_asks(credentials: Credentials, tmp_path: Path):
     async def run() -> None:
         async with pair(credentials, folder=tmp_path) as (_, second, _client):
-            assert (await request(tmp_path, "POST", "/admin/halt", {"reason": "r"}))["by"] == "l"
-            assert (await request(tmp_path, "GET", "/admin/promote/3"))["by"] == "l"
+            assert (await request_json(tmp_path, "POST", "/admin/halt", {"reason": "r"}))["by"] == "l"
+            assert (await request_json(tmp_path, "GET", "/admin/promote/3"))["by"] == "l"
             assert [it[1] for it in second.done] == ["admin", "observer" if credentials.admin is None else "admin"]
 
     asyncio.run(run())
@@ -209,16 +209,16 @@ def test_at_a_node_without_an_admin_token_the_users_own_one_counts(tmp_path: Pat
     monkeypatch.delenv("RINGRIFT_ADMIN_TOKEN", raising=False)
 
     async def run() -> None:
-        worker = Credentials(None, Token(CLUSTER, "a test"))
+        worker = Credentials(None, SecretToken(CLUSTER, "a test"))
         async with pair(tokens(), folder=tmp_path, of_first=worker) as (_, second, client):
             with pytest.raises(RequestError, match=r"l is the leader, at .*; f has no token for the leader"):
-                await request(tmp_path, "POST", "/admin/halt")
+                await request_json(tmp_path, "POST", "/admin/halt")
             monkeypatch.setenv("RINGRIFT_ADMIN_TOKEN", "x" * 24)
             with pytest.raises(RequestError, match="invalid token: this node does not accept it"):
-                await request(tmp_path, "POST", "/admin/halt")
+                await request_json(tmp_path, "POST", "/admin/halt")
             assert second.done == []
             monkeypatch.setenv("RINGRIFT_ADMIN_TOKEN", ADMIN)
-            assert (await request(tmp_path, "POST", "/admin/halt"))["by"] == "l"
+            assert (await request_json(tmp_path, "POST", "/admin/halt"))["by"] == "l"
             assert (await client.post("/admin/halt", headers=bearer(ADMIN))).status == 202
             assert {it[1] for it in second.done} == {"admin"}
 
@@ -231,7 +231,7 @@ def test_a_refusal_is_told_with_its_values_and_what_to_do(tmp_path: Path, monkey
     async def run() -> None:
         async with pair(Credentials(None, None), host="10.255.255.1", folder=tmp_path) as (first, _, _client):
             with pytest.raises(RequestError) as refusal:
-                await request(tmp_path, "POST", "/admin/halt")
+                await request_json(tmp_path, "POST", "/admin/halt")
             assert first.leader is not None
             assert str(refusal.value) == (
                 f"l is the leader, at {first.leader.addresses[0]}; f has no token for the leader: set "

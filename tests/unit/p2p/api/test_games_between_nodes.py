@@ -13,7 +13,7 @@ from aiohttp import ClientSession
 from managers.files.ref import FileRef
 from managers.jobs.play_process import PlayResponse
 from p2p.api.games_api import GamesApi
-from p2p.net.node_calls import NodeCalls
+from p2p.net.node_calls import SignedClient
 from ringrift_core.game import Game
 from ringrift_core.play.__main__ import RequestHandler
 from ringrift_core.players.names import BUILT_IN_PLAYERS, HEURISTIC_V1_DIGEST
@@ -52,7 +52,7 @@ class Peers:
 class FakeExchange:
     """The other nodes."""
 
-    calls: NodeCalls
+    calls: SignedClient
     peers: Peers
     alive: frozenset[str]
 

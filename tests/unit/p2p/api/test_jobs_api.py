@@ -12,7 +12,7 @@ from managers.report.status import JobActivity
 from managers.state.commands import Assign, Complete, Fail, Join, Start
 from managers.state.tasks import TrainingOutcome
 from p2p.api import logs_api
-from p2p.net.node_calls import CallRefused
+from p2p.net.node_calls import CallRefusedError
 from tests.commanded import NODE, Commanded, alone, digest
 from tests.http_door import Client, FakeFacade, answering, run_with_client
 
@@ -78,9 +78,9 @@ def test_the_log_of_a_job_elsewhere_comes_from_its_node():
         assert found == {"lines": ["x"], "next": 2, "ended": False, "node": "b"}
         path = f"/jobs/{job}/log?from=0"
         assert await message(client, path, 503) == "b has this information, but cannot be reached: b: it is down"
-        door.elsewhere["b", path] = CallRefused("b", 404, "not_found", "there is no such path", {})
+        door.elsewhere["b", path] = CallRefusedError("b", 404, "not_found", "there is no such path", {})
         assert await message(client, path, 503) == "b has this information, but is running an older version: update it"
-        door.elsewhere["b", path] = CallRefused("b", 404, "not_found", "b does not keep it", {})
+        door.elsewhere["b", path] = CallRefusedError("b", 404, "not_found", "b does not keep it", {})
         assert await message(client, path, 404) == "b does not keep it"
         assert "unknown job nothing" in await message(client, "/jobs/nothing/log", 404)
 

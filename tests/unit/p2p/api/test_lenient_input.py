@@ -18,7 +18,7 @@ from config.rental import MachineRequest
 from config.schema import GameConfigEntry
 from p2p.api.promotion_forms import PromoteRequest
 from p2p.api.routes import ROUTES
-from p2p.net.errors import NODE_PATHS, RequestError, body_of, parse_json_body
+from p2p.net.errors import NODE_PATHS, RequestError, parse_json_body, parse_request_body
 from p2p.net.principals import NODES
 from ringrift_core.jobs.spec import AnySpec, read_spec
 from ringrift_core.serving.records import MoveRequest
@@ -123,7 +123,7 @@ def test_messages_between_nodes_and_stored_records_stay_strict():
 
     assert [route.pattern for route in USER_ROUTES if route.body and route.principals <= NODES] == []
     with pytest.raises(RequestError):
-        asyncio.run(body_of(Message(), PromoteRequest))
+        asyncio.run(parse_request_body(Message(), PromoteRequest))
     with pytest.raises(ValidationError):
         MachineRequest.model_validate_json('{"provider": "Vast"}')
 

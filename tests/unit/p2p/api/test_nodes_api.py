@@ -12,7 +12,7 @@ from managers.cluster.versions import OWN_VERSIONS
 from managers.state.commands import Drain, Join, TakeRole
 from managers.state.members import LEADER
 from p2p.api.nodes_api import NodeRowCache, mark_self_row
-from p2p.net.node_calls import CallRefused
+from p2p.net.node_calls import CallRefusedError
 from tests.commanded import NODE, alone
 from tests.http_door import Client, FakeFacade, answering, run_with_client
 
@@ -132,7 +132,7 @@ def test_the_rows_are_made_once_a_second_but_at_once_when_a_member_changes():
     [
         None,
         {"nodes": [{"node_id": "x", "self": True}]},  # of an older version: it has no causes
-        CallRefused("a", 403, "not_allowed", "no", {}),
+        CallRefusedError("a", 403, "not_allowed", "no", {}),
     ],
 )
 def test_without_the_leader_a_node_says_what_it_knows_itself(leader: object):

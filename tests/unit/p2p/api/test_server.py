@@ -19,19 +19,19 @@ from config.node_section import NodeSettings
 from p2p.api.server import open_listeners
 from p2p.net import node_socket
 from p2p.net.errors import RequestError
-from p2p.net.node_client import NotRunning, request
+from p2p.net.node_client import NodeNotRunningError, request_json
 from p2p.net.node_socket import (
     RECORD,
-    candidates,
-    living_pid,
-    make_private,
+    ensure_private_folder,
+    find_running_pid,
+    list_socket_folders,
     make_socket_path,
-    read_record,
-    remove_record,
-    socket_name,
-    write_record,
+    read_socket_record,
+    remove_socket_record,
+    socket_file_name,
+    write_socket_record,
 )
-from p2p.net.tls import server_context
+from p2p.net.tls import create_server_context
 from ringrift_core.errors import StorageError
 from tests.certificates import write_certificate
 from tests.http_door import FakeFacade, answering
@@ -68,14 +68,14 @@ def test_a_folder_that_others_may_enter_is_refused(tmp_path: Path):
     folder.mkdir()
     folder.chmod(0o755)
     with pytest.raises(StorageError, match="chmod 700"):
-        make_private(folder)
+        ensure_private_folder(folder)
 
 
 def test_a_link_in_place_of_the_folder_is_refused(tmp_path: Path):
     (tmp_path / "target").mkdir(mode=0o700)
     (tmp_path / "link").symlink_to(tmp_path / "target")
     with pytest.raises(StorageError, match="remove it"):
-        make_private(tmp_path / "link")
+        ensure_private_folder(tmp_path / "link")
 
 
 def test_a_folder_of_somebody_else_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
@@ -83,35 +83,35 @@ def test_a_folder_of_somebody_else_is_refused(tmp_path: Path, monkeypatch: pytes
     mine = os.getuid()
     monkeypatch.setattr("p2p.net.node_socket.os.getuid", lambda: mine + 1)
     with pytest.raises(StorageError, match="not a folder owned by this user"):
-        make_private(tmp_path / "theirs")
+        ensure_private_folder(tmp_path / "theirs")
 
 
 def test_a_name_that_is_too_long_for_a_socket_gives_way_to_the_next(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     long = tmp_path / ("x" * 100)
     long.mkdir()
     short = Path(f"/tmp/ringrift-test-{os.getpid()}")
-    monkeypatch.setattr(node_socket, "candidates", lambda: iter([long / "ringrift", short]))
+    monkeypatch.setattr(node_socket, "list_socket_folders", lambda: iter([long / "ringrift", short]))
     try:
         assert make_socket_path(tmp_path).parent == short
     finally:
         short.rmdir()
-    monkeypatch.setattr(node_socket, "candidates", lambda: iter([long / "ringrift"]))
+    monkeypatch.setattr(node_socket, "list_socket_folders", lambda: iter([long / "ringrift"]))
     with pytest.raises(StorageError, match=r"too long.*set XDG_RUNTIME_DIR"):
         make_socket_path(tmp_path)
 
 
 def test_without_a_runtime_folder_there_is_one_below_the_temporary_one(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.delenv("XDG_RUNTIME_DIR", raising=False)
-    assert [path.name for path in candidates()][-1] == f"ringrift-{os.getuid()}"
+    assert [path.name for path in list_socket_folders()][-1] == f"ringrift-{os.getuid()}"
 
 
 def test_a_record_says_who_listens_until_it_is_removed(tmp_path: Path):
-    assert read_record(tmp_path) is None
-    socket = tmp_path / socket_name(tmp_path)
-    write_record(tmp_path, socket)
-    assert living_pid(tmp_path) == os.getpid()
-    remove_record(tmp_path, socket)
-    assert (read_record(tmp_path), living_pid(tmp_path)) == (None, None)
+    assert read_socket_record(tmp_path) is None
+    socket = tmp_path / socket_file_name(tmp_path)
+    write_socket_record(tmp_path, socket)
+    assert find_running_pid(tmp_path) == os.getpid()
+    remove_socket_record(tmp_path, socket)
+    assert (read_socket_record(tmp_path), find_running_pid(tmp_path)) == (None, None)
 
 
 def test_a_copy_of_a_folder_does_not_lead_to_the_loop_of_the_original(runtime: Path, tmp_path: Path):
@@ -121,9 +121,9 @@ def test_a_copy_of_a_folder_does_not_lead_to_the_loop_of_the_original(runtime: P
     async def run() -> None:
         async with open_listeners(answering(door), node(data), lambda _text: None):
             shutil.copytree(data, copied)
-            assert living_pid(copied) is None
-            with pytest.raises(NotRunning):
-                await request(copied, "POST", "/admin/halt", {"reason": "the copy shall be halted"})
+            assert find_running_pid(copied) is None
+            with pytest.raises(NodeNotRunningError):
+                await request_json(copied, "POST", "/admin/halt", {"reason": "the copy shall be halted"})
 
     asyncio.run(run())
     assert door.actions == []
@@ -132,7 +132,7 @@ def test_a_copy_of_a_folder_does_not_lead_to_the_loop_of_the_original(runtime: P
 @pytest.mark.parametrize("content", [b"", b"{", b'{"pid": "x"}', b"\xff" * 10, b"x" * 100_000])
 def test_a_damaged_record_is_none(tmp_path: Path, content: bytes):
     (tmp_path / RECORD).write_bytes(content)
-    assert read_record(tmp_path) is None
+    assert read_socket_record(tmp_path) is None
 
 
 def test_a_loop_is_found_by_its_folder_and_only_while_it_runs(runtime: Path, tmp_path: Path):
@@ -140,17 +140,17 @@ def test_a_loop_is_found_by_its_folder_and_only_while_it_runs(runtime: Path, tmp
     notes: list[str] = []
 
     async def run() -> None:
-        with pytest.raises(NotRunning):
-            await request(tmp_path, "GET", "/health")
+        with pytest.raises(NodeNotRunningError):
+            await request_json(tmp_path, "GET", "/health")
         async with open_listeners(answering(door), node(tmp_path), notes.append) as found:
             assert found.socket.is_socket()
             assert (found.addresses, found.port) == ((), None)
-            assert (await request(tmp_path, "GET", "/health"))["status"] == "ok"
-            assert (await request(tmp_path, "POST", "/admin/halt", {"reason": "why"}))["changed"] is True
+            assert (await request_json(tmp_path, "GET", "/health"))["status"] == "ok"
+            assert (await request_json(tmp_path, "POST", "/admin/halt", {"reason": "why"}))["changed"] is True
             with pytest.raises(RequestError, match="has invalid fields; reason"):
-                await request(tmp_path, "POST", "/admin/halt", {"reason": 5})
-        with pytest.raises(NotRunning):
-            await request(tmp_path, "GET", "/health")
+                await request_json(tmp_path, "POST", "/admin/halt", {"reason": 5})
+        with pytest.raises(NodeNotRunningError):
+            await request_json(tmp_path, "GET", "/health")
 
     asyncio.run(run())
     assert door.actions == ["why"]
@@ -166,18 +166,18 @@ def test_what_a_killed_loop_has_left_is_no_loop_and_in_nobodys_way(runtime: Path
         path = make_socket_path(tmp_path)
         with socket.socket(socket.AF_UNIX) as dead:
             dead.bind(str(path))
-        write_record(tmp_path, path)
-        with pytest.raises(NotRunning):
-            await request(tmp_path, "GET", "/health")
+        write_socket_record(tmp_path, path)
+        with pytest.raises(NodeNotRunningError):
+            await request_json(tmp_path, "GET", "/health")
         async with open_listeners(answering(FakeFacade()), node(tmp_path), lambda _text: None):
-            assert (await request(tmp_path, "GET", "/health"))["status"] == "ok"
+            assert (await request_json(tmp_path, "GET", "/health"))["status"] == "ok"
 
     asyncio.run(run())
 
 
 def test_whoever_stops_asking_does_not_wait_for_a_node_that_is_silent(runtime: Path, tmp_path: Path):
     path = make_socket_path(tmp_path)
-    write_record(tmp_path, path)
+    write_socket_record(tmp_path, path)
 
     async def run() -> None:
         with socket.socket(socket.AF_UNIX) as silent:
@@ -185,7 +185,7 @@ def test_whoever_stops_asking_does_not_wait_for_a_node_that_is_silent(runtime: P
             silent.listen()
             silent.setblocking(False)
             loop = asyncio.get_running_loop()
-            asked = asyncio.create_task(request(tmp_path, "GET", "/health", timeout_s=10_000))
+            asked = asyncio.create_task(request_json(tmp_path, "GET", "/health", timeout_s=10_000))
             connection, _ = await loop.sock_accept(silent)
             with connection:
                 await loop.sock_recv(connection, 1 << 16)
@@ -206,7 +206,7 @@ def test_a_port_that_is_taken_is_said_and_nothing_else(runtime: Path, tmp_path: 
             taken.listen()
             port = taken.getsockname()[1]
             async with open_listeners(answering(FakeFacade()), node(tmp_path, metrics_port=port), notes.append):
-                assert (await request(tmp_path, "GET", "/health"))["status"] == "ok"
+                assert (await request_json(tmp_path, "GET", "/health"))["status"] == "ok"
 
     asyncio.run(run())
     assert "set node.metrics_port; the training loop works without this port" in notes[1]
@@ -278,7 +278,7 @@ def test_with_a_certificate_every_port_speaks_tls_and_nothing_else(runtime: Path
 
     async def run() -> None:
         made = answering(FakeFacade())
-        secure = replace(made, security=replace(made.security, tls=server_context(cert, key)))
+        secure = replace(made, security=replace(made.security, tls=create_server_context(cert, key)))
         notes: list[str] = []
         async with open_listeners(secure, node(tmp_path), notes.append, must_listen=True) as found:
             assert found.port is not None

@@ -1,10 +1,10 @@
 """Who am I, and what may I do: asked by a page before it shows its buttons."""
 
-from p2p.net.credentials import Credentials, Token
+from p2p.net.credentials import Credentials, SecretToken
 from tests.http_door import Client, FakeFacade, answering, run_with_client
 
 ADMIN, CLUSTER = "admin-token-of-a-test", "cluster-token-of-a-test"
-TOKENS = Credentials(Token(ADMIN, "a test"), Token(CLUSTER, "a test"))
+TOKENS = Credentials(SecretToken(ADMIN, "a test"), SecretToken(CLUSTER, "a test"))
 OUTSIDE = {"Via": "1.1 x"}  # as from another machine
 ALL = ["look", "play", "change"]
 

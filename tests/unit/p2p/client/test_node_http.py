@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from config.environment import ConfigError
-from p2p.client.node_http import NodeAnswer, NodeHttp, is_loopback, node_http, segment
+from p2p.client.node_http import NodeAnswer, NodeHttp, is_loopback_host, node_http, segment
 from p2p.net.node_errors import NodeRefusal, NodeUnreachable
 from ringrift_core.errors import RingriftError, RulesError
 from tests.certificates import write_certificate
@@ -91,8 +91,10 @@ def test_a_token_that_no_header_can_carry_is_refused_unsaid(token: str):
 
 
 def test_what_is_this_machine():
-    assert all(is_loopback(name) for name in ("localhost", "127.0.0.1", "127.9.9.9", "::1"))
-    assert not any(is_loopback(name) for name in ("localhost.evil.com", "10.0.0.1", "0.0.0.0", "", "127.0.0.1.nip.io"))
+    assert all(is_loopback_host(name) for name in ("localhost", "127.0.0.1", "127.9.9.9", "::1"))
+    assert not any(
+        is_loopback_host(name) for name in ("localhost.evil.com", "10.0.0.1", "0.0.0.0", "", "127.0.0.1.nip.io")
+    )
 
 
 def test_no_node_names_the_url_and_what_to_do():

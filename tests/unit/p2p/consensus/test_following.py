@@ -35,7 +35,7 @@ from p2p.consensus.watch import WatchFeed, WatchFeedLimits, WatchRequest
 from p2p.consensus.watch_form import RecordBatch, WatchSnapshotChunk, decode_response
 from p2p.consensus.watch_form import encode_response as form_of
 from p2p.membership.voter_view import VoterMonitor
-from p2p.net.node_calls import CallRefused, Unreachable
+from p2p.net.node_calls import CallRefusedError, UnreachableError
 from ringrift_core.errors import StorageError
 
 SOON_S = 10.0
@@ -53,7 +53,7 @@ class Voters:
     consensus: LocalConsensus[ClusterState, CommandResult]
     feeds: dict[str, WatchFeed[ClusterState]]
     down: set[str] = field(default_factory=set)
-    refuse: dict[str, CallRefused] = field(default_factory=dict)
+    refuse: dict[str, CallRefusedError] = field(default_factory=dict)
     asked: list[str] = field(default_factory=list)
     paths: list[str] = field(default_factory=list)
     at_once: int = 0
@@ -67,14 +67,14 @@ class Voters:
         self.asked.append(f"{node} {path.partition('?')[0]}")
         self.paths.append(path)
         if node in self.down or node not in self.feeds:
-            raise Unreachable(node, "it is down")
+            raise UnreachableError(node, "it is down")
         if node in self.refuse:
             raise self.refuse[node]
         if method == "POST":
             result = await self.consensus.propose(body, timeout_s)
             if self.lost:
                 self.lost -= 1
-                raise Unreachable(node, "the connection broke off")
+                raise UnreachableError(node, "the connection broke off")
             return ProposeResponse(result=result, version=self.consensus.version).model_dump_json().encode()
         said = {name: int(values[0]) for name, values in parse_qs(urlsplit(path).query).items()}
         dump = (said["dump"], said["offset"]) if "dump" in said else None
@@ -410,7 +410,7 @@ def test_a_proposal_whose_answer_is_lost_takes_effect_once():
 def test_a_command_without_the_right_to_it_comes_back_refused():
     async def run() -> None:
         async with voters("v1") as found, following(found) as follower:
-            found.refuse["v1"] = CallRefused("v1", 403, "not_allowed", "w may not halt", {})
+            found.refuse["v1"] = CallRefusedError("v1", 403, "not_allowed", "w may not halt", {})
             result = await follower.propose(command(HaltAll(by="x", reason="r")), SOON_S)
             assert (result.accepted, "may not halt" in result.reason) == (False, True)
 
@@ -420,12 +420,12 @@ def test_a_command_without_the_right_to_it_comes_back_refused():
 @pytest.mark.parametrize(
     ("refused", "error"),
     [
-        (CallRefused("v1", 503, "busy", "too many", {}), BusyError),
-        (CallRefused("v1", 503, "unavailable", "no majority of the voters", {}), StorageError),
-        (Unreachable("v1", "it is down"), StorageError),
+        (CallRefusedError("v1", 503, "busy", "too many", {}), BusyError),
+        (CallRefusedError("v1", 503, "unavailable", "no majority of the voters", {}), StorageError),
+        (UnreachableError("v1", "it is down"), StorageError),
     ],
 )
-def test_what_no_voter_takes_is_said_with_the_reason(refused: CallRefused, error: type[Exception]):
+def test_what_no_voter_takes_is_said_with_the_reason(refused: CallRefusedError, error: type[Exception]):
     async def run() -> None:
         async with voters("v1") as found, following(found) as follower:
             found.refuse["v1"] = refused

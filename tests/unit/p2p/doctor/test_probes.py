@@ -62,7 +62,7 @@ from p2p.doctor.node_probe import (
 )
 from p2p.doctor.peer_probe import probe_peer_health, probe_peers
 from p2p.net.http_client import HttpClient
-from p2p.net.tls import client_context
+from p2p.net.tls import create_client_context
 from p2p.node.data_folder import opened_state
 from tests.certificates import write_certificate
 from tests.commanded import Commanded, alone
@@ -312,16 +312,16 @@ def test_a_peer_behind_tls_that_does_not_fit_is_told_so(tmp_path: Path):
     files = write_certificate(tmp_path, "127.0.0.1")
     with RecordedNode({"GET /health": {"status": "ok"}}, tls=files) as node:
         address = node.url.removeprefix("https://")
-        (found,) = probe_peers([address], lambda: NOW, tls=client_context())
+        (found,) = probe_peers([address], lambda: NOW, tls=create_client_context())
         assert (found.connects, "certificate is not trusted" in found.trouble) == (True, True)
-        (found,) = probe_peers([address], lambda: NOW, tls=client_context(files[0]))
+        (found,) = probe_peers([address], lambda: NOW, tls=create_client_context(files[0]))
         assert (found.health, found.trouble) == ("ok", "")
         (found,) = probe_peers([address], lambda: NOW)
         assert (found.connects, "it may expect https" in found.trouble) == (True, True)
     with RecordedNode({"GET /health": {"error": {"message": "this port expects https"}}}) as node:
         (found,) = probe_peers([node.url.removeprefix("http://")], lambda: NOW)
         assert found.trouble == "this port expects https"
-        (found,) = probe_peers([node.url.removeprefix("http://")], lambda: NOW, tls=client_context())
+        (found,) = probe_peers([node.url.removeprefix("http://")], lambda: NOW, tls=create_client_context())
         assert (found.connects, "it does not use TLS" in found.trouble) == (True, True)
 
 
@@ -334,7 +334,7 @@ def test_a_node_that_works_is_judged_by_the_settings_that_it_works_with(
     def fetch(*_words: object, **_more: object) -> bytes:
         return json.dumps(answers.pop(0)).encode()
 
-    monkeypatch.setattr("p2p.doctor.node_probe.fetch", fetch)
+    monkeypatch.setattr("p2p.doctor.node_probe.fetch_blocking", fetch)
     said = settings(tmp_path)
     found = with_running_settings(said, tmp_path, os.getpid()).node
     assert (found.port, found.host, found.admin_token_file) == (4711, "0.0.0.0", Path.cwd() / "admin.token")

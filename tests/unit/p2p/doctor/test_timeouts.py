@@ -57,7 +57,7 @@ def test_settings_that_a_running_node_did_not_send_in_time_are_not_ok(tmp_path, 
     monkeypatch.setattr(machine_probe, "CHILD_S", 0.01)
     monkeypatch.setattr(node_probe, "is_folder_locked", lambda _folder: True)
     monkeypatch.setattr(node_probe, "probe_running_node", lambda _folder: (RunningNodeFacts(pid=1), None))
-    monkeypatch.setattr(node_probe, "fetch", fetch)
+    monkeypatch.setattr(node_probe, "fetch_blocking", fetch)
     settings = Settings(node=NodeSettings(data_dir=tmp_path, port=0, metrics_port=0, health_port=0))
     facts = examination.collect_facts(settings, SettingsFacts(), [], {}, float)
     assert "could not be checked: it has not responded within 5 s" in str(node_checks.check_settings(facts.settings))

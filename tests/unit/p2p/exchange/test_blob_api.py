@@ -11,10 +11,10 @@ from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
 from p2p.exchange.refs import ChunkList, ManifestPage
-from p2p.net.connection_limits import limited_runner
+from p2p.net.connection_limits import create_limited_runner
 from p2p.net.connection_places import ConnectionLimits
 from p2p.net.errors import error_middleware
-from p2p.net.node_calls import CallRefused, NodeCalls, NodeRequest
+from p2p.net.node_calls import CallRefusedError, NodeRequest, SignedClient
 from p2p.net.refusal_log import RefusalLog
 from tests.exchange_files import GAME, Holder, content_of, put_shard
 from tests.mesh_nodes import Mesh
@@ -22,7 +22,7 @@ from tests.mesh_nodes import Mesh
 CONTENT = content_of(1.2)
 
 
-def run(holder: Holder, test: Callable[[NodeCalls, str], Awaitable[None]]) -> None:
+def run(holder: Holder, test: Callable[[SignedClient, str], Awaitable[None]]) -> None:
     async def inside() -> None:
         mesh = Mesh()
         mesh.join("me", "b")
@@ -38,17 +38,17 @@ def holder(tmp_path: Path) -> Holder:
 
 
 async def got(
-    calls: NodeCalls, path: str, asked: str | None = None, method: str = "GET"
+    calls: SignedClient, path: str, asked: str | None = None, method: str = "GET"
 ) -> tuple[int, dict[str, str], bytes]:
     headers = {} if asked is None else {"Range": asked}
-    async with calls.open(NodeRequest("b", method, path, headers=headers)) as answer:
+    async with calls.open_response(NodeRequest("b", method, path, headers=headers)) as answer:
         return answer.status, dict(answer.headers), await answer.read()
 
 
 def test_a_file_comes_whole_or_in_the_range_that_is_asked(holder: Holder):
     blob = put_shard(holder.folder.shards(GAME), CONTENT).blob
 
-    async def test(calls: NodeCalls, _url: str) -> None:
+    async def test(calls: SignedClient, _url: str) -> None:
         path, size = f"/blobs/{blob.sha256}", len(CONTENT)
         status, headers, body = await got(calls, path)
         assert (status, body, headers["Accept-Ranges"]) == (200, CONTENT, "bytes")
@@ -60,7 +60,7 @@ def test_a_file_comes_whole_or_in_the_range_that_is_asked(holder: Holder):
         assert (status, body) == (200, CONTENT)
         status, headers, body = await got(calls, path, "bytes=0-9", "HEAD")
         assert (status, headers["Content-Length"], body) == (206, "10", b"")
-        with pytest.raises(CallRefused) as caught:
+        with pytest.raises(CallRefusedError) as caught:
             await got(calls, path, f"bytes={size}-")
         assert caught.value.status == 416
 
@@ -70,7 +70,7 @@ def test_a_file_comes_whole_or_in_the_range_that_is_asked(holder: Holder):
 def test_chunks_and_manifest_say_what_is_held(holder: Holder):
     blobs = [put_shard(holder.folder.shards(GAME), bytes([n]), hour=n).blob for n in range(3)]
 
-    async def test(calls: NodeCalls, _url: str) -> None:
+    async def test(calls: SignedClient, _url: str) -> None:
         _, _, body = await got(calls, f"/blobs/{blobs[0].sha256}/chunks")
         assert ChunkList.model_validate_json(body) == ChunkList(size_bytes=1, chunks=(blobs[0].sha256,))
         page = ManifestPage.model_validate_json((await got(calls, f"/manifest?kind=shard&game={GAME}"))[2])
@@ -97,8 +97,8 @@ def test_chunks_and_manifest_say_what_is_held(holder: Holder):
     ],
 )
 def test_what_is_not_held_or_not_asked_rightly_is_refused(holder: Holder, path: str, status: int):
-    async def test(calls: NodeCalls, _url: str) -> None:
-        with pytest.raises(CallRefused) as caught:
+    async def test(calls: SignedClient, _url: str) -> None:
+        with pytest.raises(CallRefusedError) as caught:
             await got(calls, path)
         assert caught.value.status == status
 
@@ -109,7 +109,7 @@ def test_who_is_no_member_gets_nothing(holder: Holder):
     blob = put_shard(holder.folder.shards(GAME), b"games").blob
     far = {"X-Forwarded-For": "203.0.113.9"}
 
-    async def test(_calls: NodeCalls, url: str) -> None:
+    async def test(_calls: SignedClient, url: str) -> None:
         async with aiohttp.ClientSession(headers=far) as session:
             for path in ("/manifest", f"/blobs/{blob.sha256}", f"/blobs/{blob.sha256}/chunks"):
                 async with session.get(url + path) as answer:
@@ -135,7 +135,9 @@ def test_a_peer_that_drops_a_download_leaves_nothing_in_the_log(holder: Holder, 
     async def test() -> None:
         app = web.Application(middlewares=[error_middleware])
         app.router.add_get("/blobs/{sha256}", sent_late)
-        runner = limited_runner(app, ConnectionLimits(), RefusalLog(time.monotonic))  # no TestServer: that one cancels
+        runner = create_limited_runner(
+            app, ConnectionLimits(), RefusalLog(time.monotonic)
+        )  # no TestServer: that one cancels
         await runner.setup()
         await web.TCPSite(runner, "127.0.0.1", 0).start()
         _, peer = await asyncio.open_connection(*runner.addresses[0])
@@ -172,8 +174,8 @@ def test_a_file_that_is_gone_since_is_missing(holder: Holder):
     holder.catalogue.read_contents()
     (holder.folder.shards(GAME) / f"{blob.sha256[:16]}.npz").unlink()
 
-    async def test(calls: NodeCalls, _url: str) -> None:
-        with pytest.raises(CallRefused) as caught:
+    async def test(calls: SignedClient, _url: str) -> None:
+        with pytest.raises(CallRefusedError) as caught:
             await got(calls, f"/blobs/{blob.sha256}")
         assert caught.value.status == 404
 

@@ -13,7 +13,7 @@ from managers.jobs.log_tail_store import LogTail, LogTailStore
 from managers.runtime.redaction import redact_lines
 from managers.state.commands import Fail
 from p2p.exchange.log_shipper import FAILED_BYTES, TICK_S, LogShipper, rank_log_holders
-from p2p.net.node_calls import CallRefused
+from p2p.net.node_calls import CallRefusedError
 from tests.commanded import NODE, alone, selfplay
 from tests.http_door import FakeFacade, answering
 from tests.mesh_nodes import Mesh
@@ -133,12 +133,12 @@ def test_a_guest_writes_only_the_log_of_its_own_attempt_and_reads_no_log_of_a_no
             (GUEST, {"lines": [""] * 201}, 400),
             (GUEST, {"lines": ["x" * 50_000]}, 413),
         ):
-            with pytest.raises(CallRefused, match=str(status)):
+            with pytest.raises(CallRefusedError, match=str(status)):
                 await send(sender, **fields)
         await send(GUEST)
         await send(GUEST, lines=["rewritten"])
         assert (await scene.get("log-tails"))["tails"][0]["lines"] == ["?[2J?"]
-        with pytest.raises(CallRefused, match="403"):
+        with pytest.raises(CallRefusedError, match="403"):
             await scene.calls.request(NODE, "GET", f"/nodes/{NODE}/log", timeout_s=30, bytes_max=9)
 
     assert rank_log_holders(scene.loop.state, ()) == [NODE]
@@ -154,7 +154,7 @@ def test_uploads_become_rarer_in_a_large_cluster_and_stop_for_an_old_holder(scen
     async def ask(node, *_, **__):
         sent.append(node)
         if status:
-            raise CallRefused(node, status, "not_found", "there is no such path", {})
+            raise CallRefusedError(node, status, "not_found", "there is no such path", {})
 
     async def steps():
         shipper = scene.create_shipper(SimpleNamespace(request=ask))

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 from managers.state.commands import FoundCluster, Join, Leave
 from p2p.membership.admin_token import AdminTokenSync
-from p2p.net.cluster_tokens import ClusterTokens
-from p2p.net.credentials import Credentials, Token
+from p2p.net.cluster_tokens import ClusterTokenVerifier
+from p2p.net.credentials import Credentials, SecretToken
 from p2p.net.principals import Principal
 from tests.commanded import Commanded
 from tests.lone_node import StandIn
@@ -24,9 +24,9 @@ class Cluster(Commanded):
             self.do(Join(node=node, session=1, cores=1))
         self.leader = nodes[0]
 
-    def tokens(self, node: str, own: str | None) -> ClusterTokens:
-        credentials = Credentials(None if own is None else Token(own, "a test"))
-        return ClusterTokens(credentials, node, self, lambda: self.now)
+    def tokens(self, node: str, own: str | None) -> ClusterTokenVerifier:
+        credentials = Credentials(None if own is None else SecretToken(own, "a test"))
+        return ClusterTokenVerifier(credentials, node, self, lambda: self.now)
 
     async def check(self, node: str, own: str | None) -> None:
         async def write(body):
@@ -65,12 +65,12 @@ def test_a_leader_without_the_token_obeys_only_with_it():
             assert await cluster.obeys("b", own, None, OTHER, OLD) == [False, False, True]
         assert OLD not in cluster.state.model_dump_json()
 
-        found = await cluster.tokens("b", OTHER).grant_of(OLD)
+        found = await cluster.tokens("b", OTHER).authenticate(OLD)
         assert found is not None
         assert found.principal is Principal.ADMIN
         for wrong in (NEW, "", "short", "\ud800" * 20, "x" * 1000):
-            assert await cluster.tokens("b", OTHER).grant_of(wrong) is None
-        assert await cluster.tokens("guest.0123abcd", OTHER).grant_of(OLD) is None, "a guest's machine is not ours"
+            assert await cluster.tokens("b", OTHER).authenticate(wrong) is None
+        assert await cluster.tokens("guest.0123abcd", OTHER).authenticate(OLD) is None, "a guest's machine is not ours"
 
     asyncio.run(run())
 

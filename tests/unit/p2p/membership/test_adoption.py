@@ -13,7 +13,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
 from managers.state.cluster_state import ClusterState
 from p2p.membership.adoption import CLUSTER_ID_FACT
-from p2p.net.node_key import node_key
+from p2p.net.node_key import load_or_create_key
 from p2p.node.data_folder import opened_state
 from p2p.node.orchestrator import whole_node
 from ringrift_core.errors import RingriftError, StorageError
@@ -57,7 +57,7 @@ def test_a_node_founds_its_cluster_once_and_keeps_its_key(tmp_path: Path):
     assert len(first.cluster_id) == 32
     assert second.cluster_id == first.cluster_id == facts(tmp_path)[CLUSTER_ID_FACT]
     keys = [it.members["here"].public_key for it in (first, second)]
-    assert keys == [node_key(tmp_path).text] * 2
+    assert keys == [load_or_create_key(tmp_path).text] * 2
     assert life(tmp_path / "another").cluster_id != first.cluster_id
 
 

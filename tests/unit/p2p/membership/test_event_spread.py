@@ -12,7 +12,7 @@ from managers.events.events import make_event
 from managers.state.ports import BusyError
 from p2p.membership.event_seal import BroadcastEvent, EventSigner
 from p2p.membership.event_spread import EVENTS_PER_NODE_MAX, EventBroadcaster
-from p2p.net.node_calls import Unreachable
+from p2p.net.node_calls import UnreachableError
 from ringrift_core.errors import RulesError
 from tests.mesh_nodes import WALL, Mesh, key_of
 
@@ -33,7 +33,7 @@ class Receiver:
 
     async def request(self, node: str, method: str, path: str, body: bytes = b"", **_: float) -> bytes:
         if node not in self.old:
-            raise Unreachable(node, "it is down")
+            raise UnreachableError(node, "it is down")
         it = self.old[node]
         row = {"seq": 1, "type": it.type, "timestamp": it.at, "source": it.source, "payload": it.payload}
         return json.dumps({"events": [row | {"event_id": it.event_id}], "next": "1", "gap": False}).encode()

@@ -23,7 +23,7 @@ from managers.state.members import LEADER
 from managers.state.settings import ClusterSettings
 from p2p.api.heartbeat_api import heartbeat_handlers
 from p2p.membership.heartbeat import BAD_BODY, PATH, Clocks, HeartbeatResponse, HeartbeatSender, HeartbeatTimes
-from p2p.net.node_calls import CallRefused, Unreachable
+from p2p.net.node_calls import CallRefusedError, UnreachableError
 from tests.lone_node import StandIn
 from tests.mesh_nodes import WALL, Mesh
 from tests.unit.p2p.membership.released_forms import ReleasedResponse, Report
@@ -77,18 +77,18 @@ class Cluster:
     ) -> bytes:
         assert (method, path) == ("POST", "/cluster/heartbeat?gauges=1&extended=1")
         if self.down:
-            raise Unreachable(node, "it is down")
+            raise UnreachableError(node, "it is down")
         if self.refuses:
-            raise CallRefused(node, 409, "not_leader", "it does not lead", {})
+            raise CallRefusedError(node, 409, "not_leader", "it does not lead", {})
         if self.slips and b'"gpus"' in body:
             self.slips -= 1
-            raise CallRefused(node, 400, OUT_OF_BOUNDS, "gpus.devices.memory_bytes is beyond", {})
+            raise CallRefusedError(node, 400, OUT_OF_BOUNDS, "gpus.devices.memory_bytes is beyond", {})
         if node in self.released:
             try:
                 Report.model_validate_json(body)
             except ValidationError:
                 self.refused += 1
-                raise CallRefused(node, 400, "bad_request", "the request body has invalid fields", {}) from None
+                raise CallRefusedError(node, 400, "bad_request", "the request body has invalid fields", {}) from None
         self.asked.append((node, NodeReport.model_validate_json(body)))
         await asyncio.sleep(0.5)
         is_new = node not in self.released | self.without_gauges
@@ -373,17 +373,17 @@ def test_the_leader_takes_reports_of_members_in_their_session(session: int, know
                 return await calls.request("v", "POST", "/cluster/heartbeat", content, timeout_s=SOON_S, bytes_max=4096)
 
             good, content = content, content.replace(b'"gpus":null', b'"gpus":{"devices":[' + ODD_GPU + b"]}")
-            with pytest.raises(CallRefused, match="beyond 1,125,899,906,842,624") as refused:
+            with pytest.raises(CallRefusedError, match="beyond 1,125,899,906,842,624") as refused:
                 await tell()
             assert refused.value.status == BAD_BODY, "it leaves out the optional part then"
             content = good
             answer = HeartbeatResponse.model_validate_json(await tell())
             assert (answer.wall, answer.known, answer.word.silent_s) == (WALL, known, {"u": 31.0})
             twins[0] = True
-            with pytest.raises(CallRefused, match="another process is running as w"):
+            with pytest.raises(CallRefusedError, match="another process is running as w"):
                 await tell()
             side.is_leader = False
-            with pytest.raises(CallRefused, match="is not the leader"):
+            with pytest.raises(CallRefusedError, match="is not the leader"):
                 await tell()
 
     asyncio.run(body())

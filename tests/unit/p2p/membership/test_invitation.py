@@ -19,7 +19,7 @@ from p2p.membership.resting import (
     read_node_facts,
     write_node_facts,
 )
-from p2p.net.node_key import decode_base64url, node_key
+from p2p.net.node_key import decode_base64url, load_or_create_key
 from p2p.net.pin_file import load_pins, save_pins
 from ringrift_core.errors import RingriftError
 from tests.commanded import Commanded
@@ -40,7 +40,7 @@ def test_a_token_is_good_for_one_member(tmp_path: Path):
     assert redeem_join_token(tmp_path, f" {token}\n") == record.node
     facts = read_node_facts(NodeFolder(tmp_path))
     assert (facts[NAME_FACT], facts[CONTACTS_FACT]) == (record.node, [CONTACT.model_dump()])
-    assert node_key(tmp_path).text == record.public_key
+    assert load_or_create_key(tmp_path).text == record.public_key
 
     cluster.join(record.node, public_key=record.public_key)
     assert list_tokens(cluster.state).tokens == ()
@@ -75,7 +75,7 @@ def test_only_the_folder_of_a_stopped_guest_takes_a_new_token(tmp_path: Path):
         redeem_join_token(tmp_path, new_token)
 
     assert redeem_join_token(tmp_path, new_token) == new.node
-    assert (node_key(tmp_path).text, load_pins(tmp_path)) == (new.public_key, None)
+    assert (load_or_create_key(tmp_path).text, load_pins(tmp_path)) == (new.public_key, None)
     assert REMOVED_FACT not in read_node_facts(folder)
     (index,) = tmp_path.rglob(folder.shard_index.name)
     assert index.match("previous-guest-*/data/*")
@@ -83,4 +83,4 @@ def test_only_the_folder_of_a_stopped_guest_takes_a_new_token(tmp_path: Path):
     write_node_facts(folder, {GUEST_FACT: None})
     with pytest.raises(RingriftError, match="a node has already used this folder"):
         redeem_join_token(tmp_path, old_token)
-    assert node_key(tmp_path).text == new.public_key
+    assert load_or_create_key(tmp_path).text == new.public_key

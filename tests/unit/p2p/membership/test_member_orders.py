@@ -16,7 +16,7 @@ from managers.state.learners import DataCount
 from managers.state.members import LEADER
 from p2p.membership.member_orders import MemberAdmin, MemberResponse
 from p2p.net.errors import RequestError
-from p2p.net.node_calls import CallRefused, Unreachable
+from p2p.net.node_calls import CallRefusedError, UnreachableError
 from tests.commanded import GAME, Commanded, training, training_outcome
 
 T = TypeVar("T")
@@ -56,9 +56,9 @@ class Leader:
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
     ) -> bytes:
         if self.refusal == "down":
-            raise Unreachable(node, "it is down")
+            raise UnreachableError(node, "it is down")
         if self.refusal:
-            raise CallRefused(node, 404, self.refusal, "no", {})
+            raise CallRefusedError(node, 404, self.refusal, "no", {})
         self.told.append((node, json.loads(body)))
         return MemberResponse(node=node, done=True, text="so be it").model_dump_json().encode()
 

@@ -8,7 +8,7 @@ import pytest
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Leave, SetVoters
 from p2p.membership.membership_watch import MembershipStatus, RemovalDetector
-from p2p.net.node_calls import CallRefused, Unreachable
+from p2p.net.node_calls import CallRefusedError, UnreachableError
 from tests.commanded import Commanded
 
 HOUR_S = 3600.0
@@ -28,8 +28,8 @@ class Others:
     ) -> bytes:
         self.asked += 1
         if node in self.codes:
-            raise CallRefused(node, 401, self.codes[node], "no", {})
-        raise Unreachable(node, "it is down")
+            raise CallRefusedError(node, 401, self.codes[node], "no", {})
+        raise UnreachableError(node, "it is down")
 
     def watch(self, forget_after_s: float = HOUR_S) -> RemovalDetector:
         return RemovalDetector("n", self, lambda: forget_after_s, lambda: self.now)

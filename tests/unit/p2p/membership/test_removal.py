@@ -12,7 +12,7 @@ from managers.state.commands import SetVoters
 from p2p.membership.bootstrap import NodeContact
 from p2p.membership.removal import LEADERLESS_S, PAUSE_S, DemotionDetector, proves_demotion
 from p2p.membership.voter_report import VoterReport, merge_voter_reports
-from p2p.net.node_calls import Unreachable
+from p2p.net.node_calls import UnreachableError
 from tests.commanded import Commanded
 
 OLD = "0" * 32
@@ -66,7 +66,7 @@ class Others:
         assert (method, path, body) == ("GET", "/cluster/standing", b"")
         self.asked.append(node)
         if node not in self.standings:
-            raise Unreachable(node, "it is down", frozenset({self.codes.get(node, "")}))
+            raise UnreachableError(node, "it is down", frozenset({self.codes.get(node, "")}))
         return self.standings[node].model_dump_json().encode()
 
     def learn(self, contacts: Iterable[NodeContact]) -> None:
@@ -150,7 +150,11 @@ def test_an_answer_in_the_name_of_another_node_is_none():
 
 def test_voters_are_put_together_from_what_each_says():
     own = standing("a", "abc", wanted=("a", "b", "d"), silent_s={"c": 40.0}, waits_for="for c")
-    others = {"b": standing("b", "abc", seq=6), "c": Unreachable("c", "it is down"), "d": Unreachable("d", "no way")}
+    others = {
+        "b": standing("b", "abc", seq=6),
+        "c": UnreachableError("c", "it is down"),
+        "d": UnreachableError("d", "no way"),
+    }
     found = merge_voter_reports(own, others, {"c": 12.0})
     rows = {it.node: it for it in found.voters}
     assert {node: it.place for node, it in rows.items()} == {
@@ -165,6 +169,6 @@ def test_voters_are_put_together_from_what_each_says():
 def test_a_node_that_does_not_vote_repeats_the_leader():
     own = standing("w", "abc", runs="follower", term=None, serves=False)
     leader = standing("a", "abc", waits_for="for b", silent_s={"b": 30.0})
-    found = merge_voter_reports(own, {"a": leader, **{node: Unreachable(node, "it is down") for node in "bc"}}, {})
+    found = merge_voter_reports(own, {"a": leader, **{node: UnreachableError(node, "it is down") for node in "bc"}}, {})
     assert (found.waits_for, [it.missing_s for it in found.voters]) == ("for b", [None, 30.0, None])
     assert {it.connected for it in found.voters} == {None}

@@ -9,7 +9,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
 from p2p.consensus.following import NonVoterConsensus
 from p2p.membership.state_check import PERIOD_S, RESYNC_INTERVAL_S, DivergenceChecker, differs_from_majority
-from p2p.net.node_calls import CallTimedOut
+from p2p.net.node_calls import CallTimeoutError
 
 A, B = "a" * 64, "b" * 64
 
@@ -50,7 +50,7 @@ class Node:
 
     async def request(self, node: str, *_: object, **__: object) -> bytes:
         if node not in self.others:
-            raise CallTimedOut(node, "no answer")
+            raise CallTimeoutError(node, "no answer")
         return self.others[node].check.own_digests.model_dump_json().encode()
 
     def look(self) -> int:

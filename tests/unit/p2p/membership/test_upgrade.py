@@ -13,7 +13,7 @@ from managers.state.commands import FinalizeUpgrade, Join
 from p2p.api import guard
 from p2p.membership import upgrade
 from p2p.net.errors import RequestError
-from p2p.net.node_calls import CallRefused, Unreachable
+from p2p.net.node_calls import CallRefusedError, UnreachableError
 from p2p.net.schema_fence import SCHEMA_HEADER, SCHEMA_TOO_OLD, SchemaFence, parse_schema_header
 from ringrift_core.errors import RingriftError
 from tests.commanded import Commanded
@@ -46,9 +46,9 @@ def build_upgrade(state, responses):
 def test_finalizing_names_old_and_offline_members():
     responses = {
         "new": b'{"supported_schema": 3, "later": true}',
-        "old": CallRefused("old", 404, "not_found", "", {}),
-        "off": Unreachable("off", "down"),
-        "nat": Unreachable("nat", "no relay"),
+        "old": CallRefusedError("old", 404, "not_found", "", {}),
+        "off": UnreachableError("off", "down"),
+        "nat": UnreachableError("nat", "no relay"),
     }
     service = build_upgrade(build_cluster("a", *responses).state, responses)
     service.record_node_schema("nat", 2)
@@ -60,7 +60,7 @@ def test_finalizing_names_old_and_offline_members():
 
 def test_a_node_stops_when_a_voter_says_that_it_is_too_old(monkeypatch):
     monkeypatch.setattr(upgrade, "CHECK_S", 0.0)
-    responses = {"b": Unreachable("b", "down"), "c": CallRefused("c", 409, SCHEMA_TOO_OLD, "upgrade a", {})}
+    responses = {"b": UnreachableError("b", "down"), "c": CallRefusedError("c", 409, SCHEMA_TOO_OLD, "upgrade a", {})}
     service = build_upgrade(SimpleNamespace(acting_voters=("a", "b", "c")), responses)
     with pytest.raises(RingriftError, match="upgrade a"):
         asyncio.run(asyncio.wait_for(service.raise_when_outdated(), 30))

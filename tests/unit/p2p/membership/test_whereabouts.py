@@ -8,7 +8,7 @@ from config.node_section import NodeSettings
 from managers.state.commands import Join
 from p2p.membership.reach import DialBackRequest, DialBackResponse
 from p2p.membership.whereabouts import FAILURES_NEEDED, HEALTHY_SKIPS, AddressMonitor
-from p2p.net.node_calls import CallRefused, Unreachable
+from p2p.net.node_calls import CallRefusedError, UnreachableError
 from tests.commanded import Commanded
 from tests.mesh_nodes import key_of
 
@@ -43,10 +43,10 @@ class Others:
         )
         self.asked.append(node)
         if node not in self.reach:
-            raise Unreachable(node, "it is down")
+            raise UnreachableError(node, "it is down")
         found = self.reach[node]
         if found is None:
-            raise CallRefused(node, 404, "not_found", "there is no such path", {})
+            raise CallRefusedError(node, 404, "not_found", "there is no such path", {})
         return DialBackResponse(addresses=found).model_dump_json().encode()
 
     def look(self, times: int) -> None:

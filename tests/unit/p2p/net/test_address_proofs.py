@@ -14,8 +14,8 @@ from managers.state.members import CLOCK_SESSION_MIN, Member
 from p2p.api.cluster_reach_api import reachability_handlers
 from p2p.membership.peer_calls import KeyProofClient
 from p2p.membership.reach import DialBackService, is_member_at_address
-from p2p.net.address_proofs import PAUSE_MAX_S, TRIES_MAX, AddressProofs
-from p2p.net.node_calls import Caller, NodeCalls, Unreachable
+from p2p.net.address_proofs import PAUSE_MAX_S, TRIES_MAX, AddressVerifier
+from p2p.net.node_calls import CallerIdentity, SignedClient, UnreachableError
 from tests.commanded import named_origin
 from tests.mesh_nodes import CLUSTER, WALL, Mesh, key_of
 
@@ -31,7 +31,7 @@ class World:
         self.right: set[str] = set()
         self.asked: list[tuple[float, str]] = []
         self.others = {f"n{number}": self.member(f"n{number}") for number in range(others)}
-        self.proofs = AddressProofs(self.prove, self, lambda: self.now, Random(1))
+        self.proofs = AddressVerifier(self.prove, self, lambda: self.now, Random(1))
 
     @property
     def state(self) -> SimpleNamespace:
@@ -55,7 +55,7 @@ class World:
 
     def call(self, *addresses: str) -> list[bool]:
         async def inside() -> list[bool]:
-            return [await self.proofs.is_there(self.node, address) for address in addresses]
+            return [await self.proofs.verify_address(self.node, address) for address in addresses]
 
         return asyncio.run(inside())
 
@@ -130,14 +130,16 @@ def test_a_stranger_gets_nothing_but_the_question_and_the_member_its_call(releas
         known = {} if release == "0.1.0" else reachability_handlers(
             key_of("b"), DialBackService(dialling, lambda _: (), lambda: 0.0)
         )  # fmt: skip
-        proofs = AddressProofs(partial(is_member_at_address, dialling), mesh, lambda: 0.0, Random(1))
-        caller = Caller("a", lambda: CLUSTER, key_of("a"), lambda: 0, lambda: WALL)
+        proofs = AddressVerifier(partial(is_member_at_address, dialling), mesh, lambda: 0.0, Random(1))
+        caller = CallerIdentity("a", lambda: CLUSTER, key_of("a"), lambda: 0, lambda: WALL)
         async with TestServer(app) as server, mesh.serving("b", {"GET /jobs": jobs, **known}):
             there = f"127.0.0.1:{server.port}"
             addresses = {"b": (there, *mesh.addresses["b"]), GUEST: (there, *mesh.addresses["b"])}
-            async with NodeCalls(caller, addresses.__getitem__, CircuitBreaker(), is_there=proofs.is_there) as calls:
+            async with SignedClient(
+                caller, addresses.__getitem__, CircuitBreaker(), is_there=proofs.verify_address
+            ) as calls:
                 assert await calls.request("b", "GET", "/jobs", timeout_s=5.0, bytes_max=100) == b"jobs"
-                with pytest.raises(Unreachable, match="did not prove its identity"):
+                with pytest.raises(UnreachableError, match="did not prove its identity"):
                     await calls.request(GUEST, "GET", "/jobs", timeout_s=5.0, bytes_max=100)
         assert seen == [("/cluster/proof", None)] * 2
 
@@ -146,7 +148,7 @@ def test_a_stranger_gets_nothing_but_the_question_and_the_member_its_call(releas
 
 def test_a_configured_peer_is_found_soon_after_its_name_resolves():
     world = World()
-    world.proofs = AddressProofs(world.prove, world, lambda: world.now, Random(1), peers=("b:1",))
+    world.proofs = AddressVerifier(world.prove, world, lambda: world.now, Random(1), peers=("b:1",))
     for tick in range(600):
         world.now = tick / 10
         assert world.call("b:1", "old-address:1") == [False, False]

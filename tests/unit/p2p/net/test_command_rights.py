@@ -25,7 +25,7 @@ from managers.state.commands import (
 )
 from managers.state.learners import DataCount
 from managers.state.members import LEADER, RENTER
-from p2p.net.command_rights import RIGHTS, refusal_of
+from p2p.net.command_rights import RIGHTS, authorize_command
 from p2p.net.refusal import Refusal
 from tests.commanded import GAME, Commanded, selfplay, selfplay_outcome
 
@@ -50,7 +50,7 @@ def refused(
 ) -> str:
     command = Command(client=client, sequence=1, at=at, epoch=epoch, body=body)
     state = (cluster or joined()).state
-    found = refusal_of(command, "w", state, clock=NOW, wall=NOW + 5)
+    found = authorize_command(command, "w", state, clock=NOW, wall=NOW + 5)
     return "" if found is None else found.code
 
 
@@ -136,7 +136,7 @@ def test_the_node_that_rents_invites_drains_and_removes_guests():
 def test_nobody_takes_the_role_for_another_or_by_a_term_and_no_guest_rents(client: str, changes: dict[str, object]):
     role = TakeRole(role=RENTER, node="w", session=1, lease_s=60.0).model_copy(update=changes)
     command = Command(client=client, sequence=1, at=NOW, body=role)
-    found = refusal_of(command, client.partition("/")[0], joined().state, clock=NOW, wall=NOW)
+    found = authorize_command(command, client.partition("/")[0], joined().state, clock=NOW, wall=NOW)
     assert found is not None
     assert found.code == "not_allowed"
 
@@ -153,7 +153,7 @@ def test_a_command_far_from_the_voters_clock_is_refused_with_the_machines_time()
     for at in (NOW - 60.5, NOW + 60.5):
         assert refused(Leave(node="w"), at=at) == "clock_off"
     assert refused(Leave(node="w"), at=NOW + 59.5) == ""
-    found = refusal_of(
+    found = authorize_command(
         Command(client="w/1/X", sequence=1, at=1e10, body=Leave(node="w")),
         "w",
         joined().state,
@@ -176,7 +176,7 @@ def test_the_games_of_a_guest_are_counted_by_others():
     guest = "guest.0123abcd"
     body = ReportDataCount(game=GAME, node=guest, count=COUNT)
     command = Command(client=f"{guest}/1/X", sequence=1, at=NOW, body=body)
-    found = refusal_of(command, guest, joined().state, clock=NOW, wall=NOW)
+    found = authorize_command(command, guest, joined().state, clock=NOW, wall=NOW)
     assert found is not None
     assert found.code == "not_allowed"
     assert refused(body) == ""
@@ -198,7 +198,7 @@ def test_an_audited_guest_counts_its_own_games_at_a_plausible_rate(whose, rows, 
     body = ReportDataCount(
         game=GAME, node=guest[:-1] + whose, count=DataCount(games=1, rows=rows, newest_at=now + ahead_s)
     )
-    refusal = refusal_of(
+    refusal = authorize_command(
         cluster.command(body, f"{guest}/1/X", 1), guest, cluster.state, clock=now, wall=now, may_count=True
     )
     assert (refusal and refusal.code) == code
@@ -207,7 +207,9 @@ def test_an_audited_guest_counts_its_own_games_at_a_plausible_rate(whose, rows, 
 def test_what_no_real_node_writes_is_refused_as_for_good():
     """Another status would make the node ask again for ever."""
     body = Join(node="w", session=1, cores=1 << 60)
-    found = refusal_of(Command(client="w/1/X", sequence=1, at=NOW, body=body), "w", joined().state, clock=NOW, wall=NOW)
+    found = authorize_command(
+        Command(client="w/1/X", sequence=1, at=NOW, body=body), "w", joined().state, clock=NOW, wall=NOW
+    )
     assert found == Refusal("out_of_bounds", 403, "body.cores is beyond 4,096, which is implausible")
 
 
@@ -229,5 +231,5 @@ def test_only_a_trusted_member_changes_settings_and_only_to_valid_ones(node, cha
     cluster.do(ChangeSettings(expected=0, values={"selfplay.previous_share": 0.6}, by="a", source="seed"))
     body = ChangeSettings(**{"expected": 1, "values": {"seed": 2}, "by": node, "source": "restart", **changes})
     command = Command(client=f"{node}/1/X", sequence=1, at=NOW, body=body)
-    refusal = refusal_of(command, node, cluster.state, clock=NOW, wall=NOW)
+    refusal = authorize_command(command, node, cluster.state, clock=NOW, wall=NOW)
     assert (refusal and refusal.code) == code

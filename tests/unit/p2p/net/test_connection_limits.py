@@ -15,15 +15,15 @@ from aiohttp import ClientSession, ClientTimeout, TCPConnector, UnixConnector, w
 from p2p.api.guard import auth_middleware
 from p2p.net.connection_limits import (
     RECEIVED_BYTES_MAX,
-    Acceptor,
-    WatchedConnection,
-    limited_runner,
+    ConnectionAcceptor,
+    TimeoutProtocol,
+    create_limited_runner,
 )
 from p2p.net.connection_places import ConnectionLimits
 from p2p.net.errors import error_middleware
 from p2p.net.principals import Principal
 from p2p.net.refusal_log import RefusalLog
-from p2p.net.tls import server_context
+from p2p.net.tls import create_server_context
 from tests.certificates import write_certificate
 from tests.guarded_node import ADMIN_TOKEN, LIMITS, Node, guarded_node, tokens
 from tests.slow_reader import read_slowly
@@ -39,7 +39,7 @@ def test_a_client_that_sends_a_lot_takes_turns_with_others():
         def data_received(self, data: bytes) -> None:
             pieces.append(data)
 
-    watched, content = WatchedConnection(Inner(), LIMITS, RefusalLog(lambda: 0.0)), bytes(range(256)) * 100
+    watched, content = TimeoutProtocol(Inner(), LIMITS, RefusalLog(lambda: 0.0)), bytes(range(256)) * 100
 
     async def run() -> None:
         ours, theirs = socket.socketpair()
@@ -62,7 +62,7 @@ def test_over_tls_the_cookie_is_for_tls_only_and_pages_must_be_too(tmp_path: Pat
 
     async def run() -> None:
         async with (
-            guarded_node(tls=server_context(cert, key)) as node,
+            guarded_node(tls=create_server_context(cert, key)) as node,
             ClientSession(connector=TCPConnector(ssl=trust), timeout=LIMIT) as client,
         ):
             base = f"https://localhost:{node.port}"
@@ -80,7 +80,7 @@ def test_a_handshake_that_is_none_is_told_and_gives_its_place_back(tmp_path: Pat
     limits = ConnectionLimits(total=2, per_site=2, headers_s=0.3, handshake_s=0.3)
 
     async def run() -> None:
-        async with guarded_node(limits=limits, tls=server_context(*write_certificate(tmp_path))) as node:
+        async with guarded_node(limits=limits, tls=create_server_context(*write_certificate(tmp_path))) as node:
             for _ in range(3):
                 assert (await node.send(b"\x16\x03\x01 no TLS")).status == 0
             assert (await node.send(b"\x16\x03\x01")).status == 0  # goes on no further
@@ -96,7 +96,7 @@ def test_unfinished_handshakes_make_room(tmp_path: Path):
 
     async def run() -> None:
         limits = ConnectionLimits(total=2, per_site=2, handshake_s=600)
-        async with guarded_node(limits=limits, tls=server_context(cert, key)) as node:
+        async with guarded_node(limits=limits, tls=create_server_context(cert, key)) as node:
             held = [await asyncio.open_connection("127.0.0.1", node.port) for _ in range(2)]
             for _, writer in held:
                 writer.write(b"\x16\x03\x01")
@@ -116,7 +116,7 @@ def test_plain_http_at_a_port_with_tls_is_told_what_to_do(tmp_path: Path, caplog
 
     async def run() -> None:
         async with (
-            guarded_node(tls=server_context(*write_certificate(tmp_path))) as node,
+            guarded_node(tls=create_server_context(*write_certificate(tmp_path))) as node,
             ClientSession(timeout=LIMIT) as client,
         ):
             answer = await client.post(f"http://localhost:{node.port}/health", data=BytesIO(body))
@@ -131,7 +131,7 @@ def test_plain_http_at_a_port_with_tls_is_told_what_to_do(tmp_path: Path, caplog
 
 @pytest.mark.parametrize("is_tls", [False, True])
 def test_a_voter_of_the_raft_group_uses_the_same_port_as_everybody_else(tmp_path: Path, is_tls: bool):
-    tls = server_context(*write_certificate(tmp_path)) if is_tls else None
+    tls = create_server_context(*write_certificate(tmp_path)) if is_tls else None
     hello = b"\0\0\0\x05hello"
 
     async def run() -> None:
@@ -168,11 +168,11 @@ def test_a_reader_that_takes_nothing_is_left():
 
         app, log = web.Application(), RefusalLog(lambda: 0.0)
         app.add_routes([web.get("/", endless)])
-        runner = limited_runner(app, limits, log)
+        runner = create_limited_runner(app, limits, log)
         await runner.setup()
         listener = socket.create_server(("127.0.0.1", 0))
         try:
-            async with Acceptor(runner, listener, limits, log) as acceptor:
+            async with ConnectionAcceptor(runner, listener, limits, log) as acceptor:
                 reader, writer = await asyncio.open_connection(*listener.getsockname()[:2], limit=1 << 10)
                 writer.write(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
                 async with asyncio.timeout(20):
@@ -201,13 +201,15 @@ def test_a_client_that_reads_slowly_gets_the_whole_answer(tmp_path: Path, over_t
     async def run() -> int:
         app, log = web.Application(), RefusalLog(lambda: 0.0)
         app.add_routes([web.get("/", large)])
-        runner = limited_runner(app, limits, log)
+        runner = create_limited_runner(app, limits, log)
         await runner.setup()
         listener = socket.create_server(("127.0.0.1", 0))
         port: int = listener.getsockname()[1]
         trust = ssl.create_default_context(cafile=str(cert)) if over_tls else None
         try:
-            async with Acceptor(runner, listener, limits, log, server_context(cert, key) if over_tls else None):
+            async with ConnectionAcceptor(
+                runner, listener, limits, log, create_server_context(cert, key) if over_tls else None
+            ):
                 # The server's clock follows the reader's progress, so a busy machine causes no timeout.
                 loop = asyncio.get_running_loop()
                 start, elapsed = loop.time(), [0.0]
@@ -252,9 +254,9 @@ def test_whoever_reaches_the_unix_socket_is_admin_unless_it_is_forwarded(tmp_pat
 
 
 def test_a_connection_that_is_gone_is_left_alone():
-    watched = WatchedConnection(asyncio.Protocol(), LIMITS, RefusalLog(lambda: 0.0))
-    watched.request_ended()
-    watched._end("slow_headers")
+    watched = TimeoutProtocol(asyncio.Protocol(), LIMITS, RefusalLog(lambda: 0.0))
+    watched.on_request_end()
+    watched._abort_connection("slow_headers")
     assert not watched.started
 
 

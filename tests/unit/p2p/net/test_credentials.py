@@ -10,7 +10,7 @@ from config.loading import load_settings
 from config.node_section import NodeSettings
 from managers.jobs.job_environment import build_job_environment
 from managers.state.ports import LaunchRequest
-from p2p.net.credentials import Credentials, Token, bearer_of, load_credentials
+from p2p.net.credentials import Credentials, SecretToken, load_credentials, parse_bearer_token
 from p2p.net.principals import Principal
 
 ADMIN, CLUSTER = "an-admin-token-0123", "a-cluster-token-0123"
@@ -24,12 +24,12 @@ def token_file(folder: Path, text: str, mode: int = 0o600) -> Path:
 
 
 def test_each_token_has_its_principal_and_any_other_has_none():
-    credentials = Credentials(Token(ADMIN, "x"), Token(CLUSTER, "x"))
-    assert credentials.principal_of(ADMIN) is Principal.ADMIN
-    assert credentials.principal_of(CLUSTER) is Principal.OBSERVER
+    credentials = Credentials(SecretToken(ADMIN, "x"), SecretToken(CLUSTER, "x"))
+    assert credentials.authenticate(ADMIN) is Principal.ADMIN
+    assert credentials.authenticate(CLUSTER) is Principal.OBSERVER
     for text in ("", ADMIN[:-1], ADMIN + "x", ADMIN.upper(), "\ud800", "é" * 20):
-        assert credentials.principal_of(text) is None
-    assert Credentials().principal_of("") is None
+        assert credentials.authenticate(text) is None
+    assert Credentials().authenticate("") is None
 
 
 def test_while_the_cluster_token_changes_both_are_accepted_and_the_first_is_shown(tmp_path: Path):
@@ -39,11 +39,11 @@ def test_while_the_cluster_token_changes_both_are_accepted_and_the_first_is_show
         load_credentials(node, {}),
         load_credentials(node, {"RINGRIFT_CLUSTER_AUTH_TOKEN": f"{CLUSTER},{later}"}),
     ):
-        assert {found.principal_of(text) for text in (CLUSTER, later)} == {Principal.OBSERVER}
+        assert {found.authenticate(text) for text in (CLUSTER, later)} == {Principal.OBSERVER}
         assert found.cluster is not None
         assert found.cluster.reveal() == CLUSTER
         assert found.secret_texts() == (CLUSTER, later)
-        assert found.principal_of(f"{CLUSTER},{later}") is None
+        assert found.authenticate(f"{CLUSTER},{later}") is None
     for text in (f"{CLUSTER},", f"{CLUSTER},short"):
         with pytest.raises(ConfigError, match="at least 16"):
             load_credentials(NodeSettings(node_id="n"), {"RINGRIFT_CLUSTER_AUTH_TOKEN": text})
@@ -53,9 +53,9 @@ def test_while_the_cluster_token_changes_both_are_accepted_and_the_first_is_show
 
 def test_a_token_comes_from_its_variable_before_its_file(tmp_path: Path):
     node = NodeSettings(node_id="n", admin_token_file=token_file(tmp_path, f"{ADMIN}\n"))
-    assert load_credentials(node, {}).principal_of(ADMIN) is Principal.ADMIN
+    assert load_credentials(node, {}).authenticate(ADMIN) is Principal.ADMIN
     said = load_credentials(node, {"RINGRIFT_ADMIN_TOKEN": CLUSTER, "RINGRIFT_CLUSTER_AUTH_TOKEN": ""})
-    assert (said.principal_of(CLUSTER), said.principal_of(ADMIN)) == (Principal.ADMIN, None)
+    assert (said.authenticate(CLUSTER), said.authenticate(ADMIN)) == (Principal.ADMIN, None)
     assert load_credentials(NodeSettings(node_id="n"), {}).admin is None
 
 
@@ -72,7 +72,7 @@ def test_a_token_comes_from_its_variable_before_its_file(tmp_path: Path):
 def test_a_file_holds_its_token_however_it_was_saved(tmp_path: Path, content: bytes):
     path = token_file(tmp_path, "")
     path.write_bytes(content)
-    assert load_credentials(NodeSettings(admin_token_file=path), {}).principal_of(ADMIN) is Principal.ADMIN
+    assert load_credentials(NodeSettings(admin_token_file=path), {}).authenticate(ADMIN) is Principal.ADMIN
 
 
 def test_a_file_for_a_shell_is_no_token(tmp_path: Path):
@@ -112,11 +112,11 @@ def test_a_missing_file_is_said(tmp_path: Path):
 
 def test_one_token_for_both_is_refused():
     with pytest.raises(ConfigError, match="are the same; use two different tokens"):
-        Credentials(Token(ADMIN, "x"), Token(ADMIN, "y"))
+        Credentials(SecretToken(ADMIN, "x"), SecretToken(ADMIN, "y"))
 
 
 def test_a_token_never_shows_itself():
-    token = Token(ADMIN, "x")
+    token = SecretToken(ADMIN, "x")
     credentials = Credentials(token)
     for text in (repr(token), str(token), f"{token}", f"{token!r:>30}", repr(credentials), repr([token])):
         assert ADMIN not in text
@@ -148,7 +148,7 @@ def test_a_job_gets_no_secret():
 
 @pytest.mark.parametrize("header", [f"Bearer {ADMIN}", f"bearer  {ADMIN}", f" BEARER {ADMIN} "])
 def test_a_bearer_header_holds_a_token(header: str):
-    assert bearer_of(header) == ADMIN
+    assert parse_bearer_token(header) == ADMIN
 
 
 @pytest.mark.parametrize(
@@ -156,4 +156,4 @@ def test_a_bearer_header_holds_a_token(header: str):
                "Bearer " + "x" * 513, "Bearer " * 1000, f"Bearer {ADMIN},"],
 )  # fmt: skip
 def test_any_other_header_holds_none(header: str):
-    assert bearer_of(header) is None
+    assert parse_bearer_token(header) is None

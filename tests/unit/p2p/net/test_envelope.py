@@ -7,17 +7,17 @@ import pytest
 
 from p2p.net.envelope import (
     HEADER_CHARS_MAX,
-    Address,
-    Call,
-    Envelope,
     MemberIdentity,
     NonceLimits,
-    Sender,
-    Verifier,
-    _SeenNonces,
-    open_header,
-    seal,
-    signed_bytes,
+    Recipient,
+    RequestVerifier,
+    SignatureEnvelope,
+    SignedRequestParts,
+    VerifiedSender,
+    _ReplayCache,
+    build_signed_bytes,
+    parse_envelope_header,
+    sign_request,
 )
 from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url
 from p2p.net.principals import Principal
@@ -25,8 +25,8 @@ from p2p.net.refusal import Refusal
 
 NOW, EPOCH = 1_700_000_000.25, 7
 KEYS = {name: NodeKey(name.encode().ljust(32)) for name in ("a", "b", "c", "d")}
-CALL = Call.of("POST", "/jobs/17?x=1", b"body")
-HERE = Address("here", "cluster", EPOCH)
+CALL = SignedRequestParts.of("POST", "/jobs/17?x=1", b"body")
+HERE = Recipient("here", "cluster", EPOCH)
 CALLS = 32  # of each of many senders
 
 
@@ -35,26 +35,28 @@ class Keys:
         return MemberIdentity(KEYS[node_id].public, Principal.WORKER) if node_id in KEYS else None
 
 
-def verifier(since: float = NOW - 1000, room: NonceLimits | None = None) -> Verifier:
-    return Verifier("cluster", "here", Keys(), since=since, limits=room)
+def verifier(since: float = NOW - 1000, room: NonceLimits | None = None) -> RequestVerifier:
+    return RequestVerifier("cluster", "here", Keys(), since=since, limits=room)
 
 
-def sealed(number: int = 1, sender: str = "a", now: float = NOW, call: Call = CALL, address: Address = HERE) -> str:
+def sealed(
+    number: int = 1, sender: str = "a", now: float = NOW, call: SignedRequestParts = CALL, address: Recipient = HERE
+) -> str:
     key = KEYS.get(sender, KEYS["a"])
-    return seal(call, sender, address, key, now=now, nonce=number.to_bytes(12, "big"))
+    return sign_request(call, sender, address, key, now=now, nonce=number.to_bytes(12, "big"))
 
 
-def code(found: Sender | Refusal) -> str:
+def code(found: VerifiedSender | Refusal) -> str:
     return found.code if isinstance(found, Refusal) else "taken"
 
 
-def check(one: Verifier, header: str, now: float = NOW, call: Call = CALL) -> str:
+def check(one: RequestVerifier, header: str, now: float = NOW, call: SignedRequestParts = CALL) -> str:
     return code(one.check(call, header, now=now, epoch=EPOCH))
 
 
 def test_a_call_is_taken_with_the_principal_of_its_sender_and_taken_once():
     one, header = verifier(), sealed()
-    assert one.check(CALL, header, now=NOW, epoch=EPOCH) == Sender("a", Principal.WORKER)
+    assert one.check(CALL, header, now=NOW, epoch=EPOCH) == VerifiedSender("a", Principal.WORKER)
     assert check(one, header) == "replayed"
     assert check(one, sealed(2)) == "taken"
     assert check(one, sealed(1, "b")) == "taken"  # the same nonce of another sender
@@ -64,16 +66,16 @@ def test_a_call_is_taken_with_the_principal_of_its_sender_and_taken_once():
 def test_the_longest_envelope_fits_into_its_header():
     name = "n" * 64
     longest = replace(HERE, audience=name, cluster_id="c" * 64, epoch=(1 << 63) - 1)
-    header = seal(CALL, name, longest, KEYS["a"], now=999_999_999_999.0, nonce=b"\xff" * 12)
+    header = sign_request(CALL, name, longest, KEYS["a"], now=999_999_999_999.0, nonce=b"\xff" * 12)
     assert len(header) <= HEADER_CHARS_MAX
-    assert open_header(header) is not None
+    assert parse_envelope_header(header) is not None
 
 
 @pytest.mark.parametrize(
     ("wrong", "status", "expected"),
     [
         (sealed(sender="stranger"), 401, "unknown_sender"),
-        (seal(CALL, "a", HERE, KEYS["b"], now=NOW, nonce=bytes(12)), 401, "bad_signature"),
+        (sign_request(CALL, "a", HERE, KEYS["b"], now=NOW, nonce=bytes(12)), 401, "bad_signature"),
         (sealed(address=replace(HERE, audience="there")), 401, "other_audience"),
         (sealed(address=replace(HERE, cluster_id="other")), 401, "other_cluster"),
         (sealed(address=replace(HERE, epoch=EPOCH - 1)), 409, "old_epoch"),
@@ -97,31 +99,33 @@ def test_a_wrong_clock_is_told_the_time_of_the_node():
 @pytest.mark.parametrize(
     "other",
     [
-        Call.of("PUT", "/jobs/17?x=1", b"body"),
-        Call.of("POST", "/jobs/17?x=2", b"body"),
-        Call.of("POST", "/jobs/17", b"body"),
-        Call.of("POST", "/jobs/17?X=1", b"body"),
-        Call.of("post", "/jobs/17?x=1", b"body"),
-        Call.of("POST", "/jobs/17?x=1", b"bodY"),
-        Call.of("POST", "/jobs/17?x=1", b""),
+        SignedRequestParts.of("PUT", "/jobs/17?x=1", b"body"),
+        SignedRequestParts.of("POST", "/jobs/17?x=2", b"body"),
+        SignedRequestParts.of("POST", "/jobs/17", b"body"),
+        SignedRequestParts.of("POST", "/jobs/17?X=1", b"body"),
+        SignedRequestParts.of("post", "/jobs/17?x=1", b"body"),
+        SignedRequestParts.of("POST", "/jobs/17?x=1", b"bodY"),
+        SignedRequestParts.of("POST", "/jobs/17?x=1", b""),
     ],
 )
-def test_an_envelope_is_for_one_request_only(other: Call):
+def test_an_envelope_is_for_one_request_only(other: SignedRequestParts):
     assert check(verifier(), sealed(), call=other) == "bad_signature"
 
 
 def test_fields_do_not_flow_into_each_other():
-    envelope = open_header(sealed())
+    envelope = parse_envelope_header(sealed())
     assert envelope is not None
-    shifted = (Call("POST/", "x", CALL.body_sha256), Call("POST", "/x", CALL.body_sha256))
-    assert signed_bytes(shifted[0], envelope) != signed_bytes(shifted[1], envelope)
+    shifted = (SignedRequestParts("POST/", "x", CALL.body_sha256), SignedRequestParts("POST", "/x", CALL.body_sha256))
+    assert build_signed_bytes(shifted[0], envelope) != build_signed_bytes(shifted[1], envelope)
     moved = envelope.model_copy(update={"sender": "ab", "audience": "c"})
-    assert signed_bytes(CALL, moved) != signed_bytes(CALL, moved.model_copy(update={"sender": "a", "audience": "bc"}))
+    assert build_signed_bytes(CALL, moved) != build_signed_bytes(
+        CALL, moved.model_copy(update={"sender": "a", "audience": "bc"})
+    )
 
 
 def test_what_is_not_signed_is_not_remembered():
     """Else anybody could spoil the calls of others, or fill the memory."""
-    one, forged = verifier(), seal(CALL, "a", HERE, KEYS["b"], now=NOW, nonce=(1).to_bytes(12, "big"))
+    one, forged = verifier(), sign_request(CALL, "a", HERE, KEYS["b"], now=NOW, nonce=(1).to_bytes(12, "big"))
     assert check(one, forged) == "bad_signature"
     assert check(one, sealed(1)) == "taken"
 
@@ -168,7 +172,7 @@ def test_too_many_senders_are_refused_until_one_is_quiet():
     assert check(one, sealed(3, "c", NOW + 121), NOW + 121) == "taken"  # in the place of b
     assert check(one, sealed(4, "b", NOW + 121), NOW + 121) == "too_many_senders"
     quiet = one.check(CALL, sealed(5, "b", NOW + 400), now=NOW + 400, epoch=EPOCH)
-    assert isinstance(quiet, Sender)
+    assert isinstance(quiet, VerifiedSender)
     assert check(one, sealed(1, "b"), NOW) == "clock_off"  # though b was forgotten with its calls
 
 
@@ -186,14 +190,14 @@ def test_beyond_their_own_room_senders_share_what_there_is():
 
 
 def test_a_thousand_workers_of_one_leader_are_remembered_within_the_memory_that_is_reckoned_with():
-    seen, room = _SeenNonces(NOW - 1000, NonceLimits()), NonceLimits()
+    seen, room = _ReplayCache(NOW - 1000, NonceLimits()), NonceLimits()
     tracemalloc.start()
     try:
         for number in range(CALLS):
             for sender in range(1200):
                 nonce = encode_base64url((number << 32 | sender).to_bytes(12, "big"))
-                call = Envelope.model_construct(sender=f"w{sender}", timestamp=f"{NOW:.6f}", nonce=nonce)
-                assert seen.take(call, NOW) is None
+                call = SignatureEnvelope.model_construct(sender=f"w{sender}", timestamp=f"{NOW:.6f}", nonce=nonce)
+                assert seen.record_nonce(call, NOW) is None
         used, _ = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
@@ -202,7 +206,7 @@ def test_a_thousand_workers_of_one_leader_are_remembered_within_the_memory_that_
 
 def test_a_nonce_is_used_whole():
     with pytest.raises(ValueError, match="12 bytes"):
-        seal(CALL, "a", HERE, KEYS["a"], now=NOW, nonce=b"short")
+        sign_request(CALL, "a", HERE, KEYS["a"], now=NOW, nonce=b"short")
 
 
 @pytest.mark.parametrize(
@@ -219,8 +223,8 @@ def test_a_field_that_is_none_makes_no_envelope(name: str, value: object):
     import json
 
     content = json.loads(decode_base64url(sealed()))
-    assert open_header(encode_base64url(json.dumps(content).encode())) is not None
-    assert open_header(encode_base64url(json.dumps(content | {name: value}).encode())) is None
+    assert parse_envelope_header(encode_base64url(json.dumps(content).encode())) is not None
+    assert parse_envelope_header(encode_base64url(json.dumps(content | {name: value}).encode())) is None
     content.pop(name, None)
     if name != "more":
-        assert open_header(encode_base64url(json.dumps(content).encode())) is None
+        assert parse_envelope_header(encode_base64url(json.dumps(content).encode())) is None

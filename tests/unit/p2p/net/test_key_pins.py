@@ -12,11 +12,11 @@ from p2p.api.access import load_listener_security
 from p2p.membership.bootstrap import NodeContact
 from p2p.membership.invitation import JOIN_TOKEN_PREFIX, create_join_token, redeem_join_token
 from p2p.net import key_pins
-from p2p.net.key_pins import KeyPin, serve_node_key
-from p2p.net.node_calls import Unreachable
-from p2p.net.node_key import FOLDER, decode_base64url
+from p2p.net.key_pins import KeyPin, create_node_key_context
+from p2p.net.node_calls import UnreachableError
+from p2p.net.node_key import IDENTITY_FOLDER, decode_base64url
 from p2p.net.pin_file import PINS_NAME, load_pins
-from p2p.net.tls import client_context, server_context
+from p2p.net.tls import create_client_context, create_server_context
 from ringrift_core.errors import StorageError
 from tests.certificates import write_certificate
 from tests.mesh_nodes import WALL, Mesh, key_of
@@ -42,11 +42,11 @@ from tests.unit.p2p.net.test_relay import Net, three
 )
 def test_which_certificates_are_accepted(tmp_path: Path, monkeypatch, *, target, caller, server, pinned, is_accepted):
     files = write_certificate(tmp_path, "127.0.0.1")
-    (tmp_path / FOLDER).mkdir()
-    monkeypatch.setattr(key_pins, "node_key", lambda _: key_of(target))
-    configured = None if server == "rented" else server_context(*files)
-    served = configured if server == "released" else serve_node_key(tmp_path, configured)
-    trust = client_context(files[0]) if caller == "own" else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    (tmp_path / IDENTITY_FOLDER).mkdir()
+    monkeypatch.setattr(key_pins, "load_or_create_key", lambda _: key_of(target))
+    configured = None if server == "rented" else create_server_context(*files)
+    served = configured if server == "released" else create_node_key_context(tmp_path, configured)
+    trust = create_client_context(files[0]) if caller == "own" else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     net = Net({"a": files} if caller == "own" else {})
     net.contexts = dict.fromkeys("abl", (served, trust))
     if pinned != "nothing":
@@ -57,11 +57,11 @@ def test_which_certificates_are_accepted(tmp_path: Path, monkeypatch, *, target,
             if is_accepted:
                 assert json.loads(await node.ask(target))[0] == "a"
             else:
-                with pytest.raises(Unreachable, match="certificate"):
+                with pytest.raises(UnreachableError, match="certificate"):
                     await node.ask(target)
 
     asyncio.run(run())
-    assert not any((tmp_path / FOLDER).iterdir())
+    assert not any((tmp_path / IDENTITY_FOLDER).iterdir())
 
 
 def create_token(*, tls: bool) -> str:
@@ -76,7 +76,7 @@ def test_a_token_with_pins_turns_tls_on_and_trusts_no_ca(tmp_path: Path):
     access = load_listener_security(NodeSettings(data_dir=tmp_path), {})
     assert access.tls is not None
     assert (access.client_tls.verify_mode, access.client_tls.cert_store_stats()["x509"]) == (ssl.CERT_REQUIRED, 0)
-    (tmp_path / FOLDER / PINS_NAME).write_text("{")
+    (tmp_path / IDENTITY_FOLDER / PINS_NAME).write_text("{")
     with pytest.raises(StorageError, match="damaged"):
         load_listener_security(NodeSettings(data_dir=tmp_path), {})
 

@@ -17,10 +17,10 @@ from managers.state.ports import BusyError
 from p2p.api.routes import ROUTES
 from p2p.net import relays
 from p2p.net.connection_places import ConnectionLimits, ConnectionSlot, ConnectionSlots
-from p2p.net.envelope import Address, Call, NonceLimits, Sender, Verifier, seal
+from p2p.net.envelope import NonceLimits, Recipient, RequestVerifier, SignedRequestParts, VerifiedSender, sign_request
 from p2p.net.lanes import CONTROL_ROUTES, Lane
 from p2p.net.member_keys import MemberKeys
-from p2p.net.node_calls import CONNECTIONS_PER_NODE_MAX, CallTimedOut, Unreachable
+from p2p.net.node_calls import CONNECTIONS_PER_NODE_MAX, CallTimeoutError, UnreachableError
 from p2p.net.relay import STREAMS_PER_NODE_MAX, find_rented_relays
 from p2p.node.cluster_link import FAILURES
 from tests.mesh_nodes import CLUSTER, WALL, Mesh, key_of
@@ -55,9 +55,9 @@ def test_a_node_sends_commands_while_its_file_calls_hang_and_after_they_have_fai
                 await until(lambda: len(hanging) == CONNECTIONS_PER_NODE_MAX)
                 assert await post(control, "propose", WAIT_S) == b"ok"
                 for _ in range(FAILURES):
-                    with pytest.raises(CallTimedOut):
+                    with pytest.raises(CallTimeoutError):
                         await post(files, "shards", 0.01)
-                with pytest.raises(Unreachable, match="temporarily skipped"):
+                with pytest.raises(UnreachableError, match="temporarily skipped"):
                     await post(files, "shards", WAIT_S)
                 assert await post(control, "propose", WAIT_S) == b"ok"
             finally:
@@ -71,12 +71,14 @@ def test_a_node_sends_commands_while_its_file_calls_hang_and_after_they_have_fai
 def test_file_calls_do_not_use_up_the_allowance_for_control_calls(target: str):
     mesh = Mesh()
     mesh.join("a", "b")
-    verifier = Verifier(CLUSTER, "a", MemberKeys(lambda: mesh.state, "a"), since=0.0, limits=NonceLimits(each=3))
+    verifier = RequestVerifier(CLUSTER, "a", MemberKeys(lambda: mesh.state, "a"), since=0.0, limits=NonceLimits(each=3))
 
     def is_accepted(path: str) -> bool:
-        call = Call.of("GET", path, b"")
-        header = seal(call, "b", Address("a", CLUSTER, 0), key_of("b"), now=WALL, nonce=secrets.token_bytes(12))
-        return isinstance(verifier.check(call, header, now=WALL, epoch=0), Sender)
+        call = SignedRequestParts.of("GET", path, b"")
+        header = sign_request(
+            call, "b", Recipient("a", CLUSTER, 0), key_of("b"), now=WALL, nonce=secrets.token_bytes(12)
+        )
+        return isinstance(verifier.check(call, header, now=WALL, epoch=0), VerifiedSender)
 
     assert [is_accepted(target) for _ in range(4)] == [True, True, True, False]
     assert all(map(is_accepted, ("/cluster/heartbeat", "/cluster/propose", "/cluster/watch?since=1")))
@@ -90,10 +92,10 @@ def test_file_connections_do_not_displace_an_idle_control_connection():
     places = ConnectionSlots(ConnectionLimits(per_member=1))
     control, first, second = ConnectionSlot("x"), ConnectionSlot("x"), ConnectionSlot("x")
     for place in (control, first, second):
-        places.take(place)
-    assert places.give_to("a", control, Lane.CONTROL) is None
-    assert places.give_to("a", first, Lane.FILE) is None
-    assert places.give_to("a", second, Lane.FILE) is first
+        places.acquire(place)
+    assert places.assign_to_member("a", control, Lane.CONTROL) is None
+    assert places.assign_to_member("a", first, Lane.FILE) is None
+    assert places.assign_to_member("a", second, Lane.FILE) is first
 
 
 def test_a_relay_that_is_full_of_file_streams_still_relays_control_traffic():
@@ -104,11 +106,11 @@ def test_a_relay_that_is_full_of_file_streams_still_relays_control_traffic():
                     sockets.enter_context(await park(relay, "l"))
                     caller, served = pair()
                     sockets.enter_context(caller)
-                    relay.connect("l", await relay.take("l", Lane.FILE), served, Lane.FILE)
+                    relay.splice_connections("l", await relay.claim_connection("l", Lane.FILE), served, Lane.FILE)
                 sockets.enter_context(await park(relay, "l"))
                 with pytest.raises(BusyError):
-                    await relay.take("l", Lane.FILE)
-                (await relay.take("l", Lane.CONTROL)).close()
+                    await relay.claim_connection("l", Lane.FILE)
+                (await relay.claim_connection("l", Lane.CONTROL)).close()
 
     asyncio.run(run())
 

@@ -5,10 +5,18 @@ import asyncio
 import aiohttp
 import pytest
 
-from p2p.net.member_socket import FrameTags, MemberSocket, Parties, Secrets, SocketError, greet, greeted
+from p2p.net.member_socket import (
+    EphemeralKey,
+    FrameAuthenticator,
+    HandshakeParties,
+    MemberSocket,
+    MemberSocketError,
+    client_handshake,
+    server_handshake,
+)
 from p2p.net.node_key import NodeKey
 
-PARTIES = Parties("cluster", "a", "b")
+PARTIES = HandshakeParties("cluster", "a", "b")
 KEY = NodeKey(b"b" * 32)
 
 
@@ -35,12 +43,12 @@ class Pipe:
         pass
 
 
-async def connected(parties: Parties = PARTIES) -> tuple[MemberSocket, MemberSocket, Pipe]:
+async def connected(parties: HandshakeParties = PARTIES) -> tuple[MemberSocket, MemberSocket, Pipe]:
     """The ends of caller and called node, and what the latter receives from."""
-    caller, called, own = Pipe(), Pipe(), Secrets()
+    caller, called, own = Pipe(), Pipe(), EphemeralKey()
     caller.other, called.other = called, caller
-    theirs = await greet(called, parties, KEY, own.public)
-    return await greeted(caller, PARTIES, own, KEY.public), theirs, called
+    theirs = await server_handshake(called, parties, KEY, own.public)
+    return await client_handshake(caller, PARTIES, own, KEY.public), theirs, called
 
 
 def test_frames_arrive_both_ways_until_one_is_repeated_changed_or_added():
@@ -69,7 +77,7 @@ def test_frames_arrive_both_ways_until_one_is_repeated_changed_or_added():
 def test_another_node_at_the_address_cannot_greet():
     async def test() -> None:
         for parties in (PARTIES._replace(called="c"), PARTIES._replace(caller="c"), PARTIES._replace(cluster_id="x")):
-            with pytest.raises(SocketError, match="this address now belongs to another node"):
+            with pytest.raises(MemberSocketError, match="this address now belongs to another node"):
                 await connected(parties)
 
     asyncio.run(test())
@@ -77,13 +85,13 @@ def test_another_node_at_the_address_cannot_greet():
 
 def test_a_key_that_is_none_is_refused():
     with pytest.raises(ValueError, match="shared key"):
-        Secrets().shared(bytes(32))
+        EphemeralKey().derive_shared_secret(bytes(32))
     with pytest.raises(ValueError, match="32 bytes"):
-        Secrets().shared(b"short")
+        EphemeralKey().derive_shared_secret(b"short")
 
 
 def test_the_two_directions_have_different_secrets():
-    caller, called = (FrameTags(b"s" * 32, b"greeting", is_caller=it) for it in (True, False))
-    frame = caller.add(b"x")
-    assert caller.check(frame) is None
-    assert called.check(frame) == b"x"
+    caller, called = (FrameAuthenticator(b"s" * 32, b"greeting", is_caller=it) for it in (True, False))
+    frame = caller.sign_frame(b"x")
+    assert caller.verify_frame(frame) is None
+    assert called.verify_frame(frame) == b"x"

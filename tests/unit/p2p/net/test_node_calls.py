@@ -9,16 +9,16 @@ from aiohttp import web
 from managers.runtime.circuit_breaker import CircuitBreaker, CircuitState
 from managers.state.commands import Join
 from p2p.api.guard import SENDER
-from p2p.net.envelope import HEADER
+from p2p.net.envelope import ENVELOPE_HEADER
 from p2p.net.errors import Handler
 from p2p.net.node_calls import (
     OFFSET_MAX_S,
     CallError,
-    CallRefused,
-    CallTimedOut,
-    NodeCalls,
+    CallRefusedError,
+    CallTimeoutError,
     ResponseTooLargeError,
-    Unreachable,
+    SignedClient,
+    UnreachableError,
 )
 from tests.mesh_nodes import WALL, Mesh
 
@@ -36,11 +36,13 @@ def mesh(**ahead_s: float) -> Mesh:
     return made
 
 
-async def ask(calls: NodeCalls, path: str = "/jobs?kind=a%20b", bytes_max: int = 1000, timeout_s: float = 5.0) -> bytes:
+async def ask(
+    calls: SignedClient, path: str = "/jobs?kind=a%20b", bytes_max: int = 1000, timeout_s: float = 5.0
+) -> bytes:
     return await calls.request("b", "GET", path, timeout_s=timeout_s, bytes_max=bytes_max)
 
 
-def run(made: Mesh, test: Callable[[NodeCalls], Awaitable[None]], breaker: CircuitBreaker | None = None) -> None:
+def run(made: Mesh, test: Callable[[SignedClient], Awaitable[None]], breaker: CircuitBreaker | None = None) -> None:
     """A test with the calls of `a` to `b`, behind the real guard."""
 
     async def inside() -> None:
@@ -51,7 +53,7 @@ def run(made: Mesh, test: Callable[[NodeCalls], Awaitable[None]], breaker: Circu
 
 
 def test_a_member_is_asked_under_its_own_name_with_the_query_as_it_was_signed():
-    async def test(calls: NodeCalls) -> None:
+    async def test(calls: SignedClient) -> None:
         assert await ask(calls) == b'{"from": "a", "query": "kind=a b"}'
 
     run(mesh(), test)
@@ -81,10 +83,10 @@ def test_calls_that_wait_for_a_proof_do_not_open_the_circuit_at_once():
     async def is_there(_node: str, _address: str) -> bool:
         return next(proofs)
 
-    async def test(calls: NodeCalls) -> None:
-        calls._is_there = is_there
+    async def test(calls: SignedClient) -> None:
+        calls._verify_address = is_there
         for _ in range(5):
-            with pytest.raises(Unreachable, match="did not prove"):
+            with pytest.raises(UnreachableError, match="did not prove"):
                 await ask(calls)
         assert await ask(calls)
 
@@ -92,18 +94,18 @@ def test_calls_that_wait_for_a_proof_do_not_open_the_circuit_at_once():
 
 
 def test_nodes_that_did_not_answer_are_named_once():
-    async def test(calls: NodeCalls) -> None:
+    async def test(calls: SignedClient) -> None:
         await ask(calls)
-        with pytest.raises(Unreachable):
+        with pytest.raises(UnreachableError):
             await calls.request("c", "GET", "/jobs", timeout_s=5.0, bytes_max=1000)
-        assert (calls.take_failed(), calls.take_failed()) == ({"c"}, set())
+        assert (calls.pop_failed_nodes(), calls.pop_failed_nodes()) == ({"c"}, set())
 
     run(mesh(), test)
 
 
 def test_a_refusal_has_status_code_and_words():
-    async def test(calls: NodeCalls) -> None:
-        with pytest.raises(CallRefused) as caught:
+    async def test(calls: SignedClient) -> None:
+        with pytest.raises(CallRefusedError) as caught:
             await calls.request("b", "POST", "/admin/halt", b"{}", timeout_s=5.0, bytes_max=100)
         assert (caught.value.status, caught.value.code, caught.value.node) == (403, "not_allowed", "b")
         assert "worker may not POST /admin/halt" in str(caught.value)
@@ -113,7 +115,7 @@ def test_a_refusal_has_status_code_and_words():
 
 @pytest.mark.parametrize("ahead_s", [-OFFSET_MAX_S + 1, 100.0, OFFSET_MAX_S - 1])
 def test_a_clock_that_is_off_is_learned_and_the_call_repeated(ahead_s: float):
-    async def test(calls: NodeCalls) -> None:
+    async def test(calls: SignedClient) -> None:
         for _ in range(2):
             assert (await ask(calls)).startswith(b'{"from": "a"')
 
@@ -122,8 +124,8 @@ def test_a_clock_that_is_off_is_learned_and_the_call_repeated(ahead_s: float):
 
 @pytest.mark.parametrize("ahead_s", [-OFFSET_MAX_S - 100, OFFSET_MAX_S + 100])
 def test_a_clock_that_is_too_far_off_is_not_followed(ahead_s: float):
-    async def test(calls: NodeCalls) -> None:
-        with pytest.raises(CallRefused, match="s; synchronize both with a time server"):
+    async def test(calls: SignedClient) -> None:
+        with pytest.raises(CallRefusedError, match="s; synchronize both with a time server"):
             await ask(calls)
 
     run(mesh(b=ahead_s), test)
@@ -143,7 +145,7 @@ def test_a_server_time_that_is_none_moves_no_clock(told: str):
         app = web.Application()
         app.add_routes([web.get("/jobs", liar)])
         async with made.raw("b", app), made.calls("a") as calls:
-            with pytest.raises(CallRefused):
+            with pytest.raises(CallRefusedError):
                 await ask(calls)
 
     asyncio.run(inside())
@@ -153,7 +155,7 @@ def test_a_server_time_that_is_none_moves_no_clock(told: str):
 def test_the_next_address_is_tried_and_the_one_that_answered_comes_first_then():
     made = mesh()
 
-    async def test(calls: NodeCalls) -> None:
+    async def test(calls: SignedClient) -> None:
         good = made.addresses["b"][0]
         made.addresses["b"] = (NOBODY, good)
         assert await ask(calls)
@@ -166,12 +168,12 @@ def test_the_next_address_is_tried_and_the_one_that_answered_comes_first_then():
 def test_somebody_else_at_a_former_address_is_passed_by():
     made = mesh()
 
-    async def test(calls: NodeCalls) -> None:
+    async def test(calls: SignedClient) -> None:
         async with made.serving("c", {"GET /jobs": who}):
             made.addresses["b"] = (*made.addresses["c"], *made.addresses["b"])
             assert await ask(calls)
             made.addresses["b"] = made.addresses["c"]
-            with pytest.raises(Unreachable, match="this node is c") as caught:
+            with pytest.raises(UnreachableError, match="this node is c") as caught:
                 await ask(calls)
             assert caught.value.codes == {"other_audience"}
 
@@ -181,17 +183,17 @@ def test_somebody_else_at_a_former_address_is_passed_by():
 def test_nobody_there_opens_the_circuit_and_a_refusal_does_not():
     made, breaker = mesh(), CircuitBreaker(failure_threshold=2)
 
-    async def test(calls: NodeCalls) -> None:
+    async def test(calls: SignedClient) -> None:
         for _ in range(4):
-            with pytest.raises(CallRefused):
+            with pytest.raises(CallRefusedError):
                 await ask(calls, "/status")  # nobody handles it here
         assert breaker.circuit("b") is CircuitState.CLOSED
         made.addresses["b"] = (NOBODY,)
         for _ in range(2):
-            with pytest.raises(Unreachable, match=NOBODY):
+            with pytest.raises(UnreachableError, match=NOBODY):
                 await ask(calls)
         assert breaker.circuit("b") is CircuitState.OPEN
-        with pytest.raises(Unreachable, match=f"temporarily skipped .*{NOBODY}"):
+        with pytest.raises(UnreachableError, match=f"temporarily skipped .*{NOBODY}"):
             await ask(calls)
 
     run(made, test, breaker)
@@ -200,16 +202,16 @@ def test_nobody_there_opens_the_circuit_and_a_refusal_does_not():
 def test_a_node_without_an_address_cannot_be_called():
     made = mesh()
 
-    async def test(calls: NodeCalls) -> None:
+    async def test(calls: SignedClient) -> None:
         made.addresses["b"] = ()
-        with pytest.raises(Unreachable, match="its address is not known"):
+        with pytest.raises(UnreachableError, match="its address is not known"):
             await ask(calls)
 
     run(made, test)
 
 
 def test_an_answer_is_read_up_to_the_bound_only():
-    async def test(calls: NodeCalls) -> None:
+    async def test(calls: SignedClient) -> None:
         size = len(await ask(calls))
         assert len(await ask(calls, bytes_max=size)) == size
         with pytest.raises(ResponseTooLargeError):
@@ -278,12 +280,12 @@ async def nonsense(_request: web.Request) -> web.StreamResponse:
 @pytest.mark.parametrize(
     ("handler", "error"),
     [
-        (redirect, CallRefused),
-        (silent, CallTimedOut),
+        (redirect, CallRefusedError),
+        (silent, CallTimeoutError),
         (endless, ResponseTooLargeError),
-        (trickling, CallTimedOut),
-        (broken_off, Unreachable),
-        (nonsense, CallRefused),
+        (trickling, CallTimeoutError),
+        (broken_off, UnreachableError),
+        (nonsense, CallRefusedError),
     ],
 )
 def test_a_strange_answer_is_an_error_of_its_kind_and_nobody_else_is_asked(
@@ -306,7 +308,7 @@ def test_an_order_that_may_have_been_taken_is_not_sent_to_another_address():
         app.add_routes([web.post("/admin/halt", take)])
         async with made.raw("b", app), made.calls("a") as calls:
             made.addresses["b"] *= 2
-            with pytest.raises(Unreachable):
+            with pytest.raises(UnreachableError):
                 await calls.request("b", "POST", "/admin/halt", b"{}", timeout_s=5.0, bytes_max=100)
 
     asyncio.run(inside())
@@ -317,7 +319,7 @@ def breaking_at(number: int, taken: list[tuple[str, bytes]]) -> Handler:
     """Answers, but for one request: there the connection that was kept breaks off, as a node that ends it would."""
 
     async def answer(request: web.Request) -> web.StreamResponse:
-        taken.append((request.headers[HEADER], await request.read()))
+        taken.append((request.headers[ENVELOPE_HEADER], await request.read()))
         if len(taken) == number:
             assert request.transport is not None
             request.transport.close()
@@ -394,10 +396,10 @@ def test_a_part_is_no_longer_than_what_was_asked():
 def test_a_member_that_has_left_is_refused_by_the_others():
     made = mesh()
 
-    async def test(calls: NodeCalls) -> None:
+    async def test(calls: SignedClient) -> None:
         made.cluster = type(made.cluster)()
         made.cluster.do(Join(node="b", session=1, cores=1))
-        with pytest.raises(CallRefused, match="a is not a member"):
+        with pytest.raises(CallRefusedError, match="a is not a member"):
             await ask(calls)
 
     run(made, test)
@@ -406,16 +408,16 @@ def test_a_member_that_has_left_is_refused_by_the_others():
 def test_a_node_that_begins_a_new_life_is_asked_at_once_though_it_was_left_alone():
     made, breaker = mesh(), CircuitBreaker(failure_threshold=1)
 
-    async def test(calls: NodeCalls) -> None:
+    async def test(calls: SignedClient) -> None:
         there = made.addresses["b"]
         made.addresses["b"] = (NOBODY,)
-        with pytest.raises(Unreachable):
+        with pytest.raises(UnreachableError):
             await ask(calls)
         made.addresses["b"] = there
-        with pytest.raises(Unreachable, match=f"temporarily skipped .*{NOBODY}"):
+        with pytest.raises(UnreachableError, match=f"temporarily skipped .*{NOBODY}"):
             await ask(calls)
         calls.reset_breaker("c")
-        with pytest.raises(Unreachable, match=f"temporarily skipped .*{NOBODY}"):
+        with pytest.raises(UnreachableError, match=f"temporarily skipped .*{NOBODY}"):
             await ask(calls)
         calls.reset_breaker("b")
         assert await ask(calls)

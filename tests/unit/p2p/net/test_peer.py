@@ -5,8 +5,8 @@ import socket
 
 import pytest
 
-from p2p.net.origin import HostHeader, PageOrigin, host_of, page_of
-from p2p.net.peer import ConnectionKind, peer_of, site_of
+from p2p.net.origin import HostHeader, PageOrigin, classify_page_origin, parse_host_header
+from p2p.net.peer import ConnectionKind, identify_peer, rate_limit_key
 
 
 class Connected(asyncio.BaseTransport):
@@ -23,32 +23,34 @@ def tcp(peer: str, own: str = "127.0.0.1") -> Connected:
 
 @pytest.mark.parametrize("address", ["127.0.0.1", "127.8.9.10", "::1", "::ffff:127.0.0.1"])
 def test_a_program_on_this_machine_comes_by_loopback(address: str):
-    assert peer_of(tcp(address), ["Host", "Accept"]).kind is ConnectionKind.LOOPBACK
+    assert identify_peer(tcp(address), ["Host", "Accept"]).kind is ConnectionKind.LOOPBACK
 
 
 @pytest.mark.parametrize("address", ["192.0.2.1", "10.0.0.1", "::ffff:192.0.2.1", "fe80::1%eth0", "2001:db8::1", "x"])
 def test_anybody_else_comes_from_outside(address: str):
-    assert peer_of(tcp(address), []).kind is ConnectionKind.OUTSIDE
+    assert identify_peer(tcp(address), []).kind is ConnectionKind.OUTSIDE
 
 
 @pytest.mark.parametrize(
     "name", ["X-Forwarded-For", "x-forwarded-proto", "X-FORWARDED-ANYTHING", "Forwarded", "Via", "X-Real-IP", "CF-Ray"]
 )
 def test_a_forwarded_request_is_not_local_on_any_door(name: str):
-    assert peer_of(tcp("127.0.0.1"), [name]).kind is ConnectionKind.OUTSIDE
-    assert peer_of(Connected(socket.AF_UNIX, "", "/run/x.sock"), [name]).kind is ConnectionKind.OUTSIDE
+    assert identify_peer(tcp("127.0.0.1"), [name]).kind is ConnectionKind.OUTSIDE
+    assert identify_peer(Connected(socket.AF_UNIX, "", "/run/x.sock"), [name]).kind is ConnectionKind.OUTSIDE
 
 
 def test_the_unix_socket_is_known_by_the_kernel_only():
-    assert peer_of(Connected(socket.AF_UNIX, "", "/run/x.sock"), []).kind is ConnectionKind.SOCKET
-    assert peer_of(None, []).kind is ConnectionKind.OUTSIDE
-    assert peer_of(asyncio.BaseTransport(), []).kind is ConnectionKind.OUTSIDE
+    assert identify_peer(Connected(socket.AF_UNIX, "", "/run/x.sock"), []).kind is ConnectionKind.SOCKET
+    assert identify_peer(None, []).kind is ConnectionKind.OUTSIDE
+    assert identify_peer(asyncio.BaseTransport(), []).kind is ConnectionKind.OUTSIDE
 
 
 def test_what_counts_as_one_peer():
-    assert site_of("192.0.2.1") == "192.0.2.1"
-    assert site_of("::ffff:192.0.2.1") == "192.0.2.1"
-    assert site_of("2001:db8:0:1:aaaa::1") == site_of("2001:db8:0:1::2") != site_of("2001:db8:0:2::2")
+    assert rate_limit_key("192.0.2.1") == "192.0.2.1"
+    assert rate_limit_key("::ffff:192.0.2.1") == "192.0.2.1"
+    assert (
+        rate_limit_key("2001:db8:0:1:aaaa::1") == rate_limit_key("2001:db8:0:1::2") != rate_limit_key("2001:db8:0:2::2")
+    )
 
 
 @pytest.mark.parametrize(
@@ -60,8 +62,8 @@ def test_what_counts_as_one_peer():
     ],
 )  # fmt: skip
 def test_a_host_is_a_name_and_a_port(header: str, host: HostHeader):
-    assert host_of([header], "http") == host
-    assert host_of([header, header], "http") is None
+    assert parse_host_header([header], "http") == host
+    assert parse_host_header([header, header], "http") is None
 
 
 @pytest.mark.parametrize(
@@ -69,13 +71,13 @@ def test_a_host_is_a_name_and_a_port(header: str, host: HostHeader):
     ["", ":80", "a:b", "a:", "a:123456", "a b", "a,b", "u@a", "a/b", "[::1", "::1", "a\n", "é", "[x]", "a" * 254],
 )  # fmt: skip
 def test_what_is_no_host_is_none(header: str):
-    assert host_of([header], "http") is None
+    assert parse_host_header([header], "http") is None
 
 
 def page(origin: str, host: str = "localhost:8770", scheme: str = "http") -> PageOrigin:
-    found = host_of([host], scheme)
+    found = parse_host_header([host], scheme)
     assert found is not None
-    return page_of([origin], [], found, scheme)
+    return classify_page_origin([origin], [], found, scheme)
 
 
 def test_a_page_is_ours_by_scheme_name_and_port():
@@ -90,10 +92,10 @@ def test_a_page_is_ours_by_scheme_name_and_port():
 
 def test_programs_say_nothing_and_browsers_say_where_they_are():
     host = HostHeader("localhost", 8770)
-    assert page_of([], [], host, "http") is PageOrigin.NONE
-    assert page_of([], ["none"], host, "http") is PageOrigin.OWN
-    assert page_of([], ["same-origin"], host, "http") is PageOrigin.OWN
+    assert classify_page_origin([], [], host, "http") is PageOrigin.NONE
+    assert classify_page_origin([], ["none"], host, "http") is PageOrigin.OWN
+    assert classify_page_origin([], ["same-origin"], host, "http") is PageOrigin.OWN
     for site in ("cross-site", "same-site", "", "NONE", "else"):
-        assert page_of([], [site], host, "http") is PageOrigin.FOREIGN
-    assert page_of(["http://localhost:8770"], ["cross-site"], host, "http") is PageOrigin.FOREIGN
-    assert page_of(["http://localhost:8770", "http://evil"], [], host, "http") is PageOrigin.FOREIGN
+        assert classify_page_origin([], [site], host, "http") is PageOrigin.FOREIGN
+    assert classify_page_origin(["http://localhost:8770"], ["cross-site"], host, "http") is PageOrigin.FOREIGN
+    assert classify_page_origin(["http://localhost:8770", "http://evil"], [], host, "http") is PageOrigin.FOREIGN

@@ -12,9 +12,9 @@ from config.node_section import NodeSettings
 from config.schema import Settings
 from p2p.doctor.node_probe import probe_tokens
 from p2p.net.credentials import load_credentials
-from p2p.net.node_key import node_key
-from p2p.net.node_socket import make_private
-from p2p.net.private_file import is_exposed, write_new_private
+from p2p.net.node_key import load_or_create_key
+from p2p.net.node_socket import ensure_private_folder
+from p2p.net.private_file import create_private_file, is_exposed_to_others
 from p2p.serve.callers import Tokens
 from tests.certificates import mount_secret
 
@@ -28,17 +28,17 @@ def apply_fs_group(volume: Path) -> None:
 
 def test_a_node_repairs_its_private_files_on_an_fs_group_volume(tmp_path, monkeypatch):
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
-    key, cache, token = node_key(tmp_path), fallback_cache_dir(), tmp_path / "identity" / "admin.token"
-    write_new_private(token, TOKEN.encode())
-    make_private(tmp_path / "sockets")
+    key, cache, token = load_or_create_key(tmp_path), fallback_cache_dir(), tmp_path / "identity" / "admin.token"
+    create_private_file(token, TOKEN.encode())
+    ensure_private_folder(tmp_path / "sockets")
     node = NodeSettings(data_dir=tmp_path, admin_token_file=token)
     apply_fs_group(tmp_path)
 
     assert not probe_tokens(Settings(node=node), {})[0].readable_by_others
     assert load_credentials(node, {}).admin.matches(TOKEN)
-    assert node_key(tmp_path).public == key.public
+    assert load_or_create_key(tmp_path).public == key.public
     assert fallback_cache_dir() == cache
-    make_private(tmp_path / "sockets")
+    ensure_private_folder(tmp_path / "sockets")
     assert [path for path in tmp_path.rglob("*") if path.stat().st_mode & 0o077] == []
 
 
@@ -60,4 +60,4 @@ def test_a_world_readable_secret_is_refused_with_advice_for_mounts(tmp_path):
 def test_another_owner_may_share_a_secret_with_the_group(tmp_path, monkeypatch, mode, exposed):
     mount_secret(tmp_path, {"admin": TOKEN}, mode)
     monkeypatch.setattr(os, "getuid", lambda: tmp_path.stat().st_uid + 1)
-    assert is_exposed(tmp_path / "admin") is exposed
+    assert is_exposed_to_others(tmp_path / "admin") is exposed

@@ -42,7 +42,7 @@ def test_one_peer_gets_so_many_lines_and_the_rest_is_counted_and_told(caplog: py
     clock.now = 10.0
     log.record(REFUSAL, "GET", "/", "192.0.2.1")
     assert lines(caplog)[-1].endswith(f"from 192.0.2.1 ({1000 - int(PEER_BURST)} earlier ones were not logged)")
-    assert log.unwritten == 0
+    assert log.suppressed_count == 0
 
 
 def test_many_peers_together_get_so_many_lines_and_memory_is_bounded(caplog: pytest.LogCaptureFixture):
@@ -52,7 +52,7 @@ def test_many_peers_together_get_so_many_lines_and_memory_is_bounded(caplog: pyt
         log.record(REFUSAL, "GET", "/", f"10.0.{number // 250}.{number % 250}")
     assert len(lines(caplog)) == ALL_BURST
     assert len(log._peers) == 10
-    assert log.unwritten == count - ALL_BURST
+    assert log.suppressed_count == count - ALL_BURST
     log.flush()
     assert lines(caplog)[-1] == f"refused {count - int(ALL_BURST)} more requests that were not logged individually"
     log.flush()

@@ -19,14 +19,14 @@ from p2p.api.node_api import build_node_app
 from p2p.api.relay_api import relay_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.net import node_calls, relay
-from p2p.net.connection_limits import Acceptor, limited_runner
+from p2p.net.connection_limits import ConnectionAcceptor, create_limited_runner
 from p2p.net.connection_places import ConnectionLimits
 from p2p.net.errors import Handler, RequestError
-from p2p.net.node_calls import Caller, CallRefused, NodeCalls, Unreachable
+from p2p.net.node_calls import CallerIdentity, CallRefusedError, SignedClient, UnreachableError
 from p2p.net.peer import ConnectionKind
-from p2p.net.relay import PARKED_PER_NODE_MAX, READY, STREAMS_PER_NODE_MAX, Relay, relays_of
-from p2p.net.relays import PARKED_EACH, Relays
-from p2p.net.tls import NodeTrust, client_context, server_context
+from p2p.net.relay import PARKED_PER_NODE_MAX, READY, STREAMS_PER_NODE_MAX, RelayServer, find_own_relays
+from p2p.net.relays import PARKED_EACH, RelayClient
+from p2p.net.tls import RelayedNodeVerifier, create_client_context, create_server_context
 from tests import waiting
 from tests.certificates import write_certificate
 from tests.mesh_nodes import CLUSTER, Mesh, key_of
@@ -40,7 +40,7 @@ Files = tuple[Path, Path]
 class Node:
     """A running node of the tests."""
 
-    def __init__(self, calls: NodeCalls, relays: Relays) -> None:
+    def __init__(self, calls: SignedClient, relays: RelayClient) -> None:
         self.calls = calls
         self.relays = relays
 
@@ -69,22 +69,27 @@ class Net(Mesh):
     async def node(self, name: str, handlers: Mapping[str, Handler], *, relays_too: bool = True) -> AsyncIterator[Node]:
         """A node that serves, calls, relays, and parks connections where it has no address."""
         gate, cert = self.gate(name), self.certs.get(name)
-        caller = Caller(name, lambda: CLUSTER, key_of(name), lambda: self.epoch, lambda: self.wall(name))
+        caller = CallerIdentity(name, lambda: CLUSTER, key_of(name), lambda: self.epoch, lambda: self.wall(name))
         addresses = lambda node: self.addresses.get(node, ())  # noqa: E731
-        relays = Relays(caller, addresses, self, cert and NodeTrust(cert[0]))
+        relays = RelayClient(caller, addresses, self, cert and RelayedNodeVerifier(cert[0]))
         more = relay_handlers(relays.relay) if relays_too else {}
-        runner = limited_runner(build_node_app({**handlers, **more}, gate, RequestMetrics({})), LIMITS, gate.refusals)
+        runner = create_limited_runner(
+            build_node_app({**handlers, **more}, gate, RequestMetrics({})), LIMITS, gate.refusals
+        )
         await runner.setup()
         listener = socket.create_server(("127.0.0.1", 0))
         self.ports[name] = listener.getsockname()[1]
         if self.state.members[name].addresses:
             self.addresses[name] = (f"127.0.0.1:{self.ports[name]}",)
-        tls, trust = self.contexts.get(name) or (cert and server_context(*cert), cert and client_context(cert[0]))
+        tls, trust = self.contexts.get(name) or (
+            cert and create_server_context(*cert),
+            cert and create_client_context(cert[0]),
+        )
         try:
             async with (
-                Acceptor(runner, listener, LIMITS, gate.refusals, tls) as acceptor,
+                ConnectionAcceptor(runner, listener, LIMITS, gate.refusals, tls) as acceptor,
                 relays,
-                NodeCalls(
+                SignedClient(
                     caller, addresses, CircuitBreaker(), tls=trust, dialler=relays, find_pin=self.pins.get
                 ) as calls,
             ):
@@ -126,7 +131,7 @@ def test_a_relayed_connection_never_counts_as_local():
 
     async def run() -> None:
         async with three(Net()) as (a, _, _hidden):
-            reader, writer = await asyncio.open_connection(sock=await a.relays.relay.take("l"))
+            reader, writer = await asyncio.open_connection(sock=await a.relays.relay.claim_connection("l"))
             for line in ("GET /jobs", "POST /admin/halt"):
                 writer.write(f"{line} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n".encode())
                 head = await reader.readuntil(b"\r\n\r\n")
@@ -158,7 +163,7 @@ def test_a_node_without_an_address_is_called_through_others_and_by_them(tmp_path
                 assert (sender, principal, kind) == (name, "worker", ConnectionKind.OUTSIDE)
                 assert address in {"relay a", "relay b"}
             assert json.loads(await hidden.ask("a"))[0] == "l"
-            with pytest.raises(CallRefused, match="worker may not POST"):
+            with pytest.raises(CallRefusedError, match="worker may not POST"):
                 await a.ask("l", "/admin/halt", "POST", b"{}")
 
     asyncio.run(run())
@@ -175,7 +180,7 @@ def test_over_tls_the_certificate_is_the_shared_one_or_has_the_name_of_the_node(
             return await a.ask("l")
 
     assert asyncio.run(ask(named))
-    with pytest.raises(Unreachable, match="through other nodes: its certificate is not valid for l"):
+    with pytest.raises(UnreachableError, match="through other nodes: its certificate is not valid for l"):
         asyncio.run(ask(other))
 
 
@@ -211,7 +216,7 @@ def test_a_websocket_works_through_a_relay():
 
     async def run() -> None:
         async with three(Net(), {"GET /cluster/gossip": echo}) as (a, _, _hidden):
-            opened = await a.calls.connect("l", "/cluster/gossip", timeout_s=WAIT_S, bytes_max=100)
+            opened = await a.calls.open_websocket("l", "/cluster/gossip", timeout_s=WAIT_S, bytes_max=100)
             await opened.send_bytes(b"frame")
             assert await opened.receive_bytes(timeout=WAIT_S) == b"frame"
             await opened.close()
@@ -222,7 +227,7 @@ def test_a_websocket_works_through_a_relay():
 def test_a_relay_that_is_gone_or_of_an_older_version_is_passed_by():
     async def run() -> None:
         net = Net()
-        first, second = relays_of("l", net.state)
+        first, second = find_own_relays("l", net.state)
         async with net.node(second, HANDLERS) as other, net.node("l", HANDLERS):
             async with net.node(first, HANDLERS, relays_too=False) as old:
                 await until(lambda: other.parked("l") == PARKED_EACH)
@@ -253,7 +258,7 @@ def test_without_a_relay_the_call_fails_and_says_so():
     async def run() -> None:
         net = Net()
         async with net.node("a", HANDLERS) as a:
-            with pytest.raises(Unreachable, match="l: through other nodes: it has no relay connection at"):
+            with pytest.raises(UnreachableError, match="l: through other nodes: it has no relay connection at"):
                 await a.ask("l")
 
     asyncio.run(run())
@@ -269,7 +274,7 @@ def test_only_members_may_park_and_only_as_themselves():
             )
             assert (await reader.readline()).split()[1] == b"401"
             writer.close()
-            with pytest.raises(CallRefused, match="Upgrade: tcp"):
+            with pytest.raises(CallRefusedError, match="Upgrade: tcp"):
                 await b.ask("a", "/cluster/relay")
             connection = await b.relays._open_tunnel("a", "/cluster/relay")
             await asyncio.get_running_loop().sock_sendall(connection, READY)
@@ -282,9 +287,9 @@ def test_only_members_may_park_and_only_as_themselves():
 
 
 @asynccontextmanager
-async def working() -> AsyncIterator[Relay]:
+async def working() -> AsyncIterator[RelayServer]:
     """A relay without a node."""
-    made = Relay()
+    made = RelayServer()
     running = asyncio.create_task(made.run())
     await asyncio.sleep(0)
     try:
@@ -305,11 +310,11 @@ def pair() -> tuple[socket.socket, socket.socket]:
     return ours, theirs
 
 
-async def park(at: Relay, node: str) -> socket.socket:
+async def park(at: RelayServer, node: str) -> socket.socket:
     """Park a connection; the node's end of it."""
     ours, theirs = pair()
     ours.send(READY)
-    at.park(node, theirs)
+    at.park_connection(node, theirs)
     await until(lambda: at._nodes[node].parked[theirs])
     return ours
 
@@ -341,15 +346,15 @@ def test_streams_are_limited_and_a_closed_one_makes_room():
             ends = []
             for _ in range(STREAMS_PER_NODE_MAX):
                 ours, (caller, theirs) = await park(made, "l"), pair()
-                made.connect("l", await made.take("l"), theirs)
+                made.splice_connections("l", await made.claim_connection("l"), theirs)
                 ends += [ours, caller]
             ends.append(await park(made, "l"))
             with pytest.raises(BusyError):
-                await made.take("l")
+                await made.claim_connection("l")
             for it in ends[:2]:
                 it.close()
             await until(lambda: made._nodes["l"].streams.total() < STREAMS_PER_NODE_MAX)
-            (await made.take("l")).close()
+            (await made.claim_connection("l")).close()
             for it in ends[2:]:
                 it.close()
 
@@ -360,14 +365,14 @@ def test_whoever_asks_waits_a_moment_for_a_node_whose_connections_were_just_used
     async def run() -> None:
         async with working() as made:
             with pytest.raises(RequestError, match="l has no connection here"):
-                await made.take("l")
+                await made.claim_connection("l")
             kept = [await park(made, "l")]
-            (await made.take("l")).close()
-            asked = asyncio.create_task(made.take("l"))
+            (await made.claim_connection("l")).close()
+            asked = asyncio.create_task(made.claim_connection("l"))
             await asyncio.sleep(0.05)
             assert not asked.done()
             ours, theirs = pair()
-            made.park("l", theirs)
+            made.park_connection("l", theirs)
             ours.send(READY)
             async with asyncio.timeout(WAIT_S):
                 (await asked).close()
@@ -383,7 +388,7 @@ def test_a_stream_ends_in_each_direction_by_itself_and_when_it_is_silent(monkeyp
     async def run() -> None:
         async with working() as made:
             loop, ours, (caller, theirs) = asyncio.get_running_loop(), await park(made, "l"), pair()
-            made.connect("l", await made.take("l"), theirs)
+            made.splice_connections("l", await made.claim_connection("l"), theirs)
             await loop.sock_sendall(caller, b"question")
             caller.shutdown(socket.SHUT_WR)
             assert await loop.sock_recv(ours, 100) == b"question"
@@ -402,7 +407,7 @@ def test_a_relay_reads_no_faster_than_the_other_end():
     async def run() -> None:
         async with working() as made:
             loop, ours, (caller, theirs) = asyncio.get_running_loop(), await park(made, "l"), pair()
-            made.connect("l", await made.take("l"), theirs)
+            made.splice_connections("l", await made.claim_connection("l"), theirs)
             sending = asyncio.create_task(loop.sock_sendall(caller, bytes(1 << 26)))
             await asyncio.sleep(0.3)
             assert not sending.done()
@@ -421,8 +426,8 @@ def test_a_relay_reads_no_faster_than_the_other_end():
 
 def test_every_member_computes_the_same_relays_and_each_node_has_others():
     net = Net()
-    assert sorted(relays_of("l", net.state)) == ["a", "b"]
-    assert relays_of("a", net.state) == ["b"]
+    assert sorted(find_own_relays("l", net.state)) == ["a", "b"]
+    assert find_own_relays("a", net.state) == ["b"]
     net.join("guest.0123abcd")
-    assert sorted(relays_of("l", net.state)) == ["a", "b"]  # no machine of a stranger
-    assert {relays_of(f"node-{number}", net.state)[0] for number in range(20)} == {"a", "b"}
+    assert sorted(find_own_relays("l", net.state)) == ["a", "b"]  # no machine of a stranger
+    assert {find_own_relays(f"node-{number}", net.state)[0] for number in range(20)} == {"a", "b"}

@@ -17,10 +17,10 @@ from p2p.api.guard import authenticate_token
 from p2p.doctor.node_checks import check_tls
 from p2p.doctor.node_probe import probe_host_and_tls
 from p2p.membership.invitation import create_join_token
-from p2p.net.expiry import DAY_S, token_conditions
-from p2p.net.key_pins import SERVER_NAME, unverified_context
-from p2p.net.reloader import STALLED_S, Reloader
-from p2p.net.tls_files import TlsFiles
+from p2p.net.expiry import DAY_S, check_token_expiry
+from p2p.net.key_pins import SERVER_NAME, unverified_tls_context
+from p2p.net.reloader import STALLED_S, SecretReloader
+from p2p.net.tls_files import ReloadingTlsContexts
 from p2p.net.view_token import make_view_token
 from p2p.node.coordination_log import NAME, hide_secrets, logging_to
 from tests.certificates import Issued, mount_secret
@@ -62,11 +62,11 @@ def settle(access) -> list[str]:
 
 def test_a_renewal_is_presented_and_the_pinned_node_key_stays(tmp_path, ca):
     access, new = load_listener_security(node_settings(tmp_path, Issued("node", ca, days=3)), {}), Issued("node", ca)
-    pinned = handshake(unverified_context(), access.tls, SERVER_NAME).getpeercert(binary_form=True)
+    pinned = handshake(unverified_tls_context(), access.tls, SERVER_NAME).getpeercert(binary_form=True)
     assert settle(access) == ["CertificateExpiring"]
     new.mount(tmp_path)
     assert (settle(access), presented(access)) == ([], new.der)
-    assert handshake(unverified_context(), access.tls, SERVER_NAME).getpeercert(binary_form=True) == pinned
+    assert handshake(unverified_tls_context(), access.tls, SERVER_NAME).getpeercert(binary_form=True) == pinned
 
 
 @pytest.mark.parametrize("fault", ["half", "half chain", "empty", "half key", "old key", "missing", "expired", "open"])
@@ -87,8 +87,8 @@ def test_a_faulty_renewal_keeps_the_last_good_certificate(tmp_path, ca, fault):
 
 
 def test_a_renewal_from_the_future_is_loaded_when_its_time_comes(tmp_path, ca):
-    reloader, now = Reloader(), datetime.now(UTC).timestamp()
-    files = TlsFiles(reloader, Issued("node", ca).mount(tmp_path), wall=lambda: now)
+    reloader, now = SecretReloader(), datetime.now(UTC).timestamp()
+    files = ReloadingTlsContexts(reloader, Issued("node", ca).mount(tmp_path), wall=lambda: now)
     (new := Issued("node", ca, days=200, begins_days=1)).mount(tmp_path)
     reloader.poll(force=True)
     assert files.chain[0].not_after < new.expires.timestamp()
@@ -125,9 +125,9 @@ def test_a_shared_self_signed_certificate_is_replaced_one_node_at_a_time(tmp_pat
             for client, server in ("ab", "ba"):
                 trust = nodes[client].client_tls
                 handshake(trust, nodes[server].tls)
-                assert trust.relayed.covers(handshake(trust.relayed.context, nodes[server].tls), server)
+                assert trust.relayed.is_valid_for_node(handshake(trust.relayed.context, nodes[server].tls), server)
     stranger = load_listener_security(node_settings(tmp_path / "c", Issued("stranger", ca)), {})
-    assert not trust.relayed.covers(handshake(trust.relayed.context, stranger.tls), "a")
+    assert not trust.relayed.is_valid_for_node(handshake(trust.relayed.context, stranger.tls), "a")
 
 
 @pytest.mark.parametrize("link", ["root", "intermediate", "node"])
@@ -161,10 +161,10 @@ def test_a_new_token_ends_the_sessions_of_the_old_one(tmp_path, setting):
     assert settle(access) == ["ReloadFailed"]
     mount_secret(tmp_path, {"token": NEW[:17]})
     access.reloader.poll()  # in the middle of a write
-    assert grant.stands()
+    assert grant.is_valid()
     mount_secret(tmp_path, {"token": NEW})
     assert settle(access) == []
-    assert not grant.stands()
+    assert not grant.is_valid()
     assert asyncio.run(authenticate_token(gate, NEW)).principal is grant.principal
 
 
@@ -177,13 +177,13 @@ def test_a_renewed_token_stays_out_of_the_log(tmp_path):
 
 def test_a_reload_that_hangs_is_reported(tmp_path):
     clock, reasons = [0.0], []
-    reloader = Reloader(lambda: clock[0])
+    reloader = SecretReloader(lambda: clock[0])
 
     def hang() -> None:
         clock[0] += STALLED_S + 1
         reasons.extend(condition.reason for condition in reloader.conditions())
 
-    reloader.watch("token file", [tmp_path], hang)
+    reloader.watch_files("token file", [tmp_path], hang)
     reloader.poll(force=True)
     assert (reasons, list(reloader.conditions())) == (["TimedOut"], [])
 
@@ -207,5 +207,5 @@ def test_only_long_lived_tokens_are_announced_and_all_in_one_condition(kind, day
         )
         cluster.do(command)
     assert [
-        condition.severity for condition in token_conditions(cluster.state, until - left_days * DAY_S)
+        condition.severity for condition in check_token_expiry(cluster.state, until - left_days * DAY_S)
     ] == severities

@@ -15,8 +15,8 @@ from config.node_section import NodeSettings
 from p2p.api.access import list_allowed_hosts
 from p2p.net import resolver
 from p2p.net.http_client import HttpClient
-from p2p.net.node_calls import Unreachable
-from p2p.net.segments import safe_connection
+from p2p.net.node_calls import UnreachableError
+from p2p.net.segments import connect_with_safe_mss
 from tests.mesh_nodes import Mesh
 from tests.waiting import until
 
@@ -56,7 +56,7 @@ async def connect_http(host, port):
 
 
 async def connect_raft(host, port):
-    (await safe_connection(host, port)).close()
+    (await connect_with_safe_mss(host, port)).close()
 
 
 @pytest.mark.parametrize("connect", [connect_http, connect_raft])
@@ -91,7 +91,7 @@ def test_the_last_address_is_used_while_dns_fails_or_hangs(dns, connect):
 
 def test_a_deleted_name_is_forgotten_and_resolves_as_soon_as_it_returns(dns, monkeypatch):
     monkeypatch.setattr(resolver, "STALE_AFTER_S", 60)
-    lookup = resolver.Resolver().lookup
+    lookup = resolver.DnsResolver().lookup
     addresses = asyncio.run(lookup(dns.name, 8770))
     for dns.error in (socket.EAI_NONAME, socket.EAI_AGAIN):
         with pytest.raises(socket.gaierror):
@@ -112,7 +112,7 @@ def test_a_connection_to_the_wrong_node_is_not_reused(dns, by_name):
         mesh.join("a", "b", "c")
         async with mesh.serving("c", {"GET /jobs": jobs}) as server, mesh.calls("a") as calls:
             mesh.addresses["b"] = (f"{dns.name if by_name else '127.0.0.1'}:{server.port}",)
-            with pytest.raises(Unreachable) as refusal:
+            with pytest.raises(UnreachableError) as refusal:
                 await calls.request("b", "GET", "/jobs", timeout_s=30, bytes_max=100)
             assert refusal.value.codes == {"other_host" if by_name else "other_audience"}
             await until(lambda: not server.runner.server.connections, limit_s=8)

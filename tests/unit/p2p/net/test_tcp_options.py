@@ -25,7 +25,7 @@ def test_a_refused_option_raises_nothing_and_a_missing_one_is_reported_once(capl
         def setsockopt(self, *_):
             raise OSError(code, "refused")
 
-    tcp_options._warn_once.cache_clear()
+    tcp_options._warn_unsupported_once.cache_clear()
     for _ in range(2):
         set_tcp_option(RefusingSocket(), TcpOption.NOTSENT_LOWAT, 1)
     assert caplog.text.count("does not support TCP_NOTSENT_LOWAT") == warnings

@@ -7,12 +7,12 @@ import pytest
 
 from config.environment import ConfigError
 from config.loading import load_settings
-from p2p.net.tls import server_context, warning_for
+from p2p.net.tls import create_server_context, plain_http_warning
 from tests.certificates import write_certificate
 
 
 def test_a_context_takes_modern_tls_only(tmp_path: Path):
-    context = server_context(*write_certificate(tmp_path))
+    context = create_server_context(*write_certificate(tmp_path))
     assert context.minimum_version == ssl.TLSVersion.TLSv1_2
 
 
@@ -31,28 +31,28 @@ def test_files_that_are_none_are_said_by_name(tmp_path: Path):
     ]
     for files, message in faults:
         with pytest.raises(ConfigError, match=message):
-            server_context(*files)
+            create_server_context(*files)
 
 
 def test_a_key_that_everybody_can_read_or_that_is_encrypted_is_refused(tmp_path: Path):
     cert, key = write_certificate(tmp_path)
     key.chmod(0o644)
     with pytest.raises(ConfigError, match="is world-readable"):
-        server_context(cert, key)
+        create_server_context(cert, key)
     with pytest.raises(ConfigError, match="is encrypted; save it without a password"):
-        server_context(*write_certificate(tmp_path, "locked", password=b"secret"))
+        create_server_context(*write_certificate(tmp_path, "locked", password=b"secret"))
 
 
 @pytest.mark.parametrize("host", ["0.0.0.0", "::", "192.0.2.7", "node.example", ""])
 def test_a_token_over_plain_http_is_warned_about(host: str):
-    assert "tokens are sent over plain HTTP" in (warning_for(host, tls=False, token=True) or "")
-    assert warning_for(host, tls=True, token=True) is None
-    assert warning_for(host, tls=False, token=False) is None
+    assert "tokens are sent over plain HTTP" in (plain_http_warning(host, tls=False, token=True) or "")
+    assert plain_http_warning(host, tls=True, token=True) is None
+    assert plain_http_warning(host, tls=False, token=False) is None
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "127.0.0.2", "::1", "[::1]", "localhost"])
 def test_on_loopback_nobody_listens(host: str):
-    assert warning_for(host, tls=False, token=True) is None
+    assert plain_http_warning(host, tls=False, token=True) is None
 
 
 def test_certificate_and_key_belong_together_in_the_settings():

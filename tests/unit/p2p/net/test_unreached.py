@@ -12,8 +12,8 @@ from managers.state.cluster_state import ClusterState
 from p2p.api.health_probe import HttpNodeProbe
 from p2p.membership.peer_calls import PeerError, PreJoinClient
 from p2p.membership.peer_watch import ForeignPeerMonitor
-from p2p.net.tls import client_context, server_context
-from p2p.net.unreached import TLS_FAULTS
+from p2p.net.tls import create_client_context, create_server_context
+from p2p.net.unreached import TLS_ERROR_CODES
 from tests.certificates import write_certificate
 from tests.guarded_node import guarded_node
 
@@ -27,7 +27,7 @@ async def remark_on(address: str, tls: ssl.SSLContext | None) -> str:
     async with PreJoinClient(None, tls) as calls:
         with pytest.raises(PeerError) as raised:
             await calls.fetch_node_info(address)
-        assert raised.value.code in TLS_FAULTS
+        assert raised.value.code in TLS_ERROR_CODES
         await watch.check_peers(calls)
     (remark,) = (condition.message for condition in watch.conditions)
     return remark
@@ -35,7 +35,7 @@ async def remark_on(address: str, tls: ssl.SSLContext | None) -> str:
 
 def test_a_node_without_tls_is_told_so_by_one_that_has_it(tmp_path: Path):
     async def run() -> None:
-        async with guarded_node(tls=server_context(*write_certificate(tmp_path))) as node:
+        async with guarded_node(tls=create_server_context(*write_certificate(tmp_path))) as node:
             address = f"localhost:{node.port}"
             assert await remark_on(address, None) == f"{address}: this port expects https: {URL_ADVICE}; {ALL_OR_NONE}"
 
@@ -45,7 +45,7 @@ def test_a_node_without_tls_is_told_so_by_one_that_has_it(tmp_path: Path):
 def test_a_node_with_tls_tells_that_another_has_none():
     async def run() -> None:
         async with guarded_node() as node:
-            address, tls = f"localhost:{node.port}", client_context()
+            address, tls = f"localhost:{node.port}", create_client_context()
             reason = f"it does not use TLS: wrong version number; {ALL_OR_NONE}"
             assert await remark_on(address, tls) == f"{address} cannot be reached: {reason}"
             with pytest.raises(ProbeError, match=reason):
@@ -56,7 +56,9 @@ def test_a_node_with_tls_tells_that_another_has_none():
 
 def test_a_node_whose_certificate_is_not_trusted_is_named(tmp_path: Path):
     async def run() -> None:
-        async with guarded_node(tls=server_context(*write_certificate(tmp_path))) as node:
-            assert "its certificate is not trusted: self" in await remark_on(f"localhost:{node.port}", client_context())
+        async with guarded_node(tls=create_server_context(*write_certificate(tmp_path))) as node:
+            assert "its certificate is not trusted: self" in await remark_on(
+                f"localhost:{node.port}", create_client_context()
+            )
 
     asyncio.run(run())

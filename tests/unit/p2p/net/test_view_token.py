@@ -5,10 +5,10 @@ import json
 
 from managers.state.commands import Leave
 from p2p.api.routes import ROUTES
-from p2p.net.cluster_tokens import ClusterTokens
+from p2p.net.cluster_tokens import ClusterTokenVerifier
 from p2p.net.connection_places import ConnectionLimits
 from p2p.net.principals import Principal
-from p2p.net.view_token import VIEW_TOKEN_PREFIX, make_view_token, may_view
+from p2p.net.view_token import VIEW_TOKEN_PREFIX, is_valid_view_token, make_view_token
 from tests.commanded import Commanded
 from tests.guarded_node import bearer, guarded_node, tokens
 
@@ -19,10 +19,10 @@ def test_the_state_knows_a_token_without_its_secret():
     cluster = Commanded()
     record, token = make_view_token(until=cluster.now + 60)
     _, other = make_view_token(until=cluster.now + 60)
-    assert not may_view(cluster.state, token, cluster.now)
+    assert not is_valid_view_token(cluster.state, token, cluster.now)
     cluster.do(record)
-    assert may_view(cluster.state, token, cluster.now + 59)
-    assert not may_view(cluster.state, token, cluster.now + 61)
+    assert is_valid_view_token(cluster.state, token, cluster.now + 59)
+    assert not is_valid_view_token(cluster.state, token, cluster.now + 61)
     name = token.removeprefix(VIEW_TOKEN_PREFIX).partition(".")[0]
     for wrong in (
         other,
@@ -35,7 +35,7 @@ def test_the_state_knows_a_token_without_its_secret():
         record.digest,
         f"{VIEW_TOKEN_PREFIX}\ud800",
     ):
-        assert not may_view(cluster.state, wrong, cluster.now), wrong
+        assert not is_valid_view_token(cluster.state, wrong, cluster.now), wrong
     assert token not in cluster.state.model_dump_json()
     assert record.name not in cluster.state.members
 
@@ -46,7 +46,7 @@ def test_it_reads_changes_nothing_and_ends_with_its_open_connections():
     cluster.do(record)
 
     async def run() -> None:
-        known = ClusterTokens(tokens(), "a", cluster, lambda: cluster.now)
+        known = ClusterTokenVerifier(tokens(), "a", cluster, lambda: cluster.now)
         async with guarded_node(cluster=known, limits=ConnectionLimits(headers_s=600)) as node:
             begun = await node.request("POST", "/session", body=json.dumps({"token": token}).encode())
             session = {"Cookie": begun.headers["Set-Cookie"].partition(";")[0]}

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from p2p.net.path_probe import PacketLoss
+from p2p.net.path_probe import MtuBlackHole
 from p2p.node import path_watch
 from p2p.node.path_watch import FIRST_MAX, ROUTINE_ROUNDS, PathWatch
 
@@ -40,14 +40,14 @@ class Probe:
         return self.drops
 
     async def measure(self):
-        return PacketLoss(self.ip, 1260, 1300, outward=True, inward=True)
+        return MtuBlackHole(self.ip, 1260, 1300, outward=True, inward=True)
 
 
 @pytest.fixture
 def paths(monkeypatch):
     made = Paths(PathWatch((), None))
     made.watch.members, made.watch.failed = MEMBERS.copy, made.take_failed
-    monkeypatch.setattr(path_watch, "PathProbe", made)
+    monkeypatch.setattr(path_watch, "PathMtuProbe", made)
     assert made.rounds(FIRST_MAX) == [*MEMBERS]
     return made
 

@@ -12,7 +12,7 @@ from managers.cluster.versions import OWN_VERSIONS
 from p2p.consensus.effects import DivergenceKind
 from p2p.consensus.outdated import REASONS, DivergedNodes
 from p2p.consensus.raft_consensus import RaftConsensus
-from p2p.net.node_calls import CallRefused, CallTimedOut
+from p2p.net.node_calls import CallRefusedError, CallTimeoutError
 from p2p.node.voter_checks import SET_CLOCK, VoterChecks, is_outvoted
 from tests.unit.p2p.node.test_voter_sync import state_of
 
@@ -42,7 +42,7 @@ class Node:
         self.checks = VoterChecks(*given, lambda: self.now)
 
     async def request(self, node: str, *_: object, **__: object) -> bytes:
-        raise self.responses.get(node, CallTimedOut(node, "no complete response within 3 s"))
+        raise self.responses.get(node, CallTimeoutError(node, "no complete response within 3 s"))
 
     def hear(self, *nodes: str, ahead_s: float = 0.0) -> None:
         for node in nodes:
@@ -133,7 +133,7 @@ def test_a_leader_with_another_time_than_most_hands_over_and_says_so():
 def test_a_leader_whose_calls_most_voters_refuse_for_their_date_hands_over():
     node = Node()
     assert node.judged("b", "c")
-    node.responses = {it: CallRefused(it, 401, "clock_off", "the clocks differ by 2000 s", {}) for it in "bc"}
+    node.responses = {it: CallRefusedError(it, 401, "clock_off", "the clocks differ by 2000 s", {}) for it in "bc"}
     assert node.looked() == {"a": SET_CLOCK}
     assert not node.judged("b", "c")
     assert not node.judged(leads=False)
@@ -144,7 +144,7 @@ def test_the_leader_tells_a_hung_voter_from_one_with_a_wrong_clock_and_from_one_
     node = Node("b")
     assert node.looked().keys() == {"b"}
     assert node.looked()["b"].startswith(HUNG)
-    node.responses["b"] = CallRefused("b", 401, "clock_off", "its clock and ours are 1000 s apart", {})
+    node.responses["b"] = CallRefusedError("b", 401, "clock_off", "its clock and ours are 1000 s apart", {})
     assert node.looked() == {"b": SET_CLOCK}
 
 

@@ -8,7 +8,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from managers.rental.provider import OrderRefusedError, ProviderError
-from p2p.net.credentials import Token
+from p2p.net.credentials import SecretToken
 from p2p.rental import provider_calls
 from p2p.rental.provider_calls import Endpoint, ProviderCalls
 
@@ -45,7 +45,7 @@ class Provider:
             async with TestServer(app) as server:
                 url = f"http://127.0.0.1:{server.port}/v2/"
                 calls = ProviderCalls(
-                    "cloud", url, Token(KEY, "test"), monotonic=lambda: self.now, sleep=self.sleep, **options
+                    "cloud", url, SecretToken(KEY, "test"), monotonic=lambda: self.now, sleep=self.sleep, **options
                 )
                 async with calls:
                     return await work(calls)
@@ -142,7 +142,9 @@ def test_the_key_is_in_no_message_answer_or_log(caplog):
     assert KEY not in caplog.text
 
     async def nowhere():
-        async with ProviderCalls("cloud", "http://127.0.0.1:1", Token(KEY, "test"), sleep=provider.sleep) as calls:
+        async with ProviderCalls(
+            "cloud", "http://127.0.0.1:1", SecretToken(KEY, "test"), sleep=provider.sleep
+        ) as calls:
             await calls.request(RENT, "1")
 
     with pytest.raises(ProviderError, match=r"cloud: PUT /asks/.*: Connection refused"):

@@ -13,7 +13,7 @@ from managers.rental.ledger import Ledger
 from managers.state.cluster_role import LEASE_S
 from managers.state.commands import Join, SetVoters
 from managers.state.members import RENTER
-from p2p.net.credentials import Token
+from p2p.net.credentials import SecretToken
 from p2p.net.node_calls import CallError
 from p2p.rental.ledger_file import LedgerFile
 from p2p.rental.own_cluster import OwnCluster
@@ -24,7 +24,7 @@ from p2p.rental.without_node import give_plan
 from tests.commanded import Commanded
 from tests.lone_node import StandIn
 
-KEYS = {"vast": Token("account-key-0123456789", "test")}
+KEYS = {"vast": SecretToken("account-key-0123456789", "test")}
 RENTAL = RentalSettings(
     source="http://127.0.0.1:1/a.tar", vast_url="http://127.0.0.1:1", runpod_url="http://127.0.0.1:1", lag_seconds=300.0
 )

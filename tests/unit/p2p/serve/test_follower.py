@@ -18,7 +18,7 @@ from managers.runtime.condition import Condition, ConditionRegistry
 from managers.runtime.duty import DutyRegistry
 from managers.runtime.node_folder import NodeFolder
 from p2p.api import node_champions
-from p2p.net.credentials import Credentials, Token
+from p2p.net.credentials import Credentials, SecretToken
 from p2p.node.settings_sync import StartedSettings
 from p2p.serve import champion_folder, sources
 from p2p.serve.champion_folder import ChampionFolder
@@ -193,7 +193,7 @@ def test_the_last_good_champion_survives_a_fault_and_a_restart(
     async def run() -> None:
         node = Node()
         async with node.server:
-            token = Credentials(cluster=Token("a-token-of-a-test", "a test"))
+            token = Credentials(cluster=SecretToken("a-token-of-a-test", "a test"))
             running, restarted = (Server(NodeSource(node.server.make_url(""), token), tmp_path) for _ in range(2))
             assert await running.poll() == b"good"
             node.become(**fault)
