@@ -68,7 +68,9 @@ async def games_node(folder: Path, name: str = "n1", *, as_admin: bool = False) 
             *(it.service.run(lambda: None) for it in (server.play, server.moves)), return_exceptions=True
         )
         try:
-            async with TestClient(TestServer(build_node_app(server.handlers(gate, metrics), gate, metrics))) as client:
+            async with TestClient(
+                TestServer(build_node_app(server.build_handlers(gate, metrics), gate, metrics))
+            ) as client:
                 if as_admin:
                     client.session.headers["Authorization"] = f"Bearer {ADMIN_TOKEN}"
                 yield GamesClient(client, server)

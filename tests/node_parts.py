@@ -15,8 +15,8 @@ from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
 from managers.state.machine import StateMachine
 from p2p.net.node_key import NodeKey
-from p2p.node.cluster_link import ClusterLink, wall
-from p2p.node.data_folder import NodeBasics
+from p2p.node.cluster_link import ClusterLink, wall_clock
+from p2p.node.data_folder import NodeContext
 from p2p.node.orchestrator import Node
 
 
@@ -24,17 +24,17 @@ from p2p.node.orchestrator import Node
 async def resting_node(settings: Settings) -> AsyncIterator[Node]:
     """A node alone in its first session; `async with node.pipeline` starts those services that serve requests."""
     folder = NodeFolder(settings.node.data_dir)
-    basics = NodeBasics(settings, folder, StateManager(folder.node_state, wall), NodeKey(b"k" * 32))
+    basics = NodeContext(settings, folder, StateManager(folder.node_state, wall_clock), NodeKey(b"k" * 32))
     link = ClusterLink(basics, lambda _engines: LocalConsensus(StateMachine(), None))
     async with (
         link.running(),
-        EventRouter(settings.node.node_id, "1", wall) as router,
+        EventRouter(settings.node.node_id, "1", wall_clock) as router,
         LocalLauncher(folder.jobs, folder.logs) as launcher,
     ):
         yield Node(
             link,
             LiveSettings(link.basics.settings, link.consensus),
-            NodeSession(OwnMemberFields(session=1), wall, router),
+            NodeSession(OwnMemberFields(session=1), wall_clock, router),
             launcher,
             REQUESTED_PROMOTIONS,
         )

@@ -123,7 +123,7 @@ def _read_cluster_state(root: Path) -> "ClusterState":
     from p2p.membership.recovery import prepare_recovery
     from p2p.membership.resting import read_node_facts
     from p2p.net.node_client import NodeNotRunningError, fetch_blocking
-    from p2p.node.data_folder import ConsensusMode, kind_of, opened_state
+    from p2p.node.data_folder import ConsensusMode, detect_consensus_mode, open_stopped_state
     from ringrift_core.errors import RingriftError
 
     try:
@@ -131,7 +131,7 @@ def _read_cluster_state(root: Path) -> "ClusterState":
     except NodeNotRunningError:
         settings = load_cli_settings(None, None, [], {"node.data_dir": str(root)}, None).settings
     folder = NodeFolder(root)
-    mode = kind_of(folder, read_node_facts(folder)) if folder.node_state.exists() else ConsensusMode.ALONE
+    mode = detect_consensus_mode(folder, read_node_facts(folder)) if folder.node_state.exists() else ConsensusMode.ALONE
     if mode is ConsensusMode.FOLLOWER and not folder.state_copy.exists():
         raise RingriftError(f"{root} has no copy of the cluster's state yet: start its node, or back up another one")
     if mode is not ConsensusMode.ALONE:
@@ -140,7 +140,7 @@ def _read_cluster_state(root: Path) -> "ClusterState":
     require_data_dir(settings)
 
     async def read() -> "ClusterState":
-        async with opened_state(settings) as consensus:
+        async with open_stopped_state(settings) as consensus:
             return consensus.state
 
     return run_coroutine(read())

@@ -145,7 +145,7 @@ def run_in_foreground(
     from p2p.cli.loop_screen import JsonLinesDisplay, choose_display
     from p2p.cli.loop_view import LOOP_RENDERER
     from p2p.net.credentials import load_credentials
-    from p2p.node.coordination_log import logging_to
+    from p2p.node.coordination_log import log_to_folder
     from p2p.node.running import run_node
     from ringrift_core.errors import RingriftError
 
@@ -157,7 +157,7 @@ def run_in_foreground(
     logs = NodeFolder(settings.node.data_dir.absolute()).logs
     try:
         with ExitStack() as stack:
-            stack.enter_context(logging_to(logs, debug=settings.monitoring.debug, secrets=secrets))
+            stack.enter_context(log_to_folder(logs, debug=settings.monitoring.debug, secrets=secrets))
             display = choose_display(stack, LOOP_RENDERER, JsonLinesDisplay if as_json else None, plain=plain)
             gc.freeze()  # a full collection would stop the node for 0.1 s to look at modules, which stay anyway
             return run_coroutine(run_node(settings, limits, display, loaded.provenance))
@@ -232,11 +232,11 @@ async def read_stored_status(settings: "Settings") -> "NodeStatus":
     from managers.report.status import StatusInputs, build_node_status
     from managers.runtime.live_settings import resolve_settings
     from managers.runtime.steady_clock import SteadyClock
-    from p2p.node.data_folder import named_as_before, opened_state
+    from p2p.node.data_folder import apply_stored_node_id, open_stopped_state
 
-    async with opened_state(settings) as consensus:
+    async with open_stopped_state(settings) as consensus:
         state = consensus.state
-        settings = resolve_settings(named_as_before(settings, next(iter(state.members), None)), state)
+        settings = resolve_settings(apply_stored_node_id(settings, next(iter(state.members), None)), state)
         member = state.members.get(settings.node.node_id)
         sight = StatusInputs(
             state=state,
@@ -292,9 +292,9 @@ async def write_command_offline(settings: "Settings", payload: "CommandPayload")
     from managers.runtime.steady_clock import SteadyClock
     from managers.state.codec import encode_command
     from managers.state.commands import Command
-    from p2p.node.data_folder import opened_state
+    from p2p.node.data_folder import open_stopped_state
 
-    async with opened_state(settings) as consensus:
+    async with open_stopped_state(settings) as consensus:
         at = SteadyClock(at_least=consensus.state.now)()
         command = Command(client=f"command line/{secrets.token_hex(8)}", sequence=1, at=at, body=payload)
         return await consensus.propose(encode_command(command, consensus.state), 30.0)

@@ -77,22 +77,22 @@ def promote(
     from p2p.api.promotion_forms import RollbackRequest
     from p2p.cli.node_target import choose_node
     from p2p.node import promotion_command as command
-    from p2p.node.promotion import ended_by_signals, games_with_champions, net_named
+    from p2p.node.promotion import games_with_champions, resolve_model_path, run_interruptible
     from ringrift_core.game.config_key import ConfigKey
 
     path, key = model or candidate, ConfigKey.parse(resolve_game(game, board_type, num_players))
     named = (game, board_type, num_players) != (None, None, None)
-    settings = command.settings_of(config, data_dir, daemon=daemon, games=(str(key),) if named else None)
+    settings = command.load_promote_settings(config, data_dir, daemon=daemon, games=(str(key),) if named else None)
     http = None if url is None else choose_node(url, None).http
     if rollback and game is None and (board_type is None or num_players is None):
-        key = command.champion_game(
-            ended_by_signals(games_with_champions(settings, http)), board_type, num_players, key
+        key = command.choose_rollback_game(
+            run_interruptible(games_with_champions(settings, http)), board_type, num_players, key
         )
     if http is None:
         compile_kernels()
-        key = key if named or path is None else command.game_of_net(path, key)
+        key = key if named or path is None else command.read_net_config_key(path, key)
     elif path is not None:
-        path, key = command.provide_net(http, path, key, any_game=not named)
+        path, key = command.ensure_net_on_node(http, path, key, any_game=not named)
     with _resume_hint_on_interrupt():
         if daemon:
             code = command.run_daemon(settings, interval, http)
@@ -102,7 +102,7 @@ def promote(
             )
         else:
             request = PromotionRequest.from_key(
-                key, net_named(path, key, http), gauntlet_games=games, force=force, reason=reason
+                key, resolve_model_path(path, key, http), gauntlet_games=games, force=force, reason=reason
             )
             code = command.promote_net(settings, request, dry=dry_run, sync=sync_to_cluster, as_json=as_json, http=http)
     raise typer.Exit(code)

@@ -26,7 +26,7 @@ from p2p.cli.loop import load_cli_settings, read_stored_status, require_data_dir
 from p2p.cli.options import compile_kernels, now_s
 from p2p.membership.recovery import prepare_recovery
 from p2p.membership.resting import read_node_facts
-from p2p.node.data_folder import ConsensusMode, kind_of, named_as_before, opened_state
+from p2p.node.data_folder import ConsensusMode, apply_stored_node_id, detect_consensus_mode, open_stopped_state
 from ringrift_core.errors import RingriftError
 from ringrift_core.play.games_query import GamesQuery
 from ringrift_core.play.shelf import Folders, GameArchive
@@ -92,7 +92,9 @@ def load_offline_node(data_dir: Path) -> OfflineNode:
     folder = NodeFolder(data_dir.absolute())
     settings = load_cli_settings(None, None, [], {"node.data_dir": str(data_dir)}, None).settings
     require_data_dir(settings)
-    is_alone = not folder.node_state.exists() or kind_of(folder, read_node_facts(folder)) is ConsensusMode.ALONE
+    is_alone = (
+        not folder.node_state.exists() or detect_consensus_mode(folder, read_node_facts(folder)) is ConsensusMode.ALONE
+    )
     state, status = (
         run_coroutine(_load_standalone_state(settings)) if is_alone else _load_member_state(settings, folder)
     )
@@ -104,7 +106,7 @@ def load_offline_node(data_dir: Path) -> OfflineNode:
 
 
 async def _load_standalone_state(settings: Settings) -> tuple[ClusterState, NodeStatus]:
-    async with opened_state(settings) as consensus:
+    async with open_stopped_state(settings) as consensus:
         state = consensus.state
     return state, await read_stored_status(settings)
 
@@ -112,7 +114,7 @@ async def _load_standalone_state(settings: Settings) -> tuple[ClusterState, Node
 def _load_member_state(settings: Settings, folder: NodeFolder) -> tuple[ClusterState, NodeStatus]:
     """The state as a node of a larger cluster last had it; its log is only read."""
     with prepare_recovery(folder.root) as found:
-        state, settings = found.state, resolve_settings(named_as_before(settings, found.node), found.state)
+        state, settings = found.state, resolve_settings(apply_stored_node_id(settings, found.node), found.state)
     games = tuple(sorted(state.learners)) or settings.games
     return state, build_node_status(
         StatusInputs(state=state, settings=settings, now=max(now_s(), state.now), games=games)

@@ -207,10 +207,10 @@ def run_and_display(spec: "LocalClusterSpec", folder: Path, *, plain: bool, as_j
     from p2p.cli.up_screen import FinalJsonLine, JsonClusterDisplay
     from p2p.cli.up_view import CLUSTER_RENDERER
     from p2p.local_cluster.nodes import run_cluster
-    from p2p.node.coordination_log import logging_to
+    from p2p.node.coordination_log import log_to_folder
 
     with ExitStack() as stack:
-        stack.enter_context(logging_to(folder / "logs", debug=False))
+        stack.enter_context(log_to_folder(folder / "logs", debug=False))
         display = choose_display(stack, CLUSTER_RENDERER, JsonClusterDisplay if as_json else None, plain=plain)
         display.show_message(f"dashboard: {spec.plans[0].url}/dashboard (available as soon as the nodes have started)")
         display.show_message(

@@ -88,10 +88,10 @@ def _read_offline_status(settings: "Settings") -> "UpgradeStatus":
     from managers.state.schema import SCHEMA_NEWEST
     from p2p.cli.loop import run_coroutine
     from p2p.membership.upgrade_status import build_upgrade_status
-    from p2p.node.data_folder import opened_state
+    from p2p.node.data_folder import open_stopped_state
 
     async def load() -> "UpgradeStatus":
-        async with opened_state(settings) as consensus:
+        async with open_stopped_state(settings) as consensus:
             state = consensus.state
         # The node with the log founded the cluster, so it is the first member. Any others follow it.
         members = enumerate(state.members)

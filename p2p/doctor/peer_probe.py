@@ -16,7 +16,7 @@ from p2p.membership.bootstrap import NodeInfo
 from p2p.net.http_client import HttpClient
 from p2p.net.node_errors import describe_connect_error, parse_error_body
 from p2p.net.path_probe import PathMtuProbe
-from p2p.node.settings_conflicts import parse_config
+from p2p.node.settings_conflicts import parse_config_response
 
 CONCURRENT_MAX = 16  # peers that are asked at once
 PEERS_MAX = 256
@@ -127,7 +127,7 @@ async def compare_settings(http: HttpClient, address: str, token: str | None, ex
         async with await http.send("GET", address, "/config", limits=LIMITS, headers=headers) as response:
             while chunk := await response.content.read(RESPONSE_BYTES_MAX - len(content)):
                 content += chunk
-        in_force = parse_config(content).with_defaults
+        in_force = parse_config_response(content).with_defaults
     except TimeoutError:
         raise
     except (aiohttp.ClientError, OSError, ValidationError):

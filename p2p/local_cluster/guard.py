@@ -18,7 +18,7 @@ from pathlib import Path
 from time import monotonic
 
 from p2p.local_cluster.child import TETHER, describe_exit_code, kill_process_tree
-from p2p.node.stop import MessageDisplay, Stop, signals
+from p2p.node.stop import MessageDisplay, ShutdownState, handle_stop_signals
 from ringrift_core.backoff import backoff_s
 
 REPORT_BYTES = 4096
@@ -42,8 +42,8 @@ async def run_with_watchdog(
     timeouts: WatchdogTimeouts | None = None,
 ) -> int:
     """Run `ringrift-p2p ARGUMENTS` until a signal arrives or the node exits cleanly; returns the exit code."""
-    stop, failures = Stop(), 0
-    with signals(stop, display), tempfile.TemporaryDirectory(prefix="ringrift-guard-") as folder:
+    stop, failures = ShutdownState(), 0
+    with handle_stop_signals(stop, display), tempfile.TemporaryDirectory(prefix="ringrift-guard-") as folder:
         process = WatchedNodeProcess(arguments, environment, Path(folder) / "notify", timeouts or WatchdogTimeouts())
         while True:
             began = monotonic()
@@ -56,7 +56,7 @@ async def run_with_watchdog(
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause_s):
                     await stop.requested.wait()
-                    return stop.code
+                    return stop.exit_code
 
 
 class WatchedNodeProcess:
@@ -72,7 +72,7 @@ class WatchedNodeProcess:
         self._address = address
         self._timeouts = timeouts
 
-    async def run(self, stop: Stop, display: MessageDisplay) -> int:
+    async def run(self, stop: ShutdownState, display: MessageDisplay) -> int:
         """Run it until it ends, stops working, or should stop; returns its exit code."""
         self._address.unlink(missing_ok=True)
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as reports:
@@ -115,7 +115,7 @@ class WatchedNodeProcess:
             if content.startswith((b"READY=1", b"WATCHDOG=1")):
                 limit_s = self._timeouts.silent_s
 
-    async def _terminate(self, process: asyncio.subprocess.Process, stop: Stop) -> None:
+    async def _terminate(self, process: asyncio.subprocess.Process, stop: ShutdownState) -> None:
         """Ask the node to stop, and wait as long as it may take, or until a second signal."""
         with suppress(ProcessLookupError):
             process.send_signal(signal.SIGTERM)

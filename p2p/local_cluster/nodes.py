@@ -26,7 +26,7 @@ from p2p.local_cluster.cluster_view import LocalClusterView, NodeView, OutcomeDe
 from p2p.local_cluster.plan import NodePlan
 from p2p.local_cluster.status_poller import POLL_S, TIMEOUT_S, StatusPoller
 from p2p.net.http_client import HttpClient
-from p2p.node.stop import Stop, signals
+from p2p.node.stop import ShutdownState, handle_stop_signals
 
 BUDGET = RestartBudget(restarts_max=10, window_s=600.0, first_s=1.0, delay_max_s=30.0, jitter=0.0)
 KERNELS = "KERNELS"
@@ -87,8 +87,8 @@ class LocalClusterResult:
 
 async def run_cluster(spec: LocalClusterSpec, display: ClusterDisplay) -> LocalClusterResult:
     """Run until a signal arrives, time is up, every node has the champions, or every node has failed too often."""
-    stop = Stop()
-    with signals(stop, display):
+    stop = ShutdownState()
+    with handle_stop_signals(stop, display):
         async with HttpClient(spec.trust) as http:
             return await LocalCluster(spec, display, http).run(stop)
 
@@ -111,7 +111,7 @@ class LocalCluster:
         self._children = {plan.name: self._create_node_process(plan) for plan in spec.plans}
         self._kernels = None if spec.kernels_log is None else self._create_compiler_process(spec.kernels_log)
 
-    async def run(self, stop: Stop) -> LocalClusterResult:
+    async def run(self, stop: ShutdownState) -> LocalClusterResult:
         """Start everything, watch it until the cluster should end, and stop it."""
         stop.kill_now = self._kill_now.set
         async with Supervisor(
@@ -124,7 +124,7 @@ class LocalCluster:
             view, reached = self.view(), self._reached.is_set()
             if not stop.requested.is_set():
                 self._display.show_message(self._describe_stop_reason(view))
-        code = stop.code if stop.requested.is_set() and not (self._spec.stays and reached) else 0
+        code = stop.exit_code if stop.requested.is_set() and not (self._spec.stays and reached) else 0
         if self._spec.until_champion and not reached and not stop.requested.is_set():
             code = NOT_REACHED
         if self._all_failed.is_set():

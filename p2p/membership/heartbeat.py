@@ -1,6 +1,6 @@
 """HeartbeatSender: nodes tell the leader about their machines and the progress of their jobs.
 
-    heartbeat = Heartbeat(node, calls, consensus, report, clocks, lease_s, hear=..., is_calm=...)
+    heartbeat = Heartbeat(node, calls, consensus, report, clocks, lease_s, hear=..., can_skip_heartbeat=...)
     Service(name="HEARTBEAT", run=heartbeat.run)
 
 They do so four times per lease, at once when the leader changes, and only twice per lease while they are calm, that is,

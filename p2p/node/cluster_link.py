@@ -31,11 +31,11 @@ from p2p.net.lanes import Lane
 from p2p.net.node_calls import CallerIdentity, SignedClient
 from p2p.net.relays import RelayClient
 from p2p.net.tls_files import ClientContext
-from p2p.node.data_folder import NodeBasics, log_settings
+from p2p.node.data_folder import NodeContext, log_compaction_settings
 
-FAILURES = 3  # failed calls in a row after which a node is not called for REST_S
-REST_S = 20.0  # short, because a node that comes back is needed at once
-CONTROL_REST_S = 10.0  # a leader that wakes from sleep must get a heartbeat within one lease
+FAILURES = 3  # failed calls in a row after which a node is not called for BREAKER_RESET_S
+BREAKER_RESET_S = 20.0  # short, because a node that comes back is needed at once
+CONTROL_RESET_S = 10.0  # a leader that wakes from sleep must get a heartbeat within one lease
 PROVE_S = 10.0  # for a busy node to prove that it is at an address
 ADDRESSES_MAX = 4  # kept per node, of those learned from other nodes
 RNG = secrets.SystemRandom()
@@ -46,22 +46,22 @@ class ClusterLink:
     """The consensus of a node and its calls to others.
 
     They need each other: a follower copies the state by calls, and the state has the addresses. p2p/node/voter_sync.py
-    decides when the kind of consensus changes; `founder`, `joiner` and `follower` create the new one.
+    decides when the kind of consensus changes; `founder`, `create_joining_voter` and `follower` create the new one.
     """
 
     def __init__(
         self,
-        basics: NodeBasics,
-        begin: Callable[["ClusterLink"], ClusterEngine],
+        basics: NodeContext,
+        create_engine: Callable[["ClusterLink"], ClusterEngine],
         cluster_id: str = "",
         contacts: Iterable[NodeContact] = (),
     ) -> None:
-        """`begin` creates the first consensus. `cluster_id` and `contacts` are known before there is a state."""
+        """`create_engine` creates the first consensus. `cluster_id` and `contacts` are known before there is a state."""
         self.basics = basics
         self._node = node = basics.settings.node
         self.cluster_id = cluster_id
         self._learned: dict[str, tuple[str, ...]] = {}  # addresses that other nodes have sent, by node
-        self.learn(contacts)
+        self.learn_addresses(contacts)
         self._gossip: GossipService | None = None
         self._listeners: list[Callable[[], None]] = []
         self.journal = EventJournal()
@@ -71,25 +71,25 @@ class ClusterLink:
             lambda: self.state.cluster_id or cluster_id,
             basics.key,
             epoch=lambda: self.state.epoch,
-            wall=wall,
+            wall=wall_clock,
         )
-        self.breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=CONTROL_REST_S)
+        self.breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=CONTROL_RESET_S)
         trust = basics.tls.relayed if isinstance(basics.tls, ClientContext) else None
         pace = BandwidthLimiter(basics.settings.exchange.bandwidth_mbit * MBIT_BYTES)
-        proof_calls = KeyProofClient(basics.tls, PROVE_S, self.find_key_pin)
+        proof_calls = KeyProofClient(basics.tls, PROVE_S, self.find_pin_by_key)
         prove = partial(is_member_at_address, proof_calls)
         proofs = AddressVerifier(prove, self, time.monotonic, RNG, node.peers)
         self.relays = RelayClient(caller, self.addresses_of, self, trust, pace, proofs.verify_address)
         create_calls = partial(
             SignedClient, caller, self.addresses_of,
-            tls=basics.tls, dialler=self.relays, is_there=proofs.verify_address, find_pin=self.find_pin,
+            tls=basics.tls, dialler=self.relays, is_there=proofs.verify_address, find_pin=self.find_tls_pin,
             find_tls_fault=proof_calls.find_tls_failure,
         )  # fmt: skip
         self.calls = create_calls(self.breaker, lane=Lane.CONTROL)
-        file_breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=REST_S)
+        file_breaker = CircuitBreaker(failure_threshold=FAILURES, reset_timeout_seconds=BREAKER_RESET_S)
         self.file_calls = create_calls(file_breaker, lane=Lane.FILE)
-        self.consensus: ConsensusSwitch[ClusterState, CommandResult] = ConsensusSwitch(begin(self))
-        self.consensus.on_applied(self._joined)
+        self.consensus: ConsensusSwitch[ClusterState, CommandResult] = ConsensusSwitch(create_engine(self))
+        self.consensus.on_applied(self._reset_breakers_on_join)
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
@@ -97,17 +97,17 @@ class ClusterLink:
         async with self.relays, self.calls, self.file_calls, self.consensus:
             yield
 
-    def gossip(self, session: int) -> GossipService:
+    def create_gossip(self, session: int) -> GossipService:
         """Create the gossip of this node, whose session depends on the state; calls use the addresses that it hears."""
         own = NodeIdentity(self._node.node_id, session)
         self._gossip = GossipService(own, self.basics.key, self.consensus, self.calls)
         return self._gossip
 
-    def on_moved(self, listener: Callable[[], None]) -> None:
+    def on_voter_status_change(self, listener: Callable[[], None]) -> None:
         """Call `listener` when this node's status as a voter changes, such as after an election."""
         self._listeners.append(listener)
 
-    def take_voter(self, connection: socket.socket) -> None:
+    def accept_raft_connection(self, connection: socket.socket) -> None:
         """Take over a connection that another voter has opened to the node's port; close it if this node follows."""
         engine = self.consensus.engine
         if isinstance(engine, RaftConsensus):
@@ -122,7 +122,7 @@ class ClusterLink:
 
     # ---- TLS ----
 
-    def find_pin(self, node: str) -> KeyPin | None:
+    def find_tls_pin(self, node: str) -> KeyPin | None:
         """The pin for calls to a node: for guests, and for all nodes if this one has joined with pins."""
         if self.basics.tls is None or (self.basics.pins is None and not self.state.is_guest(node)):
             return None
@@ -130,14 +130,14 @@ class ClusterLink:
         public_key = (self.basics.pins or {}).get(node) if member is None else member.public_key
         return KeyPin(public_key) if public_key else None
 
-    def find_key_pin(self, public_key: str) -> KeyPin | None:
+    def find_pin_by_key(self, public_key: str) -> KeyPin | None:
         """The same for the member with a public key."""
         members = (self.state.members | self.state.invitations).values()
-        return next((self.find_pin(member.node) for member in members if member.public_key == public_key), None)
+        return next((self.find_tls_pin(member.node) for member in members if member.public_key == public_key), None)
 
     # ---- addresses ----
 
-    def learn(self, contacts: Iterable[NodeContact]) -> None:
+    def learn_addresses(self, contacts: Iterable[NodeContact]) -> None:
         """Remember addresses that other nodes have sent: those in this node's state may be outdated."""
         for it in contacts:
             known = (it.address, *self._learned.get(it.node, ()))
@@ -149,24 +149,24 @@ class ClusterLink:
         """The addresses of a node: where it was found, what it says by gossip, its record, what others have sent."""
         found, member = self.finder.new_addresses.get(node), self.state.members.get(node)
         recorded = () if member is None else member.addresses
-        known = (*([] if found is None else [found]), *self._gossiped(node))
+        known = (*([] if found is None else [found]), *self._gossiped_addresses(node))
         return tuple(dict.fromkeys((*known, *recorded, *self._learned.get(node, ()))))
 
     def moved_addresses(self) -> Mapping[str, str]:
         """The new addresses of nodes that have moved since their member records were written."""
-        heard = ((it, self._gossiped(it.node)) for it in self.state.members.values())
+        heard = ((it, self._gossiped_addresses(it.node)) for it in self.state.members.values())
         moved = {it.node: new[0] for it, new in heard if new and new[0] not in it.addresses}
         return {**moved, **self.finder.new_addresses}
 
-    def addresses_of_key(self, public_key: str) -> tuple[str, ...]:
+    def addresses_for_key(self, public_key: str) -> tuple[str, ...]:
         """Addresses that may be tried for a key: the configured peers, and those in the member record with that key."""
         members = (it for it in self.state.members.values() if it.public_key == public_key)
         return (*self._node.peers, *(address for it in members for address in it.addresses))
 
-    def _gossiped(self, node: str) -> tuple[str, ...]:
+    def _gossiped_addresses(self, node: str) -> tuple[str, ...]:
         return () if self._gossip is None else self._gossip.get_addresses(node)
 
-    def _joined(self, _before: ClusterState, _after: ClusterState, result: CommandResult) -> None:
+    def _reset_breakers_on_join(self, _before: ClusterState, _after: ClusterState, result: CommandResult) -> None:
         """Call a node that joins again at once, whatever failed before: jobs may wait for files that only it has."""
         for transition in result.transitions:
             if transition.what is TransitionKind.MEMBER_JOINED and transition.node is not None:
@@ -175,22 +175,26 @@ class ClusterLink:
 
     # ---- kinds of consensus ----
 
-    def alone(self) -> ClusterEngine:
+    def create_single_node(self) -> ClusterEngine:
         """Create the consensus of a single-node cluster, over its own log."""
         log = DurableLog(DiskFolder(self.basics.folder.log))
-        return LocalConsensus(StateMachine(), log, log_settings(self.basics.settings), read_back=self.journal.read_back)
+        return LocalConsensus(
+            StateMachine(), log, log_compaction_settings(self.basics.settings), read_back=self.journal.read_back
+        )
 
-    def voter(self) -> ClusterEngine:
+    def create_resumed_voter(self) -> ClusterEngine:
         """Create a Raft voter that continues with its existing log."""
-        return self._raft(self.cluster_id, ())
+        return self._create_raft_consensus(self.cluster_id, ())
 
-    def founder(self, version: int, state: ClusterState) -> ClusterEngine:
+    def create_founding_voter(self, version: int, state: ClusterState) -> ClusterEngine:
         """Create the first voter of a new Raft group, which starts with the state of a single-node cluster."""
-        return self._raft(state.cluster_id, (self._node.node_id,), (version, partial(StateMachine().dump, state)))
+        return self._create_raft_consensus(
+            state.cluster_id, (self._node.node_id,), (version, partial(StateMachine().dump, state))
+        )
 
-    def joiner(self, _version: int, state: ClusterState) -> ClusterEngine:
+    def create_joining_voter(self, _version: int, state: ClusterState) -> ClusterEngine:
         """Create a Raft voter with an empty log, which the leader adds to its group."""
-        return self._raft(state.cluster_id, tuple(sorted({*state.voters, self._node.node_id})))
+        return self._create_raft_consensus(state.cluster_id, tuple(sorted({*state.voters, self._node.node_id})))
 
     def create_non_voter(self, _version: int = 0, state: ClusterState | None = None) -> ClusterEngine:
         """Create a follower, which copies the state from the voters in `state` or from nodes with learned addresses."""
@@ -201,7 +205,7 @@ class ClusterLink:
             StateMachine(), self.calls, contacts, self._node.node_id, RNG.random, copy=copy, schema_min=schema
         )
 
-    def _raft(
+    def _create_raft_consensus(
         self, cluster_id: str, voters: tuple[str, ...], base: tuple[int, Callable[[], bytes]] | None = None
     ) -> ClusterEngine:
         voter = VoterConfig(
@@ -212,14 +216,14 @@ class ClusterLink:
             voters=voters,
         )
         consensus = RaftConsensus(StateMachine(), voter, base=base, read_back=self.journal.read_back)
-        consensus.on_voter_status(lambda _: self._moved())
+        consensus.on_voter_status(lambda _: self._notify_voter_status())
         return consensus
 
-    def _moved(self) -> None:
+    def _notify_voter_status(self) -> None:
         for listener in self._listeners:
             listener()
 
 
-def wall() -> float:
+def wall_clock() -> float:
     """Unix seconds by this machine's clock, which other nodes compare with theirs in signed calls."""
     return datetime.now(UTC).timestamp()

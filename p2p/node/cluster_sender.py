@@ -1,4 +1,4 @@
-"""ClusterSender: lets the nodes of a cluster send each notification once, without needing a quorum.
+"""ClusterNotificationSender: lets the nodes of a cluster send each notification once, without needing a quorum.
 
 A receiver is served by the first node of `rank_senders` that responds and has its URL. Nodes call each other only
 while a notification is due. The two sides of a partition each send their own view.
@@ -32,7 +32,7 @@ CALL_TIMEOUT_S = 3.0
 logger = logging.getLogger(__name__)
 
 
-class ClusterSender(Sender):
+class ClusterNotificationSender(Sender):
     """A node as one of the possible senders of its cluster."""
 
     def __init__(
@@ -51,7 +51,7 @@ class ClusterSender(Sender):
         """The id of the cluster."""
         return self._node.state.cluster_id
 
-    def is_first(self) -> bool:
+    def is_primary(self) -> bool:
         """Whether this node leads."""
         return self._node.is_leader
 
@@ -59,7 +59,7 @@ class ClusterSender(Sender):
         """Restarts get time to finish."""
         if condition.type is ConditionType.NODE_DOWN:
             return NOTIFY_AFTER_S
-        if _is_routine(condition, self._node.state):
+        if _is_routine_for_rentals(condition, self._node.state):
             return None
         return RESTART_S if self._outages.is_restarting else NOTIFY_AFTER_S
 
@@ -71,15 +71,17 @@ class ClusterSender(Sender):
                 entries = {f"champion {game.game}": NotificationLogEntry(at=champion.since)}
                 yield Notification("champion", describe_new_champion(game.game, champion), entries)
 
-    async def synchronize(self, notifier: Notifier, /) -> Collection[str]:
+    async def sync_sent_logs(self, notifier: Notifier, /) -> Collection[str]:
         """Exchange logs with the other senders; returns the receivers of those with a higher rank."""
         senders = rank_senders(self._node.state)
         if self.name not in senders:
             return notifier.logs.logs.keys()
-        receivers = await asyncio.gather(*(self._exchange(peer, notifier) for peer in senders if peer != self.name))
+        receivers = await asyncio.gather(
+            *(self._exchange_sent_logs(peer, notifier) for peer in senders if peer != self.name)
+        )
         return {digest for digests in receivers[: senders.index(self.name)] for digest in digests}
 
-    async def _exchange(self, peer: str, notifier: Notifier) -> Collection[str]:
+    async def _exchange_sent_logs(self, peer: str, notifier: Notifier) -> Collection[str]:
         own = notifier.logs
         body = own.model_dump_json(exclude_defaults=True).encode()
         try:
@@ -98,7 +100,7 @@ class ClusterSender(Sender):
         return response.logs.keys()
 
 
-def _is_routine(condition: Condition, state: ClusterState) -> bool:
+def _is_routine_for_rentals(condition: Condition, state: ClusterState) -> bool:
     """Whether a condition is a normal part of working with rented machines."""
     if condition.type is ConditionType.STATE_NOT_REPLICATED:
         return len(state.members) > 1 and len(rank_senders(state)) == 1

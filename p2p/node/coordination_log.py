@@ -37,7 +37,7 @@ NOISY = ("asyncio", "aiohttp")  # only their warnings and errors matter here
 
 
 @contextmanager
-def logging_to(folder: Path, *, debug: bool, secrets: Iterable[str] = ()) -> Iterator[None]:
+def log_to_folder(folder: Path, *, debug: bool, secrets: Iterable[str] = ()) -> Iterator[None]:
     """Write everything that is logged to the file until the block ends; StorageError if the file cannot be written.
 
     `secrets` are values such as tokens, which no line shows.
@@ -45,7 +45,7 @@ def logging_to(folder: Path, *, debug: bool, secrets: Iterable[str] = ()) -> Ite
     prepare_folder(folder)
     waiting: queue.Queue[logging.LogRecord] = queue.Queue(WAITING_MAX)
     try:
-        handler, file = BoundedHandler(waiting), FileHandler(folder / NAME)
+        handler, file = BoundedQueueHandler(waiting), RotatingLogHandler(folder / NAME)
     except OSError as error:
         raise StorageError(
             f"{folder / NAME}: cannot be written ({error.strerror}); move it aside so that a new log can be created"
@@ -75,9 +75,9 @@ def logging_to(folder: Path, *, debug: bool, secrets: Iterable[str] = ()) -> Ite
 
 
 def hide_secrets(secrets: Iterable[str]) -> None:
-    """Keep more values out of the log that `logging_to` is writing, such as renewed tokens."""
+    """Keep more values out of the log that `log_to_folder` is writing, such as renewed tokens."""
     for handler in logging.getLogger().handlers:
-        if isinstance(handler, BoundedHandler):
+        if isinstance(handler, BoundedQueueHandler):
             handler.secrets.add(secrets)
 
 
@@ -90,15 +90,18 @@ class LineFormatter(logging.Formatter):
         text = record.getMessage()
         if record.exc_text:
             text = f"{text}\n{record.exc_text}"
-        fields = "".join(f" {escaped(name)}={field_text(value)}" for name, value in fields_of(record).items())
-        line = f"{escaped(text)[:LINE_CHARS_MAX]}{fields[:LINE_CHARS_MAX]}"
-        return f"{at} logger={escaped(record.name)} {line} level={record.levelname.lower()}"
+        fields = "".join(
+            f" {escape_unprintable(name)}={format_field_value(value)}"
+            for name, value in get_extra_fields(record).items()
+        )
+        line = f"{escape_unprintable(text)[:LINE_CHARS_MAX]}{fields[:LINE_CHARS_MAX]}"
+        return f"{at} logger={escape_unprintable(record.name)} {line} level={record.levelname.lower()}"
 
 
 class SecretsFilter(logging.Filter):
     """Replaces secrets in text, fields and traceback by `***`; drops no record.
 
-    Finds secrets also as Python's repr and URLs write them. Expects records that `BoundedHandler` has prepared: text
+    Finds secrets also as Python's repr and URLs write them. Expects records that `BoundedQueueHandler` has prepared: text
     without arguments.
     """
 
@@ -115,18 +118,18 @@ class SecretsFilter(logging.Filter):
     def filter(self, record: logging.LogRecord) -> bool:
         """Replace the secrets in a record; always True."""
         if self._known is not None:
-            record.msg, record.args = self._hidden(record.getMessage()), None
-            record.exc_text = self._hidden(record.exc_text) if record.exc_text else None
-            fields = fields_of(record)
+            record.msg, record.args = self._redact(record.getMessage()), None
+            record.exc_text = self._redact(record.exc_text) if record.exc_text else None
+            fields = get_extra_fields(record)
             if fields:
-                record.fields = {name: self._hidden(str(value)) for name, value in fields.items()}
+                record.fields = {name: self._redact(str(value)) for name, value in fields.items()}
         return True
 
-    def _hidden(self, text: str) -> str:
+    def _redact(self, text: str) -> str:
         return text if self._known is None else self._known.sub(MASK, text)
 
 
-class BoundedHandler(QueueHandler):
+class BoundedQueueHandler(QueueHandler):
     """Puts records into the queue; when some did not fit, the next one that does says how many."""
 
     def __init__(self, waiting: "queue.Queue[logging.LogRecord]") -> None:
@@ -141,7 +144,7 @@ class BoundedHandler(QueueHandler):
         if record.exc_info and not record.exc_text:
             plain.exc_text = logging.Formatter().formatException(record.exc_info)
         plain.msg, plain.args, plain.exc_info = record.getMessage(), None, None
-        plain.fields = {name: str(value) for name, value in fields_of(record).items()}
+        plain.fields = {name: str(value) for name, value in get_extra_fields(record).items()}
         return plain
 
     def enqueue(self, record: logging.LogRecord) -> None:
@@ -161,7 +164,7 @@ class BoundedHandler(QueueHandler):
             self._waiting.get_nowait()
 
 
-class FileHandler(RotatingFileHandler):
+class RotatingLogHandler(RotatingFileHandler):
     """Writes lines to the file; when some could not be written, the next one that can says how many."""
 
     def __init__(self, path: Path) -> None:
@@ -178,7 +181,7 @@ class FileHandler(RotatingFileHandler):
         if lost:
             record.msg = f"{record.msg} [{lost} lines before this one could not be written]"
         try:
-            self._follow_rename()
+            self._reopen_if_rotated()
         except (OSError, ValueError):
             self.handleError(record)
             return
@@ -186,7 +189,7 @@ class FileHandler(RotatingFileHandler):
         if self.lost == lost:
             self.lost = 0
 
-    def _follow_rename(self) -> None:
+    def _reopen_if_rotated(self) -> None:
         """Open the file again if another program, such as logrotate, has renamed or removed it."""
         path = Path(self.baseFilename)
         if self.stream is not None and not (path.exists() and samestat(path.stat(), fstat(self.stream.fileno()))):
@@ -194,19 +197,19 @@ class FileHandler(RotatingFileHandler):
             renamed.close()
 
 
-def fields_of(record: logging.LogRecord) -> Mapping[str, object]:
+def get_extra_fields(record: logging.LogRecord) -> Mapping[str, object]:
     """The fields that were logged as `extra={"fields": {...}}`; empty if there are none."""
     fields = getattr(record, "fields", None)
     return fields if isinstance(fields, Mapping) else {}
 
 
-def field_text(value: object) -> str:
+def format_field_value(value: object) -> str:
     """Format the value of a field; it is quoted if it is empty or contains blanks, quotes or `=`."""
-    text = escaped(str(value))
+    text = escape_unprintable(str(value))
     return text if PLAIN.fullmatch(text) else '"' + text.replace('"', '\\"') + '"'
 
 
-def escaped(text: str) -> str:
+def escape_unprintable(text: str) -> str:
     """Escape characters that are not printable, so that a text can neither start a new line nor move the cursor."""
     text = text.replace("\\", "\\\\")
     if text.isprintable():

@@ -27,7 +27,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, prepare_folder
 
 FOLDER_CHECK_S = 10.0
-NOT_ALONE = (
+NEEDS_RUNNING_NODE = (
     "belongs to a node in a multi-node cluster; this action needs a running node: start it (ringrift-p2p), then "
     "try again"
 )
@@ -42,7 +42,7 @@ class ConsensusMode(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class NodeBasics:
+class NodeContext:
     """What a node has before it takes part in a cluster."""
 
     settings: Settings
@@ -56,25 +56,25 @@ class NodeBasics:
 
 
 @asynccontextmanager
-async def opened_state(settings: Settings) -> AsyncIterator[LocalConsensus[ClusterState, CommandResult]]:
+async def open_stopped_state(settings: Settings) -> AsyncIterator[LocalConsensus[ClusterState, CommandResult]]:
     """Open the replicated state in the folder of a single-node cluster that is not running.
 
     StorageError if another process uses the folder, or if it belongs to a node of a larger cluster.
     """
     folder = NodeFolder(settings.node.data_dir.absolute())
     prepare_folder(folder.root)
-    async with owned(folder):
+    async with lock_data_folder(folder):
         async with StateManager(folder.node_state, SteadyClock()) as state_manager:
             known = await state_manager.load_state()
-        if await asyncio.to_thread(kind_of, folder, known) is not ConsensusMode.ALONE:
-            raise StorageError(f"{folder.root}: {NOT_ALONE}")
+        if await asyncio.to_thread(detect_consensus_mode, folder, known) is not ConsensusMode.ALONE:
+            raise StorageError(f"{folder.root}: {NEEDS_RUNNING_NODE}")
         log = DurableLog(DiskFolder(folder.log))
-        async with LocalConsensus(StateMachine(), log, log_settings(settings)) as consensus:
+        async with LocalConsensus(StateMachine(), log, log_compaction_settings(settings)) as consensus:
             yield consensus
 
 
 @asynccontextmanager
-async def owned(folder: NodeFolder) -> AsyncIterator[None]:
+async def lock_data_folder(folder: NodeFolder) -> AsyncIterator[None]:
     """Lock a data folder against other processes until the block ends; FolderInUseError if another one holds the lock.
 
     StorageError if the folder has files of a newer format.
@@ -88,7 +88,7 @@ async def owned(folder: NodeFolder) -> AsyncIterator[None]:
         files.unlock()
 
 
-async def folder_lost(folder: NodeFolder) -> None:
+async def raise_when_folder_lost(folder: NodeFolder) -> None:
     """Raise StorageError once the folder of a running node is gone: else new files would go to an empty one."""
 
     def is_gone() -> bool:
@@ -101,7 +101,7 @@ async def folder_lost(folder: NodeFolder) -> None:
     raise StorageError(f"{folder.root} was renamed, moved or removed; start the node again with its new --data-dir")
 
 
-def kind_of(folder: NodeFolder, known: Mapping[str, object]) -> ConsensusMode:
+def detect_consensus_mode(folder: NodeFolder, known: Mapping[str, object]) -> ConsensusMode:
     """Find out from its folder how a node last took part in the consensus; reads the disk.
 
     `known` are the facts stored by the StateManager. StorageError if `voters recover` was started and not finished.
@@ -111,12 +111,14 @@ def kind_of(folder: NodeFolder, known: Mapping[str, object]) -> ConsensusMode:
             f"{folder.root} has an unfinished recovery; complete it with: ringrift-p2p voters recover --data-dir "
             f"{folder.root}"
         )
-    if has_group(folder):
+    if has_raft_log(folder):
         return ConsensusMode.VOTER
-    return ConsensusMode.FOLLOWER if known.get(NON_VOTER_FACT) and not has_local_log(folder) else ConsensusMode.ALONE
+    return (
+        ConsensusMode.FOLLOWER if known.get(NON_VOTER_FACT) and not has_single_node_log(folder) else ConsensusMode.ALONE
+    )
 
 
-def has_group(folder: NodeFolder) -> bool:
+def has_raft_log(folder: NodeFolder) -> bool:
     """Whether a folder holds the log of a voter that has received or founded its group's state; reads the disk.
 
     Also True while the Raft process of an earlier run still locks the log.
@@ -134,17 +136,17 @@ def has_group(folder: NodeFolder) -> bool:
         store.close()
 
 
-def has_local_log(folder: NodeFolder) -> bool:
+def has_single_node_log(folder: NodeFolder) -> bool:
     """Whether a folder holds the log of a single-node cluster; reads the disk."""
     return exists(folder.log) and any(path.is_file() and path.name != "lock" for path in folder.log.iterdir())
 
 
-def log_settings(settings: Settings) -> LogSettings:
+def log_compaction_settings(settings: Settings) -> LogSettings:
     """When the log of a single-node cluster is compacted."""
     return LogSettings(compact_records=settings.log.snapshot_records, compact_bytes=settings.log.snapshot_bytes)
 
 
-def named_as_before(settings: Settings, known: object) -> Settings:
+def apply_stored_node_id(settings: Settings, known: object) -> Settings:
     """Use the node name stored in the folder, whatever the machine is called; ConfigError if the settings name another.
 
     Data and jobs are counted by node: under a new name the same games would count twice.

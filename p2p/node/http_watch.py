@@ -15,7 +15,7 @@ MEASURE_S = 0.5  # between two measurements
 FLUSH_MEASUREMENTS = 120  # measurements between two log lines on refusals
 
 
-class HttpWatch:
+class HttpServerMonitor:
     """Measures the event loop's delay while it runs."""
 
     def __init__(self, metrics: RequestMetrics, refusals: RefusalLog, store: StateManager) -> None:
@@ -36,9 +36,9 @@ class HttpWatch:
                 self._metrics.record_lag(await wait_for_tick(MEASURE_S))
                 beat()
             self._refusals.flush()
-            await self.store()
+            await self.save_refusal_counts()
 
-    async def store(self) -> None:
+    async def save_refusal_counts(self) -> None:
         """Store how many requests were refused since the last time; what cannot be written now is written later."""
         with suppress(StorageError, BusyError):  # LocalStateSaver reports a disk that fails
             for code, count in (self._refusals.counts - self._stored).items():

@@ -21,7 +21,7 @@ from managers.runtime.every import periodic_service
 from managers.runtime.service import Service
 from managers.runtime.unschedulable import INTENDED, resolve_reason
 from managers.state.members import LEADER
-from p2p.node.cluster_sender import ClusterSender
+from p2p.node.cluster_sender import ClusterNotificationSender
 from p2p.node.orchestrator import Node
 from p2p.notify.notifier import Notifier
 from p2p.notify.records import NotificationLogs
@@ -42,7 +42,7 @@ class _SavedState(BaseModel):
 
 
 class IncidentMonitor:
-    """The incidents of one node. Run `services` inside `recording`."""
+    """The incidents of one node. Run `services` inside `persist_history`."""
 
     def __init__(self, node: Node, board: StatusCache, link: Callable[[], str]) -> None:
         """`link` returns the URL at which people reach this node, or ""."""
@@ -55,7 +55,7 @@ class IncidentMonitor:
         self._paused: set[str] = set()
         self._history = IncidentHistory(local.router, self._store)
         self._saved, self._leader, self._save_error = _SavedState(), "", ""
-        sender = ClusterSender(local, node.link.calls, board, self._detector, link)
+        sender = ClusterNotificationSender(local, node.link.calls, board, self._detector, link)
         self.notifier = Notifier(local.live_settings.local.notify.webhook_urls, sender, self._tracker, local.clock)
         local.conditions.add_source(self._conditions)
 
@@ -69,7 +69,7 @@ class IncidentMonitor:
         ]
 
     @asynccontextmanager
-    async def recording(self) -> AsyncIterator[None]:
+    async def persist_history(self) -> AsyncIterator[None]:
         """Continue where the previous run ended, and note a clean shutdown afterwards; StorageError."""
         self._tracker.open = await self._history.restore()
         try:
@@ -105,27 +105,27 @@ class IncidentMonitor:
     async def _poll(self) -> None:
         local, now = self._local, self._local.clock()
         if not self._is_guest:  # a guest sees only a part of the cluster
-            self._outages = self._detector.update(now, self._observe())
-        self._record_leader()
+            self._outages = self._detector.update(now, self._observe_connectivity())
+        self._record_leader_change()
         has_quorum = not self._voters.cluster_write_problem
         members, unreachable = local.state.members, self._reachability.unreachable
         observer = TrackerContext(local.name, local.is_leader, has_quorum, members, unreachable, local.duties.statuses)
-        changes = self._tracker.update(now, self._collect(), observer)
+        changes = self._tracker.update(now, self._collect_problems(), observer)
         for change in changes:
-            self._record(change)
-        for kind, text in summarize_changes(filter(_is_shown, changes)):
+            self._record_incident(change)
+        for kind, text in summarize_changes(filter(_should_show_in_terminal, changes)):
             if kind == "raised":
                 self._board.add_activity(ActivityLine(at=now, event="trouble", weight="trouble", text=text))
             else:
                 self._board.add_activity(ActivityLine(at=now, event="recovered", weight="outcome", text=text))
 
-    def _collect(self) -> list[Condition]:
+    def _collect_problems(self) -> list[Condition]:
         """Informational conditions are routine and are left out, except for outages."""
         conditions = (*self._local.member_conditions, *self._local.conditions.active)
         problems = (condition for condition in conditions if condition.needs_attention)
         return [*self._outages, *(condition for condition in problems if condition.type not in OUTAGE_TYPES)]
 
-    def _observe(self) -> Connectivity:
+    def _observe_connectivity(self) -> Connectivity:
         local, contact, unfit = self._local, self._reachability, self._local.unfit_nodes
         disconnected = self._voters.missing if self._gossip.connected_peers() else local.state.members
         lease_s = local.settings.jobs.lease_seconds
@@ -142,7 +142,7 @@ class IncidentMonitor:
             disconnected_voters=self._voters.missing,
         )
 
-    def _record_leader(self) -> None:
+    def _record_leader_change(self) -> None:
         lease = self._local.state.roles.get(LEADER)
         # Without a quorum, a node that has just started may still have an old state
         if lease is not None and lease.node != self._leader and not self._local.consensus.write_problem:
@@ -150,7 +150,7 @@ class IncidentMonitor:
                 self._history.record(LeaderChanged, {"node_id": lease.node, "previous": self._leader})
             self._leader = lease.node
 
-    def _record(self, incident: IncidentChange) -> None:
+    def _record_incident(self, incident: IncidentChange) -> None:
         ((change, text),) = summarize_changes([incident])
         payload = {**ConditionRaised.build_payload(incident.condition), "summary": text}
         if change == "raised":
@@ -170,6 +170,6 @@ class IncidentMonitor:
             self._saved, self._save_error = state, ""
 
 
-def _is_shown(incident: IncidentChange) -> bool:
+def _should_show_in_terminal(incident: IncidentChange) -> bool:
     """Whether a change gets a line in the terminal; a halt already has one."""
     return incident.condition.needs_attention and incident.condition.type is not ConditionType.HALTED

@@ -1,7 +1,7 @@
 """Brings a node into its cluster. One without a log joins that of its peers, or founds a new one with them.
 
     async with linked(basics, kind, cluster_id, arrive) as link: ...
-    entry = await come_in(arrival, note)    # the cluster and its contacts are stored on the disk by then
+    entry = await join_or_found_cluster(arrival, note)    # the cluster and its contacts are stored on the disk by then
 
 While it waits, the node listens on its port and answers health, status and the questions of other new nodes.
 """
@@ -69,25 +69,25 @@ from p2p.net.node_key import NodeKey
 from p2p.node.cluster_link import ClusterEngine, ClusterLink
 from p2p.node.data_folder import (
     ConsensusMode,
-    NodeBasics,
-    has_local_log,
+    NodeContext,
+    has_single_node_log,
 )
 
 PEERS_QUERIED_MAX = 8  # peers that are asked at which addresses they reach this node
 PAUSES_S = (0.0, 0.5, 1.0)  # before each round of asking; the first success ends it
 ID_BYTES = 16  # of the random id of a new cluster
-Arrive = Callable[
+JoinCluster = Callable[
     [NodeSettings, StateManager, NodeKey, Callable[[int], Awaitable[Join]], str], Awaitable[BootstrapResult]
 ]
-BEGINNINGS: dict[ConsensusMode, Callable[[ClusterLink], ClusterEngine]] = {
-    ConsensusMode.ALONE: ClusterLink.alone,
-    ConsensusMode.VOTER: ClusterLink.voter,
+ENGINE_FACTORIES: dict[ConsensusMode, Callable[[ClusterLink], ClusterEngine]] = {
+    ConsensusMode.ALONE: ClusterLink.create_single_node,
+    ConsensusMode.VOTER: ClusterLink.create_resumed_voter,
     ConsensusMode.FOLLOWER: ClusterLink.create_non_voter,
 }
 
 
 @dataclass(frozen=True, slots=True)
-class Arrival:
+class JoinContext:
     """What joining needs of a node that has no log."""
 
     node: NodeSettings
@@ -102,20 +102,20 @@ class Arrival:
 
 
 @asynccontextmanager
-async def linked(
-    basics: NodeBasics, kind: ConsensusMode, cluster_id: str, arrive: Arrive | None
+async def connect_to_cluster(
+    basics: NodeContext, kind: ConsensusMode, cluster_id: str, arrive: JoinCluster | None
 ) -> AsyncIterator[ClusterLink]:
     """Take part in the cluster until the block ends, after joining one if the node has to.
 
     If a member admits the node, but no voter then sends it the state, it joins again.
     """
     contacts = await load_contacts(basics.store) if basics.is_guest else ()
-    hindered = ""
+    last_failure = ""
     async with AsyncExitStack() as stack:
         while True:
             joins = arrive if await asyncio.to_thread(must_join, basics, kind, cluster_id) else None
             if joins is not None:
-                entry = await join(basics, joins, hindered)
+                entry = await _join_and_record(basics, joins, last_failure)
                 kind = ConsensusMode.ALONE if entry.kind is BootstrapRole.FOUNDER else ConsensusMode.FOLLOWER
                 cluster_id, contacts = entry.cluster_id, entry.contacts
             if basics.settings.node.non_voter and kind is not ConsensusMode.FOLLOWER:
@@ -123,7 +123,7 @@ async def linked(
                     "node.non_voter is set, but this node already votes or has no peers to join; remove the setting, "
                     "or use --peers and an empty --data-dir"
                 )
-            link = ClusterLink(basics, BEGINNINGS[kind], cluster_id, contacts)
+            link = ClusterLink(basics, ENGINE_FACTORIES[kind], cluster_id, contacts)
             try:
                 await stack.enter_async_context(link.running())
                 break
@@ -134,33 +134,33 @@ async def linked(
                     ) from error
                 if joins is None:
                     raise
-                hindered = str(error)
+                last_failure = str(error)
         yield link
 
 
-def must_join(basics: NodeBasics, kind: ConsensusMode, cluster_id: str) -> bool:
+def must_join(basics: NodeContext, kind: ConsensusMode, cluster_id: str) -> bool:
     """Whether a node has to join a cluster before it can start; reads the disk."""
     node = basics.settings.node
-    new = kind is ConsensusMode.ALONE and not cluster_id and not has_local_log(basics.folder)
+    new = kind is ConsensusMode.ALONE and not cluster_id and not has_single_node_log(basics.folder)
     follows = kind is ConsensusMode.FOLLOWER and not basics.is_guest
     return follows or (new and bool(exclude_own_addresses(node.peers, own_addresses(node))))
 
 
-async def join(basics: NodeBasics, arrive: Arrive, hindered: str) -> BootstrapResult:
-    """Join or found a cluster; `hindered`: why the last attempt failed."""
+async def _join_and_record(basics: NodeContext, arrive: JoinCluster, last_failure: str) -> BootstrapResult:
+    """Join or found a cluster; `last_failure`: why the last attempt failed."""
     settings, store = basics.settings, basics.store
     resources = ResourceMonitor(settings, basics.folder.root, create_gpu_probe())
 
     async def record(session: int) -> Join:
-        return await asyncio.to_thread(build_join_command, settings, resources, await own_record(basics, session))
+        return await asyncio.to_thread(build_join_command, settings, resources, await build_own_record(basics, session))
 
-    entry = await arrive(settings.node, store, basics.key, record, hindered)
+    entry = await arrive(settings.node, store, basics.key, record, last_failure)
     if entry.kind is not BootstrapRole.FOUNDER:
         await store.save_state({CLUSTER_ID_FACT: entry.cluster_id, NON_VOTER_FACT: True})
     return entry
 
 
-async def own_record(basics: NodeBasics, session: int, *, is_known_guest: bool = False) -> OwnMemberFields:
+async def build_own_record(basics: NodeContext, session: int, *, is_known_guest: bool = False) -> OwnMemberFields:
     """What this node says of itself in a session; its addresses are those at which others have reached it."""
     node = basics.settings.node
     addresses = advertised_addresses(node, await load_own_addresses(basics.store))
@@ -176,18 +176,18 @@ async def own_record(basics: NodeBasics, session: int, *, is_known_guest: bool =
     )
 
 
-async def come_in(arrival: Arrival, note: Callable[[str], None]) -> BootstrapResult:
+async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None]) -> BootstrapResult:
     """Wait until the node has joined or founded a cluster; `note` is called with what it waits for.
 
     A node without peers, and without contacts from an earlier run, founds a single-node cluster at once. Raises what
     JoinService.run and `open_listeners` raise.
     """
     node, facts, access = arrival.node, arrival.facts, arrival.access
-    inputs = await _inputs_of(arrival)
+    inputs = await _build_bootstrap_input(arrival)
     gate = access.build_auth_context(arrival.wall, time.monotonic)
     metrics = RequestMetrics(gate.refusals.counts)
     async with PreJoinClient(access.credentials, arrival.tls) as peers:
-        newcomer = await _newcomer(arrival, peers, note)
+        newcomer = await _build_join_callbacks(arrival, peers, note)
         service = JoinService(
             ClusterBootstrap(inputs, await load_adoption(facts)), peers, newcomer, arrival.last_failure
         )
@@ -208,8 +208,8 @@ async def come_in(arrival: Arrival, note: Callable[[str], None]) -> BootstrapRes
     return entry
 
 
-async def _inputs_of(arrival: Arrival) -> BootstrapInput:
-    node, contacts = arrival.node, await load_contacts(arrival.facts)
+async def _build_bootstrap_input(context: JoinContext) -> BootstrapInput:
+    node, contacts = context.node, await load_contacts(context.facts)
     own = own_addresses(node)
     return BootstrapInput(
         node=node.node_id,
@@ -223,8 +223,10 @@ async def _inputs_of(arrival: Arrival) -> BootstrapInput:
     )
 
 
-async def _newcomer(arrival: Arrival, peers: PreJoinClient, note: Callable[[str], None]) -> JoiningNode:
-    node, facts, key = arrival.node, arrival.facts, arrival.key
+async def _build_join_callbacks(
+    context: JoinContext, peers: PreJoinClient, notify: Callable[[str], None]
+) -> JoiningNode:
+    node, facts, key = context.node, context.facts, context.key
 
     async def keep(adoption: AdoptedClusterId) -> None:
         await save_adoption(facts, adoption)
@@ -232,9 +234,9 @@ async def _newcomer(arrival: Arrival, peers: PreJoinClient, note: Callable[[str]
     async def admitted(found: tuple[NodeContact, ...], session: int) -> None:
         await save_contacts(facts, found, session)
 
-    async def locate(own: Iterable[str], answering: Sequence[str]) -> bool:
+    async def locate(own: Iterable[str], responsive: Sequence[str]) -> bool:
         request = DialBackRequest(public_key=key.text, port=node.port or 1, addresses=candidate_addresses(node, own))
-        queried, reached = answering[:PEERS_QUERIED_MAX] if node.port else (), None
+        queried, reached = responsive[:PEERS_QUERIED_MAX] if node.port else (), None
         for pause_s in PAUSES_S:  # a peer may be too busy to try at first
             await asyncio.sleep(pause_s)
             reached = await gather_reached_addresses(peers.check_reachability(address, request) for address in queried)
@@ -242,17 +244,17 @@ async def _newcomer(arrival: Arrival, peers: PreJoinClient, note: Callable[[str]
                 break
         await save_own_addresses(facts, reached)
         if reached == ():
-            note(unreachable_condition(node, request.addresses).summary)
+            notify(unreachable_condition(node, request.addresses).summary)
         return reached != ()
 
     return JoiningNode(
         key=key,
-        build_record=arrival.record,
-        session=max(await load_last_session(facts) + 1, int(1000 * arrival.wall())),  # its record may be newer
+        build_record=context.record,
+        session=max(await load_last_session(facts) + 1, int(1000 * context.wall())),  # its record may be newer
         save_adoption=keep,
         save_admission=admitted,
         check_reachability=locate,
-        wall=arrival.wall,
+        wall=context.wall,
         nonce=lambda: secrets.token_bytes(NONCE_BYTES),
-        on_waiting=lambda text: note(f"waiting {text}"),
+        on_waiting=lambda text: notify(f"waiting {text}"),
     )

@@ -14,7 +14,7 @@ PROBE_S = 10.0  # between two rounds of questions to silent nodes
 PROBE_TIMEOUT_S = 60.0
 
 
-async def local_services(node: LocalNode, link: ClusterLink, board: StatusCache) -> tuple[Service, ...]:
+async def build_health_services(node: LocalNode, link: ClusterLink, board: StatusCache) -> tuple[Service, ...]:
     """The services that store facts of the node and ask silent nodes; StorageError if reading the facts fails."""
     breaker = CircuitBreaker()
     recorder = LocalStateSaver(link.basics.store, node.clock, node, node.machine, breaker)
@@ -24,7 +24,7 @@ async def local_services(node: LocalNode, link: ClusterLink, board: StatusCache)
         node.name,
         lambda: LocalHealthInputs(board.health(), node.machine.resources),
         lambda: node.state.members,
-        HttpNodeProbe(lambda other: next(iter(link.addresses_of(other)), None), link.basics.tls, link.find_pin),
+        HttpNodeProbe(lambda other: next(iter(link.addresses_of(other)), None), link.basics.tls, link.find_tls_pin),
         breaker,
         node.clock,
     )

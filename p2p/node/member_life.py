@@ -31,7 +31,7 @@ from p2p.membership.resting import REMOVED_FACT
 from p2p.membership.twin import ADDRESSES_FACT, CLONE_ADVICE, CLONE_CODE, last_run_addresses, require_no_running_clone
 from p2p.membership.whereabouts import AddressMonitor
 from p2p.net.key_pins import KeyPin
-from p2p.node.cluster_link import ClusterLink, wall
+from p2p.node.cluster_link import ClusterLink, wall_clock
 from ringrift_core.errors import RingriftError, StorageError
 
 POLL_S = 2.0  # between two checks whether this node is still a member
@@ -72,11 +72,11 @@ class MemberLifecycle:
         self._heartbeat = heartbeat
         self._addresses = addresses
         self._watch = RemovalDetector(
-            self.node, link.calls, lambda: forget_after_s(self._local.settings, spot=is_spot), wall
+            self.node, link.calls, lambda: forget_after_s(self._local.settings, spot=is_spot), wall_clock
         )
         if basics.is_guest and self._local.state.find_node(self.node) is not None:
             self._watch.record_contact()  # it may be removed before the first check
-        self._out = asyncio.Event()
+        self._must_exit = asyncio.Event()
         self._exit_reason = ""
 
     @property
@@ -99,55 +99,55 @@ class MemberLifecycle:
             await pause.pause(self._store, request.for_s)
         else:
             await pause.resume(self._store)
-        self._pause_changed()
+        self._on_pause_changed()
         if not request.paused:
             return MemberResponse(node=node, done=True, text=f"{node} is accepting jobs again")
         with suppress(TimeoutError):
             async with asyncio.timeout(FREE_S):
-                await self._until_free()
-        busy = tuple(f"{job} must stop" for job in self._busy())
+                await self._wait_until_idle()
+        busy = tuple(f"{job} must stop" for job in self._running_job_names())
         return MemberResponse(node=node, done=not busy, text=f"{node} is {pause.reason}", waits=busy)
 
-    async def hand_over(self, at_once: asyncio.Event) -> None:
+    async def hand_over_work(self, at_once: asyncio.Event) -> None:
         """Give everything to other nodes, because this machine is taken away; ends early when `at_once` is set."""
         logger.warning("this machine is being reclaimed: its jobs and files are moving to other nodes")
         self._local.machine.pause.mark_preempted()
-        self._pause_changed()
-        ends = {asyncio.ensure_future(self._give_away()), asyncio.ensure_future(at_once.wait())}
+        self._on_pause_changed()
+        ends = {asyncio.ensure_future(self._evacuate()), asyncio.ensure_future(at_once.wait())}
         await asyncio.wait(ends, timeout=HANDOVER_S, return_when=asyncio.FIRST_COMPLETED)
         for task in ends:
             task.cancel()
         await asyncio.gather(*ends, return_exceptions=True)
 
-    async def _give_away(self) -> None:
-        await self._until_free()
+    async def _evacuate(self) -> None:
+        await self._wait_until_idle()
         others, jobs = self._exchange.live_peers(), self._local.state.jobs.active.values()
         playing = [it.node for it in jobs if it.kind == "selfplay" and it.node in others]
         await self._exchange.unfinished.send_to_peers([*dict.fromkeys((*playing, *sorted(others)))])
         await self._exchange.runs.replicate_saved_runs(at_once=True)
-        await self._until_free(with_files=True)
+        await self._wait_until_idle(with_files=True)
 
-    async def removed(self) -> None:
+    async def raise_when_removed(self) -> None:
         """Wait until a person has removed this node, or it turns out to be a copy; then raise a RingriftError."""
-        await self._out.wait()
+        await self._must_exit.wait()
         raise RingriftError(self._exit_reason)
 
-    def _busy(self) -> tuple[str, ...]:
+    def _running_job_names(self) -> tuple[str, ...]:
         """The jobs that have a process on this machine."""
         jobs = self._local.jobs.running.items()
         running = (name for name, it in jobs if not it.ended and (it.child is not None or not it.stop_reason))
         return (*running, *self._pipeline.own_selfplay.processes)
 
-    def _pause_changed(self) -> None:
+    def _on_pause_changed(self) -> None:
         """Stop or start jobs at once, and tell the leader before it assigns any."""
         self._heartbeat.wake()
         self._pipeline.wake_controllers()
 
-    async def _until_free(self, *, with_files: bool = False) -> None:
+    async def _wait_until_idle(self, *, with_files: bool = False) -> None:
         """Wait until no job is running here; `with_files` also until other nodes have copied what only this one has."""
         exchange = self._exchange
         while True:
-            if not self._busy() and not (
+            if not self._running_job_names() and not (
                 with_files and exchange.live_peers() and await exchange.handover.list_unreplicated(self.node)
             ):
                 return
@@ -158,17 +158,19 @@ class MemberLifecycle:
     async def _run(self, beat: Beat) -> None:
         facts = await self._store.load_state()
         stored_at = time.monotonic()
-        silence = SilenceAccumulator(self._local.live_settings, stored_at, _seconds(facts.get(SILENCES)))
+        silence = SilenceAccumulator(self._local.live_settings, stored_at, _parse_stored_silences(facts.get(SILENCES)))
         former = last_run_addresses(facts)
         await self._store.save_state({ADDRESSES_FACT: [*self._local.own_record.addresses]})
 
         async def poll() -> None:
             nonlocal stored_at
             state, at = self._local.state, time.monotonic()
-            await self._watch_own(await self._watch.check_membership(state, self._local.consensus.write_problem))
-            await self._watch_twin(state, former)
+            await self._handle_membership_status(
+                await self._watch.check_membership(state, self._local.consensus.write_problem)
+            )
+            await self._detect_duplicate_node(state, former)
             silence.update(self._local.membership.silent_s(state, at), state.epoch, at)
-            await self._forget(silence.silent_s)
+            await self._remove_silent_members(silence.silent_s)
             if at - stored_at >= STORE_S:
                 stored_at = at
                 former.clear()  # a twin that has started together with this node would answer there by now
@@ -176,14 +178,14 @@ class MemberLifecycle:
 
         await every(POLL_S, poll, timeout_s=POLL_TIMEOUT_S, beat=beat)
 
-    async def _watch_own(self, how: MembershipStatus) -> None:
-        if how is MembershipStatus.FORGOTTEN:
+    async def _handle_membership_status(self, status: MembershipStatus) -> None:
+        if status is MembershipStatus.FORGOTTEN:
             self._addresses.moved.set()  # it joins again, in a new session
-        elif how is MembershipStatus.REMOVED and not self._out.is_set():
+        elif status is MembershipStatus.REMOVED and not self._must_exit.is_set():
             await self._store.save_state({REMOVED_FACT: True})
-            self._end(self._describe_removal(self.node, self._local.folder.root))
+            self._request_exit(self._describe_removal(self.node, self._local.folder.root))
 
-    async def _watch_twin(self, state: ClusterState, former: Iterable[str]) -> None:
+    async def _detect_duplicate_node(self, state: ClusterState, former: Iterable[str]) -> None:
         """End this node if it is the later one of two with the same key; if it is the earlier one, join again then.
 
         `former` are the addresses of its last run.
@@ -191,20 +193,20 @@ class MemberLifecycle:
         try:
             await self._refuse_twin(former)
         except RingriftError as error:
-            self._end(str(error))
+            self._request_exit(str(error))
         member, membership = state.members.get(self.node), self._local.membership
         if CLONE_CODE in self._heartbeat.refusals:
-            self._end(f"{self._heartbeat.trouble}; {CLONE_ADVICE}")
+            self._request_exit(f"{self._heartbeat.trouble}; {CLONE_ADVICE}")
         elif member is not None and membership.is_replaced(member, self._local.session):
             self._addresses.moved.set()  # it joins again, in a new session
 
-    def _end(self, reason: str) -> None:
+    def _request_exit(self, reason: str) -> None:
         self._exit_reason = reason
-        self._out.set()
+        self._must_exit.set()
 
     # ---- as the leader ----
 
-    async def _forget(self, silent_s: Mapping[str, float]) -> None:
+    async def _remove_silent_members(self, silent_s: Mapping[str, float]) -> None:
         if not self._local.is_leader:
             return
         with suppress(StorageError):  # the next count decides again
@@ -214,6 +216,6 @@ class MemberLifecycle:
                 logger.info("removed a node that had been silent for a long time: %s %s", payload, result.reason)
 
 
-def _seconds(fact: Json) -> dict[str, float]:
+def _parse_stored_silences(fact: Json) -> dict[str, float]:
     """The silences that an earlier run has stored."""
     return {node: for_s for node, for_s in fact.items() if isinstance(for_s, float)} if isinstance(fact, dict) else {}

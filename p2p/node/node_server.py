@@ -85,10 +85,10 @@ from p2p.net.expiry import check_token_expiry
 from p2p.net.json_answer import Handlers
 from p2p.net.member_keys import MemberKeys
 from p2p.net.schema_fence import SchemaFence
-from p2p.node.cluster_link import wall
-from p2p.node.http_watch import HttpWatch
+from p2p.node.cluster_link import wall_clock
+from p2p.node.http_watch import HttpServerMonitor
 from p2p.node.incident_monitor import IncidentMonitor
-from p2p.node.local_services import local_services
+from p2p.node.local_services import build_health_services
 from p2p.node.orchestrator import Node
 from p2p.node.screen import NodeDisplay
 from p2p.rental.costs_api import costs_handlers
@@ -112,9 +112,9 @@ class NodeServer:
         self.node, self._access, self._display = node, access, display
         self._local = local = node.local
         self.board = StatusCache(node.pipeline, node, self._on_outcome, time.monotonic)
-        self.incidents = IncidentMonitor(node, self.board, self._url)
+        self.incidents = IncidentMonitor(node, self.board, self._public_url)
         self._facade = NodeFacade(node.pipeline, self.board, provenance)
-        self._tokens = ClusterTokenVerifier(access.credentials, local.name, local, wall)
+        self._tokens = ClusterTokenVerifier(access.credentials, local.name, local, wall_clock)
         self._forwarder = LeaderForwarder(local, node.voters, node.link.calls.tls, access.credentials, self._tokens)
         self._streams = EventStreams(local.router.journal)
         self._feed = WatchFeed(node.link.consensus, StateMachine().dump)
@@ -127,32 +127,32 @@ class NodeServer:
         local.jobs.failure_listeners.append(self._log_shipper.queue_failure_log)
         self.play = create_play_client(local.settings, local.folder)
         self.moves = MoveWorkerPool(1, log=local.folder.logs / "moves.log", on_demand=True)
-        local.conditions.add_source(lambda: access.conditions(local.name, wall()))
+        local.conditions.add_source(lambda: access.conditions(local.name, wall_clock()))
         if not node.link.basics.is_guest:
-            local.conditions.add_source(lambda: check_token_expiry(local.state, wall()))
+            local.conditions.add_source(lambda: check_token_expiry(local.state, wall_clock()))
 
     @asynccontextmanager
     async def serving(self, ports: NodeSettings, *, must_listen: bool = False) -> AsyncIterator[None]:
         """Serve HTTP and keep the status up to date until the block ends; accessors of `p2p.client` use this node."""
-        node, link, gate = self.node, self.node.link, self.gate()
+        node, link, gate = self.node, self.node.link, self.create_request_gate()
         metrics = RequestMetrics(gate.refusals.counts, lambda: link.relays.relay.bytes)
         try:
-            services = await self._services(gate, metrics)
+            services = await self._build_services(gate, metrics)
             parts = ServerDependencies(
-                self.handlers(gate, metrics), self._access, gate, metrics, self._streams, link.take_voter, link.relays,
+                self.build_handlers(gate, metrics), self._access, gate, metrics, self._streams, link.accept_raft_connection, link.relays,
                 members=lambda: link.state.used_name_count,
             )  # fmt: skip
             async with (
-                self.incidents.recording(),
+                self.incidents.persist_history(),
                 self._forwarder,
                 node.renting,
-                open_listeners(parts, ports, self._note, must_listen=must_listen) as found,
+                open_listeners(parts, ports, self._show_notice, must_listen=must_listen) as found,
             ):
                 self.board.addresses = found.addresses
                 self._local.conditions.add_source(lambda: found.conditions)
                 for text in (self._access.warning, link.basics.store.note):
                     if text:
-                        self._note(text)
+                        self._show_notice(text)
                 if (halt := link.state.halt) is not None:
                     self._display.show_message(
                         f"halted by {halt.by}: {halt.reason}; resume with `ringrift loop --resume`"
@@ -165,19 +165,24 @@ class NodeServer:
             gate.refusals.flush()
             self.board.close()
 
-    def gate(self) -> AuthContext:
+    def create_request_gate(self) -> AuthContext:
         """Create the gate that checks requests: signed calls are accepted from members whose keys are in the state."""
         local, cluster = self._local, self._local.state.cluster_id
         keys = MemberKeys(lambda: local.state, local.name)
-        verifier = RequestVerifier(cluster, local.name, keys, since=wall()) if cluster else None
+        verifier = RequestVerifier(cluster, local.name, keys, since=wall_clock()) if cluster else None
         fence = SchemaFence(lambda: local.state.schema_version, self.node.upgrade.record_node_schema)
         return self._access.build_auth_context(
-            wall, time.monotonic, verifier=verifier, epoch=lambda: local.state.epoch, cluster=self._tokens, fence=fence
+            wall_clock,
+            time.monotonic,
+            verifier=verifier,
+            epoch=lambda: local.state.epoch,
+            cluster=self._tokens,
+            fence=fence,
         )
 
-    def handlers(self, gate: AuthContext, metrics: RequestMetrics) -> Handlers:
+    def build_handlers(self, gate: AuthContext, metrics: RequestMetrics) -> Handlers:
         """The handlers of all routes, by route; those that only the leader can answer are forwarded to it."""
-        handlers = {**self._for_users(gate, metrics), **self._for_nodes()}
+        handlers = {**self._user_handlers(gate, metrics), **self._peer_handlers()}
         translations = {
             **NetPathTranslator(self._facade, self.node.exchange.catalogue).by_route,
             **upgrade_error_translations(self.node.upgrade),
@@ -187,7 +192,7 @@ class NodeServer:
             add_leader_forwarding(handlers, self._forwarder, translations), self.node.lifecycle
         )
 
-    def _for_users(self, gate: AuthContext, metrics: RequestMetrics) -> Handlers:
+    def _user_handlers(self, gate: AuthContext, metrics: RequestMetrics) -> Handlers:
         node, facade = self.node, self._facade
         elsewhere, machines = self._elsewhere, NodeRowCache(facade, time.monotonic)
         games = GamesApi(self.play, node.exchange, facade)
@@ -229,17 +234,17 @@ class NodeServer:
             **dashboard_handlers(),
         }
 
-    def _for_nodes(self) -> Handlers:
+    def _peer_handlers(self) -> Handlers:
         node, link, exchange = self.node, self.node.link, self.node.exchange
         trials = DialBackService(
-            KeyProofClient(link.basics.tls, find_pin=link.find_key_pin), link.addresses_of_key, time.monotonic
+            KeyProofClient(link.basics.tls, find_pin=link.find_pin_by_key), link.addresses_for_key, time.monotonic
         )
         return {
             **join_handlers(node.admission),
             **reachability_handlers(link.basics.key, trials),
             **voter_status_handlers(node.voters, node.state_check),
-            **non_voter_handlers(self._facade, node.voters, self._feed, wall, exchange.policy.may_report_games),
-            **heartbeat_handlers(self._facade, Clocks(wall, time.monotonic)),
+            **non_voter_handlers(self._facade, node.voters, self._feed, wall_clock, exchange.policy.may_report_games),
+            **heartbeat_handlers(self._facade, Clocks(wall_clock, time.monotonic)),
             **schema_version_handlers(),
             **self._spending.handlers,
             **gossip_handlers(node.gossip, node.event_broadcast),
@@ -254,13 +259,13 @@ class NodeServer:
             **ddp_group_handlers(exchange.shared_runs),
         }
 
-    async def _services(self, gate: AuthContext, metrics: RequestMetrics) -> list[Service]:
+    async def _build_services(self, gate: AuthContext, metrics: RequestMetrics) -> list[Service]:
         node, local = self.node, self._local
         services = [
             Service(name="STATUS_BOARD", run=self._refresh_status_loop, progress_s=10 * REFRESH_S),
             local.conditions.service,
-            *await local_services(local, node.link, self.board),
-            HttpWatch(metrics, gate.refusals, node.link.basics.store).service,
+            *await build_health_services(local, node.link, self.board),
+            HttpServerMonitor(metrics, gate.refusals, node.link.basics.store).service,
             self.play.service,
             self.moves.service,
             self._usage.history_service,
@@ -300,7 +305,7 @@ class NodeServer:
         variables = filter(None, (read_secret(name, environment) for name in SECRETS))
         return [*self._access.credentials.secret_texts(), *variables, *find_secrets(self._local.settings)]
 
-    def _url(self) -> str:
+    def _public_url(self) -> str:
         """The URL at which people reach this node; "" if it has no port."""
         member = self._local.state.members.get(self._local.name)
         published = () if member is None else member.addresses
@@ -309,15 +314,15 @@ class NodeServer:
         return "" if address is None else f"{scheme}://{address}/"
 
     def _on_outcome(self, outcome: ActivityLine) -> None:
-        log(outcome)
+        log_outcome(outcome)
         self._display.show_outcome(outcome)
 
-    def _note(self, text: str) -> None:
+    def _show_notice(self, text: str) -> None:
         self.board.add_note(text)
         self._display.show_message(text)
 
 
-def log(outcome: ActivityLine) -> None:
+def log_outcome(outcome: ActivityLine) -> None:
     """Write an outcome to the node's log."""
     level = logging.ERROR if outcome.weight == "trouble" else logging.INFO
     names = (("game", outcome.game), ("job", outcome.job), ("node", outcome.node))

@@ -1,6 +1,6 @@
 """Puts a node together. Read it top down: each part is built from those above it.
 
-1. NodeBasics (data_folder.py): the data folder, locked for this process, with the node's key and stored facts.
+1. NodeContext (data_folder.py): the data folder, locked for this process, with the node's key and stored facts.
 2. ClusterLink (cluster_link.py): the replicated state, and calls to other nodes. A node without a state joins first.
 3. Node: all parts that work in the cluster, and their services.
 
@@ -63,23 +63,23 @@ from p2p.membership.whereabouts import POLL_S, POLL_TIMEOUT_S, AddressMonitor
 from p2p.net.key_pins import KeyPin
 from p2p.net.node_key import load_or_create_key
 from p2p.net.pin_file import load_pins, save_pins
-from p2p.node.cluster_link import ClusterLink, wall
+from p2p.node.cluster_link import ClusterLink, wall_clock
 from p2p.node.data_folder import (
-    NOT_ALONE,
+    NEEDS_RUNNING_NODE,
     ConsensusMode,
-    NodeBasics,
-    kind_of,
-    named_as_before,
-    owned,
+    NodeContext,
+    apply_stored_node_id,
+    detect_consensus_mode,
+    lock_data_folder,
 )
-from p2p.node.joining import ID_BYTES, Arrive, linked, own_record
+from p2p.node.joining import ID_BYTES, JoinCluster, build_own_record, connect_to_cluster
 from p2p.node.member_life import MemberLifecycle
-from p2p.node.own_report import OwnReport
-from p2p.node.path_watch import PathWatch
-from p2p.node.settings_conflicts import SettingsConflicts
+from p2p.node.own_report import SelfReporter
+from p2p.node.path_watch import PathMtuMonitor
+from p2p.node.settings_conflicts import SettingsConflictMonitor
 from p2p.node.settings_sync import SettingsSync
-from p2p.node.voter_checks import VoterChecks
-from p2p.node.voter_sync import VoterSync
+from p2p.node.voter_checks import VoterHealthMonitor
+from p2p.node.voter_sync import VoterReconciler
 from p2p.rental.keys import keys_of
 from p2p.rental.lost_cluster import lost_cluster_services
 from p2p.rental.renting import Renting
@@ -92,13 +92,13 @@ CONTACTS_S = 10.0  # between two updates of the contacts that are stored for the
 
 
 @asynccontextmanager
-async def whole_node(
+async def open_node(
     settings: Settings,
     *,
     duty: frozenset[str] = EVERYTHING,
-    arrive: Arrive | None = None,
+    arrive: JoinCluster | None = None,
     tls: ssl.SSLContext | None = None,
-    paths: PathWatch | None = None,
+    paths: PathMtuMonitor | None = None,
 ) -> AsyncIterator["Node"]:
     """Run a node without its HTTP server until the block ends. With a new folder it is a single-node cluster.
 
@@ -109,51 +109,53 @@ async def whole_node(
     """
     try:
         async with (
-            opened(settings, duty, tls) as (basics, kind, cluster_id),
-            linked(basics, kind, cluster_id, arrive) as link,
-            working(link, duty, paths) as node,
+            open_data_folder(settings, duty, tls) as (basics, kind, cluster_id),
+            connect_to_cluster(basics, kind, cluster_id, arrive) as link,
+            run_node_components(link, duty, paths) as node,
         ):
             yield node
     except BaseExceptionGroup as group:
-        error = expected(group)
+        error = unwrap_ringrift_error(group)
         if error is None:
             raise
         raise error from None
 
 
 @asynccontextmanager
-async def opened(
+async def open_data_folder(
     settings: Settings, duty: frozenset[str], tls: ssl.SSLContext | None
-) -> AsyncIterator[tuple[NodeBasics, ConsensusMode, str]]:
+) -> AsyncIterator[tuple[NodeContext, ConsensusMode, str]]:
     """Lock the data folder until the block ends; also yields how the node last took part, and in which cluster."""
     folder = NodeFolder(settings.node.data_dir.absolute())
     await asyncio.to_thread(prepare_folder, folder.root)
-    async with owned(folder), StateManager(folder.node_state, SteadyClock()) as state_manager:
+    async with lock_data_folder(folder), StateManager(folder.node_state, SteadyClock()) as state_manager:
         known = await state_manager.load_state()
         require_not_removed(known, folder.root)
-        kind = await asyncio.to_thread(kind_of, folder, known)
+        kind = await asyncio.to_thread(detect_consensus_mode, folder, known)
         if kind is not ConsensusMode.ALONE and duty != EVERYTHING:
-            raise StorageError(f"{folder.root}: {NOT_ALONE}")
-        settings = named_as_before(settings, known.get(NAME_FACT))
+            raise StorageError(f"{folder.root}: {NEEDS_RUNNING_NODE}")
+        settings = apply_stored_node_id(settings, known.get(NAME_FACT))
         key, is_guest = await asyncio.to_thread(load_or_create_key, folder.root), bool(known.get(GUEST_FACT))
         await require_no_running_clone(
             last_run_addresses(known), key.text, KeyProofClient(tls, find_pin=KeyPin), folder.root
         )
         pins = await asyncio.to_thread(load_pins, folder.root)
         schema = stored if isinstance(stored := known.get(SCHEMA_FACT), int) else 1
-        basics = NodeBasics(settings, folder, state_manager, key, tls, is_guest, pins, schema)
+        basics = NodeContext(settings, folder, state_manager, key, tls, is_guest, pins, schema)
         yield basics, kind, str(known.get(CLUSTER_ID_FACT) or "")
 
 
 @asynccontextmanager
-async def working(link: ClusterLink, duty: frozenset[str], paths: PathWatch | None) -> AsyncIterator["Node"]:
+async def run_node_components(
+    link: ClusterLink, duty: frozenset[str], paths: PathMtuMonitor | None
+) -> AsyncIterator["Node"]:
     """Run the parts of a node above its link until the block ends; a cluster of one gets its id first."""
     if paths is not None:
-        paths.follow(link)
+        paths.attach_cluster(link)
     basics = link.basics
     settings, folder, consensus = basics.settings, basics.folder, link.consensus
     name, state, clock = settings.node.node_id, consensus.state, SteadyClock(at_least=consensus.state.now)
-    own = await own_record(
+    own = await build_own_record(
         basics, next_session(state.members, name, clock()), is_known_guest=state.is_known_guest(name)
     )
     link.journal.begin(state.seq)
@@ -191,14 +193,14 @@ class Node:
         run: NodeSession,
         launcher: Launcher,
         duty: frozenset[str],
-        paths: PathWatch | None = None,
+        paths: PathMtuMonitor | None = None,
     ) -> None:
         basics, consensus, calls = link.basics, link.consensus, link.calls
         settings, folder, name = basics.settings, basics.folder, basics.settings.node.node_id
         self.link, self._paths = link, paths
 
         # this node, and what it knows of the others
-        self.gossip = link.gossip(run.own.session)
+        self.gossip = link.create_gossip(run.own.session)
         self.local = local = LocalNode(live, folder, run, consensus, launcher, self.gossip, link.breaker)
         self.voters = VoterMonitor(local, consensus, calls, time.monotonic)
 
@@ -208,18 +210,18 @@ class Node:
         self.pipeline = pipeline = Pipeline(local, exchange, duty)
 
         # what it tells the others
-        self._report = report = OwnReport(pipeline, exchange, time.monotonic)
+        self._report = report = SelfReporter(pipeline, exchange, time.monotonic)
         self._heartbeat = HeartbeatSender(
-            name, calls, consensus, report.heartbeat, Clocks(wall, time.monotonic),
+            name, calls, consensus, report.build_heartbeat, Clocks(wall_clock, time.monotonic),
             lambda: live.current.jobs.lease_seconds,
-            hear=lambda *answer: local.membership.record_leader_response(local.state, *answer), is_calm=report.is_calm,
+            hear=lambda *answer: local.membership.record_leader_response(local.state, *answer), is_calm=report.can_skip_heartbeat,
         )  # fmt: skip
         self.event_broadcast = EventBroadcaster(
-            run.router, calls, self.gossip, local, EventSigner(name, basics.key, local), wall
+            run.router, calls, self.gossip, local, EventSigner(name, basics.key, local), wall_clock
         )
 
         # members: how they come in, where they are reached, how they pause and leave
-        self.admission = JoinAdmission(local, self.voters, wall, time.monotonic)
+        self.admission = JoinAdmission(local, self.voters, wall_clock, time.monotonic)
         keep = partial(add_own_addresses, basics.store)
         self.addresses = AddressMonitor(settings.node, basics.key.text, calls, local, keep, link.relays)
         self.lifecycle = MemberLifecycle(link, pipeline, exchange, self._heartbeat, self.addresses)
@@ -229,17 +231,17 @@ class Node:
         self.peer_watch = ForeignPeerMonitor(name, self._peers, local)
 
         # voters: who votes, how they are, and whether the state here is theirs
-        self._voter_sync = VoterSync(
-            local, link, DemotionDetector(name, calls, self.voters, link.learn, time.monotonic)
+        self._voter_sync = VoterReconciler(
+            local, link, DemotionDetector(name, calls, self.voters, link.learn_addresses, time.monotonic)
         )
-        self._voter_checks = VoterChecks(local, calls, consensus, self._heartbeat)
+        self._voter_checks = VoterHealthMonitor(local, calls, consensus, self._heartbeat)
         self.state_check = DivergenceChecker(name, consensus, calls, StateMachine().dump, time.monotonic)
         self._saved_contacts: tuple[NodeContact, ...] = ()
         self._stored_schema = basics.last_schema
 
         # cluster-wide settings: what this start changes, and which local values differ
         self.settings_sync = _build_settings_sync(local, link, duty)
-        self._settings_conflicts = SettingsConflicts(local, self.settings_sync, link.file_calls, time.monotonic)
+        self._settings_conflicts = SettingsConflictMonitor(local, self.settings_sync, link.file_calls, time.monotonic)
 
         # rented machines and backups
         keys = keys_of(process_environment()) if duty == EVERYTHING else {}
@@ -261,24 +263,24 @@ class Node:
         for backup in self._backups:
             local.conditions.add_source(partial(backup.list_conditions, local.name))
         pipeline.start_hooks.append(self.settings_sync.reconcile)
-        link.on_moved(pipeline.wake_controllers)  # the winner of an election claims leadership
+        link.on_voter_status_change(pipeline.wake_controllers)  # the winner of an election claims leadership
         consensus.on_applied(lambda _before, after, _result: local.observe_peer_time(after.now))
         consensus.on_snapshot(lambda _version, _before, after: local.observe_peer_time(after.now))
         consensus.on_applied(lambda before, after, _result: exchange.models.on_state_change(before, after))
         exchange.models.wake_installer = pipeline.wake_controllers
-        self._report.wakes(self._heartbeat.wake)
+        self._report.on_gauntlet_progress(self._heartbeat.wake)
         local.report_listeners += [exchange.runs.on_report, exchange.shared_runs.on_report, exchange.helper.on_report]
         local.report_listeners.append(exchange.new_shards.on_report)
 
     @property
     def services(self) -> tuple[Service, ...]:
         """The services besides those of the pipeline; they need the node's HTTP server, so NodeServer runs them."""
-        gossip = Service(name="GOSSIP", run=partial(self.gossip.run, self._report.description))
+        gossip = Service(name="GOSSIP", run=partial(self.gossip.run, self._report.build_gossip_record))
         return (
-            Service(name="VOTERS", run=self._vote, progress_s=2 * VOTING_TIMEOUT_S),
+            Service(name="VOTERS", run=self._reconcile_voters_loop, progress_s=2 * VOTING_TIMEOUT_S),
             Service(name="CONTACTS", run=self._save_contacts_loop, progress_s=10 * CONTACTS_S),
             Service(name="HEARTBEAT", run=self._heartbeat.run),
-            Service(name="ADDRESSES", run=self._check_addresses, progress_s=2 * POLL_TIMEOUT_S),
+            Service(name="ADDRESSES", run=self._check_reachability_loop, progress_s=2 * POLL_TIMEOUT_S),
             Service(name="RELAYS", run=lambda _: self.link.relays.run(self.addresses.needs_relays)),
             *([gossip] if self.local.settings.node.swim_enabled else []),
             Service(name="EVENT_SPREAD", run=self.event_broadcast.run),
@@ -287,7 +289,7 @@ class Node:
             self._settings_conflicts.service,
             *self.exchange.services,
             *self.renting.services,
-            *lost_cluster_services(process_environment(), self.local, self.lifecycle.hand_over),
+            *lost_cluster_services(process_environment(), self.local, self.lifecycle.hand_over_work),
             *(it.service for it in self._backups),
         )
 
@@ -297,7 +299,7 @@ class Node:
         if self._paths is not None:
             yield from self._paths.conditions(self.local.name)
 
-    async def _vote(self, beat: Beat) -> None:
+    async def _reconcile_voters_loop(self, beat: Beat) -> None:
         async def poll() -> None:
             local = self.local
             self.voters.update_disconnected()
@@ -325,11 +327,11 @@ class Node:
 
         await every(CONTACTS_S, poll, timeout_s=VOTING_TIMEOUT_S, beat=beat)
 
-    async def _check_addresses(self, beat: Beat) -> None:
+    async def _check_reachability_loop(self, beat: Beat) -> None:
         async def poll() -> None:
             await self.link.finder.locate_voters(self.voters.missing)
             await self.addresses.check_addresses()
-            await self._voter_checks.check()
+            await self._voter_checks.update_node_problems()
             await self.state_check.compare_with_voters()
 
         await every(POLL_S, poll, timeout_s=POLL_TIMEOUT_S, beat=beat)
@@ -345,7 +347,7 @@ def _build_settings_sync(local: LocalNode, link: ClusterLink, duty: frozenset[st
     )
 
 
-def expected(group: BaseExceptionGroup[BaseException]) -> RingriftError | None:
+def unwrap_ringrift_error(group: BaseExceptionGroup[BaseException]) -> RingriftError | None:
     """The first RingriftError in an exception group; None if the group holds other errors too."""
     ours, others = group.split(RingriftError)
     error: BaseException | None = ours

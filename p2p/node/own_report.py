@@ -1,4 +1,4 @@
-"""OwnReport: what a node tells the others about itself. Which fact takes which way: docs/design/membership.md."""
+"""SelfReporter: what a node tells the others about itself. Which fact takes which way: docs/design/membership.md."""
 
 from collections.abc import Callable
 from dataclasses import asdict
@@ -19,7 +19,7 @@ from p2p.membership.heartbeat import HeartbeatTimes
 ROOT_CHANGE_S = 0.2  # per member: least time between two new manifest roots, because each one travels to all members
 
 
-class OwnReport:
+class SelfReporter:
     """Makes the content of a node's gossip record and of its heartbeats."""
 
     def __init__(self, pipeline: Pipeline, exchange: PeerFileExchange, monotonic: Callable[[], float]) -> None:
@@ -31,19 +31,19 @@ class OwnReport:
 
     # ---- by gossip, to all: where it is, how well it is, what it holds ----
 
-    def description(self) -> NodeMetadata:
+    def build_gossip_record(self) -> NodeMetadata:
         """The content of the gossip record as of now."""
-        addresses, (health, cause) = self._node.own_record.addresses, self._health()
+        addresses, (health, cause) = self._node.own_record.addresses, self._current_health()
         return NodeMetadata(
             addresses=addresses[:ADDRESSES_MAX],
             reach=Dialability.DIALABLE if addresses else Dialability.OUTBOUND,
             health=health,
             cause=cause,
-            manifest=self._manifest(),
+            manifest=self._throttled_manifest_root(),
             champions=champions_digest(self._node.report.champions),
         )
 
-    def _health(self) -> tuple[MemberHealth, str]:
+    def _current_health(self) -> tuple[MemberHealth, str]:
         found = compute_health(self._pipeline.supervisor.status().values(), "", halted=False)
         if found.status == "failing":
             return MemberHealth.FAILING, "services"
@@ -53,7 +53,7 @@ class OwnReport:
             return MemberHealth.DEGRADED, "no room for jobs"
         return (MemberHealth.DEGRADED, "services") if found.degraded else (MemberHealth.OK, "")
 
-    def _manifest(self) -> bytes:
+    def _throttled_manifest_root(self) -> bytes:
         """The root of this node's list of files; none in a large cluster, where only its neighbours read the list."""
         if is_large_cluster(self._node.state):
             return b""
@@ -64,7 +64,7 @@ class OwnReport:
 
     # ---- by heartbeat, to the leader: its machine and its jobs ----
 
-    def heartbeat(self, measured: HeartbeatTimes) -> NodeReport:
+    def build_heartbeat(self, measured: HeartbeatTimes) -> NodeReport:
         """The node's report as of now, with what only the leader needs."""
         accused = dict(islice(self._pipeline.files.accused.items(), ACCUSED_MAX))
         conditions = select_forwarded(self._node.conditions.active, self._node.name)
@@ -72,12 +72,12 @@ class OwnReport:
             {**dict(self._node.report), **asdict(measured), "accused": accused, "conditions": conditions}
         )
 
-    def is_calm(self) -> bool:
+    def can_skip_heartbeat(self) -> bool:
         """Whether the leader needs no heartbeat now: this node is idle, and gossip shows every member to everybody."""
         members, observed = self._node.state.members, self._node.membership.gossip.observations()
         return not self._node.jobs.running and len(observed.keys() & members.keys()) == len(members) - 1
 
-    def wakes(self, wake: Callable[[], None]) -> None:
+    def on_gauntlet_progress(self, wake: Callable[[], None]) -> None:
         """Call `wake` when a gauntlet begins its next games: the leader gives parts of the rest to other nodes."""
 
         def on_report(_job: Job, report: JobMessage) -> None:

@@ -1,4 +1,4 @@
-"""PathWatch: finds the paths to other nodes that drop large packets, names them, and has requests use smaller ones.
+"""PathMtuMonitor: finds the paths to other nodes that drop large packets, names them, and has requests use smaller ones.
 
 It runs from the start of the process, because a node behind such a path cannot even join. Each node probes for itself:
 its peers at the start, any node after a call to it has failed, and otherwise one address every two minutes.
@@ -29,7 +29,7 @@ SHOWN_MAX = 3  # conditions
 logger = logging.getLogger(__name__)
 
 
-class PathWatch:
+class PathMtuMonitor:
     """Watches the paths from one node."""
 
     def __init__(self, peers: Iterable[str], tls: ssl.SSLContext | None) -> None:
@@ -46,7 +46,7 @@ class PathWatch:
     async def running(self) -> AsyncIterator[None]:
         """Probe until the block ends; requests within the block keep to the limits that are found."""
         before, group = SEGMENT_LIMITS.set(self._limits), await asyncio.TaskGroup().__aenter__()
-        task = group.create_task(every(ROUND_S, self.probe_some, timeout_s=ROUND_TIMEOUT_S), name="path watch")
+        task = group.create_task(every(ROUND_S, self.probe_due_addresses, timeout_s=ROUND_TIMEOUT_S), name="path watch")
         try:
             yield
         finally:
@@ -54,18 +54,18 @@ class PathWatch:
             SEGMENT_LIMITS.reset(before)
             await exit_task_group(group, None)
 
-    def follow(self, link: ClusterLink) -> None:
+    def attach_cluster(self, link: ClusterLink) -> None:
         """From now on also watch the paths to the members of the cluster that the node has entered."""
         self._link = link
 
-    def members(self) -> dict[str, str]:
+    def members_by_address(self) -> dict[str, str]:
         """The names of the other members, by the first address of each."""
         if self._link is None:
             return {}
         own, members = self._link.basics.settings.node.node_id, self._link.state.members.values()
         return {it.addresses[0]: it.node for it in members if it.addresses and it.node != own}
 
-    def failed(self) -> Collection[str]:
+    def pop_failed_nodes(self) -> Collection[str]:
         """The nodes to which calls have failed since this was last asked."""
         return (
             () if self._link is None else self._link.calls.pop_failed_nodes() | self._link.file_calls.pop_failed_nodes()
@@ -73,7 +73,7 @@ class PathWatch:
 
     def conditions(self, node: str) -> tuple[Condition, ...]:
         """What is wrong with the paths from this node, whose name is `node`."""
-        names = self.members() if self._losses else {}
+        names = self.members_by_address() if self._losses else {}
         lossy = [(names.get(address, ""), address, it) for address, it in self._losses.items()][:SHOWN_MAX]
         return tuple(
             Condition(
@@ -86,10 +86,10 @@ class PathWatch:
             for name, address, it in lossy
         )
 
-    async def probe_some(self) -> None:
+    async def probe_due_addresses(self) -> None:
         """Probe some addresses that are suspect, or new at the start or after a loss, and rarely the oldest one."""
         self._round += 1
-        names, failed = self.members(), self.failed()
+        names, failed = self.members_by_address(), self.pop_failed_nodes()
         self._probed = {it: self._probed.get(it, 0) for it in (*self.peers, *names)}
         self._losses = {address: it for address, it in self._losses.items() if address in self._probed}
         # the hash differs between processes, so that the nodes of a cluster do not all probe the same one

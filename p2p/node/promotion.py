@@ -36,10 +36,10 @@ from p2p.client.promotion_client import PromotionClient, ShowMessage, promotion_
 from p2p.net.errors import RequestError
 from p2p.net.node_client import NodeNotRunningError
 from p2p.net.node_errors import NodeRefusal
-from p2p.node.coordination_log import logging_to
-from p2p.node.data_folder import opened_state
-from p2p.node.node_server import log
-from p2p.node.orchestrator import whole_node
+from p2p.node.coordination_log import log_to_folder
+from p2p.node.data_folder import open_stopped_state
+from p2p.node.node_server import log_outcome
+from p2p.node.orchestrator import open_node
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import EXPERT, existing_net, expert_net, player_name
 from ringrift_core.registry.admission import admit, admit_read
@@ -49,7 +49,7 @@ CONFLICT = "conflict"  # error code of a node that is asked to distribute a net 
 T = TypeVar("T")
 
 
-def net_named(path: Path, key: ConfigKey, http: NodeHttp | None) -> Path:
+def resolve_model_path(path: Path, key: ConfigKey, http: NodeHttp | None) -> Path:
     """The file that the argument of --model means; a node elsewhere, `http`, has its own file of the expert."""
     if player_name(str(path)) != EXPERT:
         return path
@@ -61,15 +61,15 @@ async def promote(
 ) -> PromotionResult:
     """Promote a net if it passes a gauntlet, or without one if that is forced."""
     if http is None:
-        request = await asyncio.to_thread(_registered, settings, request)
+        request = await asyncio.to_thread(_register_requested_net, settings, request)
     with suppress(NodeNotRunningError):
         return await promotion_client(http, settings.node.data_dir).promote(request, show_message)
-    async with _own_node(settings, REQUESTED_PROMOTIONS) as pipeline:
-        pipeline.node.report_listeners.append(lambda _job, report: _show_report(show_message, report))
+    async with _temporary_node(settings, REQUESTED_PROMOTIONS) as pipeline:
+        pipeline.node.report_listeners.append(lambda _job, report: _show_gauntlet_progress(show_message, report))
         return await pipeline.promotion.promote(request)
 
 
-def dry_run(settings: Settings, request: PromotionRequest, show_message: ShowMessage) -> PromotionResult:
+def dry_run_promotion(settings: Settings, request: PromotionRequest, show_message: ShowMessage) -> PromotionResult:
     """Play the gauntlet that the net would have to pass, and keep its games; nothing else changes.
 
     An interrupted gauntlet continues where it stopped.
@@ -79,9 +79,9 @@ def dry_run(settings: Settings, request: PromotionRequest, show_message: ShowMes
     from ringrift_core.nn.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
 
     sha256 = load_checkpoint(Path(request.model_path), request.config_key).sha256
-    plan = asyncio.run(_plan(settings, request))
+    plan = asyncio.run(_plan_gauntlet(settings, request))
     if sha256 == plan.champion:
-        return _refused(request, f"{sha256[:16]} is already champion")
+        return _refused_dry_run(request, f"{sha256[:16]} is already champion")
     job, folder = plan.to_job(sha256, settings.seed), NodeFolder(settings.node.data_dir.absolute())
     spec = build_job_spec(job, folder, cores=1, seed=settings.seed)
     assert isinstance(spec, GauntletSpec), "a gauntlet is planned"
@@ -90,7 +90,7 @@ def dry_run(settings: Settings, request: PromotionRequest, show_message: ShowMes
     done: list[JobMessage] = []
 
     def emit(report: JobMessage) -> None:
-        done.append(report) if report["event"] == "done" else _show_report(show_message, report)
+        done.append(report) if report["event"] == "done" else _show_gauntlet_progress(show_message, report)
 
     run_gauntlet(
         spec.model_copy(update={"candidate": Path(request.model_path).absolute(), "work": work}), emit, lambda: False
@@ -106,7 +106,7 @@ async def rollback(settings: Settings, request: RollbackRequest, http: NodeHttp 
     """Make an earlier version champion again and block the present champion."""
     with suppress(NodeNotRunningError):
         return await promotion_client(http, settings.node.data_dir).roll_back(request)
-    async with _own_node(settings, REQUESTED_PROMOTIONS) as node:
+    async with _temporary_node(settings, REQUESTED_PROMOTIONS) as node:
         return await node.rollback.rollback_model(request.game, request.to_version, request.reason, request.to_sha256)
 
 
@@ -114,11 +114,11 @@ async def games_with_champions(settings: Settings, http: NodeHttp | None = None)
     """The configurations that have a champion, which can be rolled back."""
     with suppress(NodeNotRunningError):
         return await promotion_client(http, settings.node.data_dir).champions()
-    learners = (await _stored_state(settings)).learners.values()
+    learners = (await _load_stored_state(settings)).learners.values()
     return tuple(sorted(it.game for it in learners if it.champion is not None))
 
 
-async def wait_distributed(settings: Settings, key: ConfigKey, sha256: str, http: NodeHttp | None = None) -> str:
+async def wait_for_distribution(settings: Settings, key: ConfigKey, sha256: str, http: NodeHttp | None = None) -> str:
     """Wait until all online nodes have installed a champion, or time is up; returns a line that lists them."""
     patience_s = settings.promotion.distribution_timeout_seconds
     try:
@@ -131,18 +131,20 @@ async def wait_distributed(settings: Settings, key: ConfigKey, sha256: str, http
         return f"nothing was distributed: {sha256[:16]} is not the champion of {key}"
 
 
-async def watch(settings: Settings, interval_s: float, show_message: ShowMessage, http: NodeHttp | None = None) -> None:
+async def run_or_watch_promotions(
+    settings: Settings, interval_s: float, show_message: ShowMessage, http: NodeHttp | None = None
+) -> None:
     """Judge and promote nets until the task is cancelled.
 
     If a node is already running, it does that itself: then only print what it promotes, until it stops.
     """
     try:
-        await _watch_node(promotion_client(http, settings.node.data_dir), interval_s, show_message)
+        await _print_node_promotions(promotion_client(http, settings.node.data_dir), interval_s, show_message)
     except NodeNotRunningError:
-        await _evaluate(settings, interval_s, show_message)
+        await _run_promotion_node(settings, interval_s, show_message)
 
 
-def ended_by_signals(work: Coroutine[Any, Any, T]) -> T:
+def run_interruptible(work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine to its end; SIGINT and SIGTERM cancel it, and KeyboardInterrupt is raised."""
 
     async def main() -> T:
@@ -159,25 +161,25 @@ def ended_by_signals(work: Coroutine[Any, Any, T]) -> T:
 
 
 @asynccontextmanager
-async def _own_node(settings: Settings, duty: frozenset[str]) -> AsyncIterator[Pipeline]:
+async def _temporary_node(settings: Settings, duty: frozenset[str]) -> AsyncIterator[Pipeline]:
     """Run a node for this command alone; it writes to the coordination log of the folder, as every node does."""
-    log_file = logging_to(NodeFolder(settings.node.data_dir.absolute()).logs, debug=settings.monitoring.debug)
-    async with whole_node(settings, duty=duty) as whole:
+    log_file = log_to_folder(NodeFolder(settings.node.data_dir.absolute()).logs, debug=settings.monitoring.debug)
+    async with open_node(settings, duty=duty) as whole:
         node = whole.pipeline
         await asyncio.to_thread(log_file.__enter__)
         try:
-            node.consensus.on_applied(_logged)
+            node.consensus.on_applied(_log_outcomes)
             yield node
         finally:
             await asyncio.to_thread(log_file.__exit__, None, None, None)
 
 
-def _logged(_before: ClusterState, after: ClusterState, result: CommandResult) -> None:
+def _log_outcomes(_before: ClusterState, after: ClusterState, result: CommandResult) -> None:
     for outcome in describe_transitions(after, result):
-        log(outcome)
+        log_outcome(outcome)
 
 
-def _registered(settings: Settings, request: PromotionRequest) -> PromotionRequest:
+def _register_requested_net(settings: Settings, request: PromotionRequest) -> PromotionRequest:
     """Register the net of a request, which may be any file, in the node's folder; the request then names its digest."""
     folder = NodeFolder(settings.node.data_dir.absolute())
     arguments = folder.models, existing_net(Path(request.model_path)), request.config_key, datetime.now(UTC)
@@ -185,37 +187,37 @@ def _registered(settings: Settings, request: PromotionRequest) -> PromotionReque
     return request.model_copy(update={"model_path": version_path(net.sha256)})
 
 
-async def _plan(settings: Settings, request: PromotionRequest) -> GauntletPlan:
+async def _plan_gauntlet(settings: Settings, request: PromotionRequest) -> GauntletPlan:
     """The gauntlet that the net would have to pass now."""
     node = promotion_client(None, settings.node.data_dir)
     with suppress(NodeNotRunningError):
         return await node.plan(request)
-    state = await _stored_state(settings)
+    state = await _load_stored_state(settings)
     effective = resolve_settings(settings, state, prefer_local=True)
     return plan_gauntlet(
         state.learner(str(request.config_key)), effective, request.gauntlet_games, state.search_version
     )
 
 
-async def _stored_state(settings: Settings) -> ClusterState:
+async def _load_stored_state(settings: Settings) -> ClusterState:
     """The state in a folder in which no node is running; an empty one if none has ever run there."""
     if not NodeFolder(settings.node.data_dir.absolute()).log.exists():
         return ClusterState()
-    async with opened_state(settings) as consensus:
+    async with open_stopped_state(settings) as consensus:
         return consensus.state
 
 
-def _refused(request: PromotionRequest, reason: str) -> PromotionResult:
+def _refused_dry_run(request: PromotionRequest, reason: str) -> PromotionResult:
     """The result of a dry run that plays no games."""
     return PromotionResult(game=str(request.config_key), promoted=False, dry_run=True, failure_reason=reason)
 
 
-def _show_report(show_message: ShowMessage, report: JobMessage) -> None:
+def _show_gauntlet_progress(show_message: ShowMessage, report: JobMessage) -> None:
     if report.get("event") == "progress":
         show_message(f"against {report.get('opponent')}: {report.get('wins')} of {report.get('games')} games won")
 
 
-async def _watch_node(node: PromotionClient, interval_s: float, show_message: ShowMessage) -> None:
+async def _print_node_promotions(node: PromotionClient, interval_s: float, show_message: ShowMessage) -> None:
     """Print what a running node promotes, until it ends."""
     previous = await node.last_evaluation()
     show_message("a loop is running here and promotes nets that pass (promotion.auto_promote); watching it")
@@ -227,34 +229,36 @@ async def _watch_node(node: PromotionClient, interval_s: float, show_message: Sh
             show_message("the loop has stopped")
             return
         if latest is not None and latest != previous:
-            show_message(summary_line(latest))
+            show_message(format_result_summary(latest))
         previous = latest
 
 
-async def _evaluate(settings: Settings, interval_s: float, show_message: ShowMessage) -> None:
+async def _run_promotion_node(settings: Settings, interval_s: float, show_message: ShowMessage) -> None:
     """Run a node that judges and promotes nets, but trains none."""
-    async with _own_node(settings, EVALUATION) as node:
-        node.consensus.on_applied(partial(_applied, show_message))
+    async with _temporary_node(settings, EVALUATION) as node:
+        node.consensus.on_applied(partial(_show_champion_changes, show_message))
         games = ", ".join(node.node.settings.active_games) or "no game (all are paused)"
         show_message(f"no loop is running here: testing and promoting nets of {games}; press Ctrl-C to stop")
         while True:
             await asyncio.sleep(interval_s)
-            show_message(_status_line(node.node))
+            show_message(_format_status_line(node.node))
 
 
-def _applied(show_message: ShowMessage, _before: ClusterState, after: ClusterState, result: CommandResult) -> None:
+def _show_champion_changes(
+    show_message: ShowMessage, _before: ClusterState, after: ClusterState, result: CommandResult
+) -> None:
     for outcome in describe_transitions(after, result):
         if outcome.event in {"champion_promoted", "champion_rolled_back"}:
             show_message(f"{outcome.game}: {outcome.text}")
 
 
-def _status_line(node: LocalNode) -> str:
+def _format_status_line(node: LocalNode) -> str:
     jobs = [job.id for job in node.consensus.state.jobs.active.values() if job.kind in {"gauntlet", "canary"}]
     waits = [f"{wait.game}: {wait.subject}: {wait.message}" for wait in node.wait_conditions]
     return "; ".join([f"jobs: {', '.join(jobs) or 'none'}", *waits])
 
 
-def summary_line(result: PromotionResult) -> str:
+def format_result_summary(result: PromotionResult) -> str:
     """Summarise the result of a promotion in one line."""
     rates = ", ".join(f"{rate:.1%} against {who}" for who, rate in result.win_rates.items())
     verdict = "promoted" if result.promoted else f"not promoted: {result.failure_reason}"

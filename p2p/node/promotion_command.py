@@ -20,13 +20,13 @@ from p2p.api.promotion_forms import RollbackRequest
 from p2p.client.nets import NetClient
 from p2p.client.node_http import NodeHttp
 from p2p.node.promotion import (
-    dry_run,
-    ended_by_signals,
+    dry_run_promotion,
+    format_result_summary,
     promote,
     rollback,
-    summary_line,
-    wait_distributed,
-    watch,
+    run_interruptible,
+    run_or_watch_promotions,
+    wait_for_distribution,
 )
 from ringrift_core.commands.progress import progress
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError, RulesError
@@ -40,7 +40,7 @@ DAEMON_CONFIG = Path("config/promotion_daemon.yaml")  # settings of --daemon wit
 TABLE_HEADER = f"{'opponent':22} {'games':>6} {'wins':>6} {'share':>7}  {'95 %':15} outcome"
 
 
-def settings_of(
+def load_promote_settings(
     config: Path | None, data_dir: Path | None, *, daemon: bool, games: tuple[str, ...] | None = None
 ) -> Settings:
     """Load the settings from file, environment and options; for the daemon, promotion.auto_promote is on.
@@ -73,19 +73,19 @@ def promote_net(
             client = NetClient(http, show_progress=line.show)
             result = client.dry_run(request.model_path, str(request.config_key), request.gauntlet_games)
         elif dry:
-            result = dry_run(settings, request, line.show)
+            result = dry_run_promotion(settings, request, line.show)
         else:
-            result = ended_by_signals(promote(settings, request, line.show, http))
-    typer.echo(result.model_dump_json() if as_json else text_of(result))
+            result = run_interruptible(promote(settings, request, line.show, http))
+    typer.echo(result.model_dump_json() if as_json else format_result(result))
     if sync:
         where = "nothing was distributed"
         if not dry and result.sha256 is not None:
-            where = ended_by_signals(wait_distributed(settings, request.config_key, result.sha256, http))
+            where = run_interruptible(wait_for_distribution(settings, request.config_key, result.sha256, http))
         typer.echo(f"--sync-to-cluster: {where}", err=True)
     return 0 if result.succeeded else 1
 
 
-def provide_net(http: NodeHttp, path: Path, key: ConfigKey, *, any_game: bool) -> tuple[Path, ConfigKey]:
+def ensure_net_on_node(http: NodeHttp, path: Path, key: ConfigKey, *, any_game: bool) -> tuple[Path, ConfigKey]:
     """Make sure that a remote node can find the net of --model; returns its path there, and its game.
 
     A file on the node has priority over a local one, as in releases without uploads.
@@ -110,7 +110,7 @@ def provide_net(http: NodeHttp, path: Path, key: ConfigKey, *, any_game: bool) -
         return Path(version_path(net.sha256)), ConfigKey.parse(game or net.game)
 
 
-def champion_game(
+def choose_rollback_game(
     champions: Sequence[str], board_type: str | None, num_players: int | None, default: ConfigKey
 ) -> ConfigKey:
     """The game with a champion that matches the options, of several the default one; RulesError if there is none."""
@@ -130,7 +130,7 @@ def champion_game(
     raise PreconditionError(f"no champion to roll back: {text}")
 
 
-def game_of_net(path: Path, default: ConfigKey) -> ConfigKey:
+def read_net_config_key(path: Path, default: ConfigKey) -> ConfigKey:
     """The game of the net in a file; `default` if it cannot be read, which the promotion then reports."""
     with suppress(RingriftError):
         header = comment_of(read_bounded(path, SIZE_MAX))
@@ -144,19 +144,19 @@ def game_of_net(path: Path, default: ConfigKey) -> ConfigKey:
 
 def roll_back(settings: Settings, request: RollbackRequest, *, as_json: bool, http: NodeHttp | None = None) -> int:
     """Roll a champion back, print the result and return the exit code."""
-    result = ended_by_signals(rollback(settings, request, http))
+    result = run_interruptible(rollback(settings, request, http))
     if as_json:
         typer.echo(result.model_dump_json())
     elif result.success:
-        before = _version(result.from_version, result.from_sha256)
-        versions = f"{before} is blocked, {_version(result.to_version, result.to_sha256)} is champion"
+        before = _format_version(result.from_version, result.from_sha256)
+        versions = f"{before} is blocked, {_format_version(result.to_version, result.to_sha256)} is champion"
         typer.echo(f"{result.model_id}: {versions} ({result.reason})\n{result.canonical_path or 'not installed yet'}")
     else:
         typer.echo(f"{result.model_id}: not rolled back: {result.failure_reason}")
     return 0 if result.success else 1
 
 
-def _version(number: int | None, sha256: str | None) -> str:
+def _format_version(number: int | None, sha256: str | None) -> str:
     """Name a net by its digest and, if it has one, its version number, which other nets may have too."""
     digits = str(sha256)[:16]
     return digits if number is None else f"version {number} ({digits})"
@@ -164,11 +164,11 @@ def _version(number: int | None, sha256: str | None) -> str:
 
 def run_daemon(settings: Settings, interval_s: float, http: NodeHttp | None = None) -> int:
     """Judge and promote until a signal comes, or the running node that does so ends; returns the exit code."""
-    ended_by_signals(watch(settings, interval_s, typer.echo, http))
+    run_interruptible(run_or_watch_promotions(settings, interval_s, typer.echo, http))
     return 0
 
 
-def text_of(result: PromotionResult) -> str:
+def format_result(result: PromotionResult) -> str:
     """Format the result of a promotion as text."""
     lines = []
     if result.met:
@@ -178,6 +178,6 @@ def text_of(result: PromotionResult) -> str:
         lines.append(f"{who:22} {matchup.games:6} {matchup.wins:6} {matchup.share:7.1%}  {bounds:15} {matchup.outcome}")
     if result.elo is not None and result.elo_margin is not None:
         lines.append(f"Elo {result.elo:.0f} +- {result.elo_margin:.0f}")
-    lines.append(summary_line(result.model_copy(update={"win_rates": {}})))
+    lines.append(format_result_summary(result.model_copy(update={"win_rates": {}})))
     lines += [text for text in (result.canonical_path, result.remark) if text]
     return "\n".join(lines)

@@ -29,16 +29,16 @@ from p2p.membership.addresses import exclude_own_addresses, own_addresses
 from p2p.membership.bootstrap import BootstrapResult
 from p2p.membership.kept import FactStore, load_contacts
 from p2p.net.node_key import NodeKey
-from p2p.node.cluster_link import wall
+from p2p.node.cluster_link import wall_clock
 from p2p.node.coordination_log import hide_secrets
-from p2p.node.data_folder import folder_lost
-from p2p.node.joining import Arrival, come_in
+from p2p.node.data_folder import raise_when_folder_lost
+from p2p.node.joining import JoinContext, join_or_found_cluster
 from p2p.node.node_server import NodeServer
-from p2p.node.orchestrator import Node, whole_node
-from p2p.node.path_watch import PathWatch
+from p2p.node.orchestrator import Node, open_node
+from p2p.node.path_watch import PathMtuMonitor
 from p2p.node.screen import NodeDisplay, NullDisplay
-from p2p.node.stop import Stop, notices, signals
-from p2p.node.systemd import reporting
+from p2p.node.stop import ShutdownState, handle_stop_signals, preemption_signals
+from p2p.node.systemd import report_to_systemd
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 
@@ -63,17 +63,17 @@ class NodeRunOptions:
         return self if self.minutes is None else replace(self, minutes=max(0.0, self.minutes - seconds / 60))
 
 
-class StoppedError(RingriftError):
+class StoppedBeforeJoinError(RingriftError):
     """A signal stopped the node before it had joined a cluster."""
 
 
-async def unless_stopped(work: Coroutine[None, None, T], stop: Stop) -> T:
-    """Return the result of some work; StoppedError if the node is asked to stop before that."""
+async def await_unless_stopped(work: Coroutine[None, None, T], stop: ShutdownState) -> T:
+    """Return the result of some work; StoppedBeforeJoinError if the node is asked to stop before that."""
     working, stopping = asyncio.ensure_future(work), asyncio.ensure_future(stop.requested.wait())
     try:
         await asyncio.wait({working, stopping}, return_when=asyncio.FIRST_COMPLETED)
         if not working.done():
-            raise StoppedError("stopping")
+            raise StoppedBeforeJoinError("stopping")
         return working.result()
     finally:
         for task in (working, stopping):
@@ -88,76 +88,80 @@ async def run_node(
 
     `provenance` says where each setting comes from; without it only defaults are recognised.
     """
-    stop, environment = Stop(), process_environment()
-    async with reporting(environment, screen) as shown:
-        with signals(stop, shown, notices(environment)):
-            await _run_until(stop, settings, wish, shown, provenance)
-    return stop.code
+    stop, environment = ShutdownState(), process_environment()
+    async with report_to_systemd(environment, screen) as shown:
+        with handle_stop_signals(stop, shown, preemption_signals(environment)):
+            await _run_until_stopped(stop, settings, wish, shown, provenance)
+    return stop.exit_code
 
 
-async def _run_until(
-    stop: Stop, settings: Settings, limits: NodeRunOptions, display: NodeDisplay, provenance: Mapping[str, str] | None
+async def _run_until_stopped(
+    stop: ShutdownState,
+    settings: Settings,
+    limits: NodeRunOptions,
+    display: NodeDisplay,
+    provenance: Mapping[str, str] | None,
 ) -> None:
     """Run a node until it ends or should stop, again whenever its address has changed."""
     access = await asyncio.to_thread(load_listener_security, settings.node, process_environment())
     access.reloader.listeners.append(lambda: hide_secrets(access.credentials.secret_texts()))
     stop.reload = access.reloader.request_reload
-    paths = PathWatch(exclude_own_addresses(settings.node.peers, own_addresses(settings.node)), access.client_tls)
+    paths = PathMtuMonitor(exclude_own_addresses(settings.node.peers, own_addresses(settings.node)), access.client_tls)
 
     async def arrive(
         node: NodeSettings, facts: FactStore, key: NodeKey, record: Record, last_failure: str
     ) -> BootstrapResult:
         paths.peers |= {it.address for it in await load_contacts(facts)}
-        arrival = Arrival(
+        context = JoinContext(
             node,
             access,
             facts,
             key,
             record,
-            wall,
+            wall_clock,
             access.client_tls,
             must_listen=limits.must_listen,
             last_failure=last_failure,
         )
-        return await unless_stopped(come_in(arrival, display.show_message), stop)
+        return await await_unless_stopped(join_or_found_cluster(context, display.show_message), stop)
 
-    sources = sources_of(settings) if provenance is None else provenance
-    began_s, goes_on = time.monotonic(), True
-    with suppress(StoppedError):
+    sources = infer_setting_sources(settings) if provenance is None else provenance
+    began_s, restart = time.monotonic(), True
+    with suppress(StoppedBeforeJoinError):
         async with access.reloader.poll_in_background(), paths.running():
-            while goes_on:
-                async with whole_node(settings, arrive=arrive, tls=access.client_tls, paths=paths) as node:
-                    display.show_message(_describe_start(node.local))
-                    stop.kill_now = killing(node.local)
+            while restart:
+                async with open_node(settings, arrive=arrive, tls=access.client_tls, paths=paths) as node:
+                    display.show_message(_format_start_message(node.local))
+                    stop.kill_now = make_job_killer(node.local)
                     server = NodeServer(node, access, display, sources)
-                    goes_on = await serve(server, limits.after(time.monotonic() - began_s), stop)
+                    restart = await serve_until_stopped(server, limits.after(time.monotonic() - began_s), stop)
 
 
 @asynccontextmanager
 async def running_node(settings: Settings, *, duty: frozenset[str] = EVERYTHING) -> AsyncIterator[Pipeline]:
     """Run a node beside other code of this process until the block ends; it opens no port but its Unix socket.
 
-    With a new folder it is a single-node cluster. `duty`: see `whole_node`. Raises the RingriftError with which the
+    With a new folder it is a single-node cluster. `duty`: see `open_node`. Raises the RingriftError with which the
     node or the block fails.
     """
     access = await asyncio.to_thread(load_listener_security, settings.node, process_environment())
-    async with access.reloader.poll_in_background(), whole_node(settings, duty=duty, tls=access.client_tls) as node:
-        server = NodeServer(node, access, NullDisplay(), sources_of(settings))
+    async with access.reloader.poll_in_background(), open_node(settings, duty=duty, tls=access.client_tls) as node:
+        server = NodeServer(node, access, NullDisplay(), infer_setting_sources(settings))
         async with server.serving(node.local.settings.node.model_copy(update=NO_PORTS)):
             yield node.pipeline
 
 
-async def serve(server: NodeServer, limits: NodeRunOptions, stop: Stop) -> bool:
+async def serve_until_stopped(server: NodeServer, limits: NodeRunOptions, stop: ShutdownState) -> bool:
     """Serve a running node until it should stop; True if it should only restart."""
     node, settings = server.node, server.node.local.settings.node
     async with server.serving(settings, must_listen=limits.must_listen):
-        goes_on = await _until(node, limits, stop)
-        if stop.taken_away(spot=settings.spot):
-            await node.lifecycle.hand_over(stop.at_once)
-        return goes_on
+        restart = await _wait_for_stop(node, limits, stop)
+        if stop.is_preempted(spot=settings.spot):
+            await node.lifecycle.hand_over_work(stop.at_once)
+        return restart
 
 
-async def _until(node: Node, limits: NodeRunOptions, stop: Stop) -> bool:
+async def _wait_for_stop(node: Node, limits: NodeRunOptions, stop: ShutdownState) -> bool:
     """Wait until the node should stop; True if it should only restart because its address has changed.
 
     It stops on a signal, when time is up, after the last champion, when a critical service has failed, when its
@@ -166,12 +170,12 @@ async def _until(node: Node, limits: NodeRunOptions, stop: Stop) -> bool:
     ends = [
         stop.requested.wait(),
         node.pipeline.supervisor.ended(),
-        node.lifecycle.removed(),
+        node.lifecycle.raise_when_removed(),
         node.upgrade.raise_when_outdated(),
-        folder_lost(node.local.folder),
+        raise_when_folder_lost(node.local.folder),
     ]
     if limits.champions is not None:
-        ends.append(_promoted_enough(node.local, limits.champions))
+        ends.append(_wait_for_champions(node.local, limits.champions))
     tasks = [asyncio.ensure_future(end) for end in ends]
     moving = asyncio.ensure_future(node.addresses.moved.wait())
     try:
@@ -186,13 +190,13 @@ async def _until(node: Node, limits: NodeRunOptions, stop: Stop) -> bool:
         await asyncio.gather(*tasks, moving, return_exceptions=True)
 
 
-async def _promoted_enough(node: LocalNode, champions: int) -> None:
+async def _wait_for_champions(node: LocalNode, champions: int) -> None:
     """Wait until every configuration has had so many champions and the last ones are installed here."""
     consensus = node.consensus
-    while not all(count_promotions(consensus.state.learner(game)) >= champions for game in _awaited_games(node)):
+    while not all(count_promotions(consensus.state.learner(game)) >= champions for game in _champion_goal_games(node)):
         await consensus.changed(consensus.version, CHANGE_S)
     for _ in range(INSTALL_CHECKS_MAX):
-        if await asyncio.to_thread(_installed, node):
+        if await asyncio.to_thread(_are_champions_installed, node):
             return
         await asyncio.sleep(INSTALL_CHECK_S)
 
@@ -201,26 +205,26 @@ def _active_games(node: LocalNode) -> tuple[str, ...]:
     return tuple(game for game in node.games if game not in node.settings.paused_games)
 
 
-def _awaited_games(node: LocalNode) -> tuple[str, ...]:
+def _champion_goal_games(node: LocalNode) -> tuple[str, ...]:
     """The games that count for `--champions`; pausing all of them does not end the run."""
     return _active_games(node) or node.games
 
 
-def _describe_start(node: LocalNode) -> str:
+def _format_start_message(node: LocalNode) -> str:
     games = ", ".join(_active_games(node))
     activity = f"training {games}" if games else "all games are paused"
     return f"{activity} in {node.folder.root}; press Ctrl-C to stop"
 
 
-def _installed(node: LocalNode) -> bool:
-    for game in _awaited_games(node):
+def _are_champions_installed(node: LocalNode) -> bool:
+    for game in _champion_goal_games(node):
         present = node.installer.registry.production(ConfigKey.parse(game))
         if present is None or present.sha256 != node.state.learner(game).champion:
             return False
     return True
 
 
-def killing(node: LocalNode) -> Callable[[], None]:
+def make_job_killer(node: LocalNode) -> Callable[[], None]:
     """Create what a second signal calls: it kills all running jobs, whose end the stopping pipeline waits for."""
     tasks: set[asyncio.Task[None]] = set()
 
@@ -234,7 +238,7 @@ def killing(node: LocalNode) -> Callable[[], None]:
     return kill_all
 
 
-def sources_of(settings: Settings) -> Mapping[str, str]:
+def infer_setting_sources(settings: Settings) -> Mapping[str, str]:
     """Where settings come from when that was not recorded, by path: `default`, or `said` for any other value."""
     usual = Settings()
     return {

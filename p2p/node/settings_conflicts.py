@@ -1,4 +1,4 @@
-"""SettingsConflicts: names local settings that differ from those in force, for `/advice` and the doctor.
+"""SettingsConflictMonitor: names local settings that differ from those in force, for `/advice` and the doctor.
 
 Each node reports its own, and the leader those of all trusted members. Local settings change only at a restart, so the
 leader fetches them once per session. Before finalization the leader's settings are in force; then a voter's defaults
@@ -56,7 +56,7 @@ _VALUES = TypeAdapter(SettingValues)
 
 
 @dataclass(frozen=True, slots=True)
-class NodeValues:
+class NodeSettingValues:
     """The cluster-wide settings as one node has them locally."""
 
     explicit: Values
@@ -64,21 +64,23 @@ class NodeValues:
 
 
 @dataclass(slots=True)
-class _Fetch:
-    values: NodeValues | None = None
+class _SettingsFetchState:
+    values: NodeSettingValues | None = None
     due_at: float = 0.0
     backoff_s: float = POLL_S / 2
     failures: int = 0
 
 
-class SettingsConflicts:
+class SettingsConflictMonitor:
     """Keeps `local.status.settings_conflicts` up to date."""
 
     def __init__(
         self, local: LocalNode, sync: SettingsSync, calls: NodeRequester, monotonic: Callable[[], float]
     ) -> None:
         self._local, self._sync, self._calls, self._monotonic = local, sync, calls, monotonic
-        self._fetches: dict[tuple[str, int, bool], _Fetch] = {}  # by node, session and whether the state is seeded
+        self._fetches: dict[
+            tuple[str, int, bool], _SettingsFetchState
+        ] = {}  # by node, session and whether the state is seeded
 
     @property
     def service(self) -> Service:
@@ -90,12 +92,14 @@ class SettingsConflicts:
         local, state, now = self._local, self._local.state, self._monotonic()
         is_seeded = state.settings is not None
         wanted = ((node, state.members[node].session, is_seeded) for node in self._nodes_to_fetch())
-        self._fetches = {key: self._fetches.get(key) or _Fetch() for key in wanted}
+        self._fetches = {key: self._fetches.get(key) or _SettingsFetchState() for key in wanted}
         fetches = {node: fetch for (node, _, _), fetch in self._fetches.items()}
         due = [node for node, fetch in fetches.items() if fetch.values is None and fetch.due_at <= now]
-        await asyncio.gather(*(self._fetch(node, fetches[node], is_seeded=is_seeded) for node in due[:REQUESTS_MAX]))
+        await asyncio.gather(
+            *(self._fetch_node_settings(node, fetches[node], is_seeded=is_seeded) for node in due[:REQUESTS_MAX])
+        )
         others = {node: fetch.values for node, fetch in fetches.items() if fetch.values is not None}
-        conditions = tuple(self._compare(others, is_seeded=is_seeded))[:CONDITIONS_MAX]
+        conditions = tuple(self._find_conflicts(others, is_seeded=is_seeded))[:CONDITIONS_MAX]
         for condition in conditions:
             if condition not in local.status.settings_conflicts:
                 logger.warning("%s", condition.summary)
@@ -110,10 +114,10 @@ class SettingsConflicts:
             return []
         return [leader.node] if leader.node != local.name and leader.node in state.members else []
 
-    async def _fetch(self, node: str, fetch: _Fetch, *, is_seeded: bool) -> None:
+    async def _fetch_node_settings(self, node: str, fetch: _SettingsFetchState, *, is_seeded: bool) -> None:
         fetch.due_at = self._monotonic() + fetch.backoff_s
         fetch.backoff_s = backoff_s(fetch.backoff_s, 1, BACKOFF_MAX_S)
-        path, parse = ("/config/cluster", _parse_ignored) if is_seeded else ("/config", parse_config)
+        path, parse = ("/config/cluster", _parse_ignored_settings) if is_seeded else ("/config", parse_config_response)
         try:
             content = await self._calls.request(node, "GET", path, timeout_s=REQUEST_S, bytes_max=RESPONSE_BYTES_MAX)
             fetch.values = parse(content)
@@ -122,16 +126,16 @@ class SettingsConflicts:
             level = logging.WARNING if fetch.failures == WARN_AFTER_FAILURES else logging.DEBUG
             logger.log(level, "cannot compare settings with %s: %s; retrying", node, error)
 
-    def _compare(self, others: dict[str, NodeValues], *, is_seeded: bool) -> Iterator[Condition]:
+    def _find_conflicts(self, others: dict[str, NodeSettingValues], *, is_seeded: bool) -> Iterator[Condition]:
         """One condition for all nodes with the same differences."""
         local, in_force = self._local, cluster_values(self._local.settings)
         if is_seeded:
             ignored = self._sync.ignored or {}
-            compared = {local.name: NodeValues(ignored, ignored), **others}
+            compared = {local.name: NodeSettingValues(ignored, ignored), **others}
         elif local.is_leader or not others:
             compared = others
         else:
-            compared = {local.name: NodeValues(self._sync.explicit, in_force)}
+            compared = {local.name: NodeSettingValues(self._sync.explicit, in_force)}
             in_force = next(iter(others.values())).with_defaults
         owner, remedy = ("cluster", IGNORED_ADVICE) if is_seeded else ("leader", ELECTION_ADVICE)
         groups: dict[str, list[str]] = defaultdict(list)
@@ -146,17 +150,17 @@ class SettingsConflicts:
             yield Condition(type=ConditionType.SETTINGS_CONFLICT, message=text, remedy=remedy, node=nodes[0])
 
 
-def parse_config(content: bytes) -> NodeValues:
+def parse_config_response(content: bytes) -> NodeSettingValues:
     """The cluster-wide values in a response of `/config`, of any release; ValidationError if it is none."""
     response = ConfigResponse.model_validate_json(content, extra="ignore")
     values = _VALUES.validate_python(flatten_cluster_values(response.settings))
     explicit = {key: value for key, value in values.items() if response.provenance.get(key, DEFAULT) != DEFAULT}
-    return NodeValues(explicit, values)
+    return NodeSettingValues(explicit, values)
 
 
-def _parse_ignored(content: bytes) -> NodeValues | None:
+def _parse_ignored_settings(content: bytes) -> NodeSettingValues | None:
     response = ClusterConfig.model_validate_json(content, extra="ignore")
     if response.ignored is None:
         return None
     ignored = {key: value for key, value in response.local.items() if key in response.ignored}
-    return NodeValues(ignored, ignored)
+    return NodeSettingValues(ignored, ignored)

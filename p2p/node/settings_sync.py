@@ -41,7 +41,7 @@ class PendingChange(StateRecord):
     values: SettingValues
 
 
-class StartedSettings(StateRecord):
+class LastStartSettings(StateRecord):
     """The explicit cluster-wide values with which a node last started."""
 
     version: Literal[1] = 1
@@ -49,7 +49,7 @@ class StartedSettings(StateRecord):
     values: SettingValues
     pending: PendingChange | None = None
 
-    def resolve(self, settings: ClusterSettings, node: str) -> Values:
+    def applied_values(self, settings: ClusterSettings, node: str) -> Values:
         """The values that the cluster has already seen. A change that is older than the history is not repeated."""
         if self.pending is None or self.pending.revision > settings.revision:
             return self.values
@@ -101,10 +101,10 @@ class SettingsSync:
     async def reconcile(self) -> None:
         """Seed or change the cluster's settings if that is due; what cannot be written is left for the next call."""
         async with self._lock:
-            if not self._is_due():
+            if not self._needs_reconcile():
                 return
             try:
-                if self._may_write and not await self._write():
+                if self._may_write and not await self._propose_local_changes():
                     return
             except StorageError as error:
                 if str(error) != self._problem:
@@ -116,10 +116,10 @@ class SettingsSync:
                 self.ignored = find_ignored_values(self.explicit, effective_values(settings.values))
 
     def _wake_if_due(self) -> None:
-        if self._is_due():
+        if self._needs_reconcile():
             self._wake.set()
 
-    def _is_due(self) -> bool:
+    def _needs_reconcile(self) -> bool:
         local, state = self._local, self._local.state
         member = state.members.get(local.name)
         if self.ignored is not None or member is None or member.session < local.session:
@@ -128,18 +128,18 @@ class SettingsSync:
             return not self._is_recorded
         return state.settings is not None or local.is_leader
 
-    async def _write(self) -> bool:
+    async def _propose_local_changes(self) -> bool:
         """Propose what this start changes, and record the start; False if another change came first."""
         local, path = self._local, self._local.folder.started_settings
-        started = StartedSettings(cluster_id=local.state.cluster_id, values=dict(self.explicit))
+        started = LastStartSettings(cluster_id=local.state.cluster_id, values=dict(self.explicit))
         try:
-            stored = await asyncio.to_thread(load_started, path)
+            stored = await asyncio.to_thread(load_last_start, path)
             previous = self._previous_values(stored)
         except StorageError as error:
             logger.warning("%s; changed flags are not applied at this start: use `ringrift-p2p config set`", error)
             self._rejection = str(error)
             stored, previous = None, self.explicit
-        if (command := self._build_command(previous)) is not None:
+        if (command := self._build_change_command(previous)) is not None:
             pending = PendingChange(revision=command.expected + 1, values=started.values)
             stored = started.model_copy(update={"values": dict(previous), "pending": pending})
             await asyncio.to_thread(write_whole, path, stored.model_dump_json().encode())
@@ -153,14 +153,14 @@ class SettingsSync:
             await asyncio.to_thread(write_whole, path, started.model_dump_json().encode())
         return True
 
-    def _previous_values(self, stored: StartedSettings | None) -> Values:
+    def _previous_values(self, stored: LastStartSettings | None) -> Values:
         """What to compare this start with. All values of a founder are new; none of a joiner are."""
         state = self._local.state
         if stored is not None and (stored.cluster_id == state.cluster_id or self._is_founder()):
-            return stored.resolve(state.settings or ClusterSettings(), self._local.name)
+            return stored.applied_values(state.settings or ClusterSettings(), self._local.name)
         return {} if self._is_founder() else self.explicit
 
-    def _build_command(self, previous: Values) -> ChangeSettings | None:
+    def _build_change_command(self, previous: Values) -> ChangeSettings | None:
         state, name = self._local.state, self._local.name
         if state.settings is None:
             if state.schema_version < ClusterSettings.SINCE or not self._local.is_leader:
@@ -186,10 +186,10 @@ class SettingsSync:
         )
 
 
-def load_started(path: Path) -> StartedSettings | None:
+def load_last_start(path: Path) -> LastStartSettings | None:
     """The record of the last start; None if there is none. StorageError if it cannot be used."""
     try:
-        return StartedSettings.model_validate_json(path.read_bytes())
+        return LastStartSettings.model_validate_json(path.read_bytes())
     except FileNotFoundError:
         return None
     except (OSError, ValidationError) as error:

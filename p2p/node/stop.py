@@ -10,7 +10,7 @@ from typing import Protocol
 
 # Signals that announce the loss of the machine, by the environment variable that shows the provider: add others here.
 # Without a row it is SIGTERM, if anything.
-NOTICES = {"SLURM_JOB_ID": signal.SIGUSR1}  # of jobs that were submitted with --signal=B:USR1@60, or srun
+PREEMPTION_SIGNALS = {"SLURM_JOB_ID": signal.SIGUSR1}  # of jobs that were submitted with --signal=B:USR1@60, or srun
 TERMINAL_CLOSE_S = 2.0  # some terminals send SIGHUP just before they close
 
 
@@ -21,40 +21,42 @@ class MessageDisplay(Protocol):
         """Show a message."""
 
 
-class Stop:
+class ShutdownState:
     """Whether a signal has asked the process to stop, and the exit code for it."""
 
     def __init__(self) -> None:
         self.requested = asyncio.Event()
         self.at_once = asyncio.Event()  # set by a second signal
-        self.code = 0
+        self.exit_code = 0
         self._number = signal.SIGINT  # the first signal
         self.kill_now: Callable[[], None] = lambda: None
         self.reload: Callable[[], None] = lambda: None
 
-    def signalled(self, number: signal.Signals, display: MessageDisplay) -> None:
+    def handle_signal(self, number: signal.Signals, display: MessageDisplay) -> None:
         """Handle a signal."""
         if self.requested.is_set():
             display.show_message("stopping immediately")
             self.at_once.set()
             self.kill_now()
             return
-        self._number, self.code = number, 130 if number is signal.SIGINT else 0
+        self._number, self.exit_code = number, 130 if number is signal.SIGINT else 0
         self.requested.set()
         display.show_message("stopping: jobs are returning to the queue; send the signal again to stop immediately")
 
-    def taken_away(self, *, spot: bool) -> bool:
+    def is_preempted(self, *, spot: bool) -> bool:
         """Whether the signal means that the machine will soon be gone; on a spot machine SIGTERM means that."""
-        return self._number in NOTICES.values() or (spot and self._number is signal.SIGTERM)
+        return self._number in PREEMPTION_SIGNALS.values() or (spot and self._number is signal.SIGTERM)
 
 
-def notices(environment: Mapping[str, str]) -> tuple[signal.Signals, ...]:
+def preemption_signals(environment: Mapping[str, str]) -> tuple[signal.Signals, ...]:
     """The signals by which the provider of this machine announces its loss, besides SIGTERM."""
-    return tuple(number for variable, number in NOTICES.items() if variable in environment)
+    return tuple(number for variable, number in PREEMPTION_SIGNALS.items() if variable in environment)
 
 
 @contextmanager
-def signals(stop: Stop, display: MessageDisplay, more: Sequence[signal.Signals] = ()) -> Iterator[None]:
+def handle_stop_signals(
+    stop: ShutdownState, display: MessageDisplay, more: Sequence[signal.Signals] = ()
+) -> Iterator[None]:
     """Pass SIGINT, SIGTERM and `more` signals to `stop` until the block ends; child processes do not get `more`.
 
     SIGHUP calls `stop.reload`, as `handle_sighup` describes.
@@ -67,10 +69,10 @@ def signals(stop: Stop, display: MessageDisplay, more: Sequence[signal.Signals] 
 
     def hang_up() -> None:
         if not stop.requested.is_set():
-            stop.signalled(signal.SIGHUP, display)
+            stop.handle_signal(signal.SIGHUP, display)
 
     for number in stopping:
-        loop.add_signal_handler(number, stop.signalled, number, display)
+        loop.add_signal_handler(number, stop.handle_signal, number, display)
     try:
         with _block_for_children(more), handle_sighup(reload, hang_up):
             yield

@@ -21,7 +21,7 @@ ALIVE_S = 10.0  # between two reports without a watchdog, or with one that waits
 TEXT_MAX = 200
 
 
-class Systemd:
+class SystemdNotifier:
     """Sends reports to the socket that systemd has named."""
 
     def __init__(self, path: str, watchdog_us: str) -> None:
@@ -29,27 +29,27 @@ class Systemd:
         wanted_s = int(watchdog_us) / 3e6 if watchdog_us.isdecimal() else 0.0
         self.interval_s = min(ALIVE_S, wanted_s) if wanted_s else ALIVE_S
 
-    def report(self, *lines: str) -> None:
+    def notify(self, *lines: str) -> None:
         """Send some lines such as READY=1; a report that does not get there is left out."""
         with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as out:
             out.settimeout(0.0)
             out.sendto("\n".join(lines).encode(), self._address)
 
-    def say(self, text: str) -> None:
+    def set_status(self, text: str) -> None:
         """Change the text that `systemctl status` shows."""
-        self.report(f"STATUS={one_line(text)[:TEXT_MAX]}")
+        self.notify(f"STATUS={one_line(text)[:TEXT_MAX]}")
 
-    async def run(self) -> None:
+    async def run_watchdog(self) -> None:
         """Report that the event loop works, until cancelled."""
         while True:
-            self.report("WATCHDOG=1")
+            self.notify("WATCHDOG=1")
             await asyncio.sleep(self.interval_s)
 
 
 class SystemdDisplay:
     """Passes everything on to another screen, and the most important to systemd."""
 
-    def __init__(self, display: NodeDisplay, systemd: Systemd) -> None:
+    def __init__(self, display: NodeDisplay, systemd: SystemdNotifier) -> None:
         self._display = display
         self._systemd = systemd
         self.live = display.live
@@ -60,26 +60,26 @@ class SystemdDisplay:
 
     def show(self, status: NodeStatus) -> None:
         """Pass on a status, and report its first sentence."""
-        self._systemd.say(build_advice(status).headline.text)
+        self._systemd.set_status(build_advice(status).headline.text)
         self._display.show(status)
 
     def show_message(self, text: str) -> None:
         """Pass on a message, and report it: until the node has a cluster, it says what the node is waiting for."""
-        self._systemd.say(text)
+        self._systemd.set_status(text)
         self._display.show_message(text)
 
 
 @asynccontextmanager
-async def reporting(environment: Mapping[str, str], display: NodeDisplay) -> AsyncIterator[NodeDisplay]:
+async def report_to_systemd(environment: Mapping[str, str], display: NodeDisplay) -> AsyncIterator[NodeDisplay]:
     """Report to systemd until the block ends; yields the screen to use, `display` itself if nobody wants reports."""
     if not (path := environment.get("NOTIFY_SOCKET", "")):
         yield display
         return
-    systemd = Systemd(path, environment.get("WATCHDOG_USEC", ""))
-    systemd.report("READY=1")
-    alive = asyncio.create_task(systemd.run())
+    systemd = SystemdNotifier(path, environment.get("WATCHDOG_USEC", ""))
+    systemd.notify("READY=1")
+    alive = asyncio.create_task(systemd.run_watchdog())
     try:
         yield SystemdDisplay(display, systemd)
     finally:
-        systemd.report("STOPPING=1")
+        systemd.notify("STOPPING=1")
         alive.cancel()

@@ -1,4 +1,4 @@
-"""VoterChecks: whether this voter should lead, and what is wrong with the others.
+"""VoterHealthMonitor: whether this voter should lead, and what is wrong with the others.
 
 Raft has connections and a process of its own. Both keep working when the rest of a node does not: its main process
 hangs, its clock is wrong, or its port is blocked. So a leader whom most nodes cannot call, or whose clock most others
@@ -28,7 +28,7 @@ FAR_S = 1e9  # stands for the clocks of voters that refuse calls because of it, 
 SET_CLOCK = "its clock is wrong: correct it (timedatectl set-ntp true)"
 
 
-class VoterChecks:
+class VoterHealthMonitor:
     """The checks of one node."""
 
     def __init__(
@@ -67,21 +67,21 @@ class VoterChecks:
         if not isinstance(engine, RaftConsensus):
             return
         if leads:
-            engine.may_lead = self._is_reached({*engine.connected_peers}) and not self._is_outvoted
+            engine.may_lead = self._is_reached_by_majority({*engine.connected_peers}) and not self._is_outvoted
         else:
             engine.may_lead = engine.may_lead or self._heartbeat.answer is not None
 
-    def _is_reached(self, connected: set[str]) -> bool:
+    def _is_reached_by_majority(self, connected: set[str]) -> bool:
         """Whether most nodes that live send this leader heartbeats; `connected` are the voters that Raft reaches."""
         now = self._monotonic()
-        patience_s = max(self._local.settings.jobs.lease_seconds, SILENCE_S)
-        if self._leads_since is None or now - self._leads_since < patience_s:
+        timeout_s = max(self._local.settings.jobs.lease_seconds, SILENCE_S)
+        if self._leads_since is None or now - self._leads_since < timeout_s:
             return True
         alive = connected | {node for node, it in self._others.gossip.observations().items() if it.is_alive}
-        heard = {node for node, it in self._others.sightings.latest.items() if now - it.at < patience_s}
+        heard = {node for node, it in self._others.sightings.latest.items() if now - it.at < timeout_s}
         return 2 * (1 + len(alive & heard)) > 1 + len(alive)
 
-    def _clocks(self) -> dict[str, float]:
+    def _clock_offsets_s(self) -> dict[str, float]:
         """By how many seconds the clocks of other nodes are ahead of this leader's.
 
         The first heartbeats to a new leader still compare with the clock of the previous one.
@@ -91,7 +91,7 @@ class VoterChecks:
         latest = self._others.sightings.latest.items()
         return {node: it.report.clock_ahead_s or 0.0 for node, it in latest if it.at >= since}
 
-    async def check(self) -> None:
+    async def update_node_problems(self) -> None:
         """Find out what is wrong with nodes: on the leader with all, else with this one."""
         problem = self._heartbeat.trouble
         if self._local.is_leader:
@@ -113,12 +113,12 @@ class VoterChecks:
         state, engine = self._consensus.state, self._consensus.engine
         connected = engine.connected_peers if isinstance(engine, RaftConsensus) else ()
         voters = sorted({*state.voters} - {self._node})
-        responses = await fetch_voter_reports(self._calls, self._doubtful(voters, connected))
+        responses = await fetch_voter_reports(self._calls, self._choose_voters_to_poll(voters, connected))
         if any(isinstance(it, CallError) or it.trouble for it in responses.values()):  # perhaps the trouble is our own
             responses |= await fetch_voter_reports(self._calls, [it for it in voters if it not in responses])
-        ahead_s = self._clocks()
+        ahead_s = self._clock_offsets_s()
         ahead_s |= {node: FAR_S for node, it in responses.items() if isinstance(it, CallError) and CLOCK in it.codes}
-        self._is_outvoted = is_outvoted(ahead_s.values())
+        self._is_outvoted = is_own_clock_wrong(ahead_s.values())
         if self._is_outvoted:
             return {self._node: SET_CLOCK}
         found = {
@@ -127,18 +127,18 @@ class VoterChecks:
         found |= {node: SET_CLOCK for node, it in ahead_s.items() if abs(it) > SKEW_S}
         return self._outdated_nodes() | {node: text for node, text in found.items() if text}
 
-    def _doubtful(self, voters: Sequence[str], connected: Collection[str]) -> list[str]:
+    def _choose_voters_to_poll(self, voters: Sequence[str], connected: Collection[str]) -> list[str]:
         """The voters to ask: those that may be in trouble, and now and then one of the others in turn."""
         observed, problems = self._others.gossip.observations(), self._others.problems
         well = {node for node, it in observed.items() if it.is_alive and it.health == "ok"}
-        doubtful = [it for it in voters if it not in well or it not in connected or it in problems]
-        rest = [it for it in voters if it not in doubtful]
+        suspect = [it for it in voters if it not in well or it not in connected or it in problems]
+        rest = [it for it in voters if it not in suspect]
         self._polls += 1
         turn, is_due = divmod(self._polls, POLLS_PER_TURN)
-        return doubtful if is_due or not rest else [*doubtful, rest[turn % len(rest)]]
+        return suspect if is_due or not rest else [*suspect, rest[turn % len(rest)]]
 
 
-def is_outvoted(ahead_s: Collection[float]) -> bool:
+def is_own_clock_wrong(ahead_s: Collection[float]) -> bool:
     """Whether most clocks agree with each other but not with this node's; `ahead_s` are the others' leads over it."""
     clocks = [0.0, *ahead_s]
     return any(

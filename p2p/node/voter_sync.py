@@ -31,7 +31,7 @@ from ringrift_core.storage import sync_folder
 logger = logging.getLogger(__name__)
 
 
-class VoterSync:
+class VoterReconciler:
     """Keeps a node's consensus, and the Raft group that it leads, in line with the state; call `reconcile` often."""
 
     def __init__(self, local: LocalNode, link: ClusterLink, removal: DemotionDetector) -> None:
@@ -46,35 +46,37 @@ class VoterSync:
         state, engine = self._consensus.state, self._consensus.engine
         chosen = self._node in state.voters
         if isinstance(engine, RaftConsensus):
-            self._update_peers(engine, state)
+            self._update_raft_peers(engine, state)
             status = engine.voter_status
             left_out = not chosen and status is not None and self._node not in status.voters
-            if left_out or await self._removed(status, state):
-                await self._follow()
+            if left_out or await self._was_removed(status, state):
+                await self._become_non_voter()
             elif self._local.is_leader:
-                await self._change_group(engine, state)
+                await self._change_raft_membership(engine, state)
         elif state.voters and isinstance(engine, LocalConsensus):  # even if it is to leave the group at once
-            await self._found()
+            await self._found_raft_group()
         elif chosen:
-            await self._join()
+            await self._join_raft_group()
 
-    async def _removed(self, status: VoterStatus | None, state: ClusterState) -> bool:
+    async def _was_removed(self, status: VoterStatus | None, state: ClusterState) -> bool:
         """Whether the group removed this voter while it was disconnected."""
         removed = await self._removal.check_demoted(state, lonely=status is not None and status.leader is None)
         self._consensus.problem_hint = self._removal.message
         return removed
 
-    def _update_peers(self, engine: RaftConsensus[ClusterState, CommandResult], state: ClusterState) -> None:
+    def _update_raft_peers(self, engine: RaftConsensus[ClusterState, CommandResult], state: ClusterState) -> None:
         """Give the Raft process the addresses and keys of the other voters, and of those that are to be added."""
         known = () if engine.voter_status is None else engine.voter_status.voters
         leader = state.roles.get(LEADER)  # it may add this node to the group only to leave it then
         adding = () if leader is None else (leader.node,)
-        peers = peers_of(state, {*known, *state.voters, *adding} - {self._node}, self._link.moved_addresses())
+        peers = build_raft_peers(state, {*known, *state.voters, *adding} - {self._node}, self._link.moved_addresses())
         if peers != self._sent_peers:
             engine.set_peers(peers)
             self._sent_peers = peers
 
-    async def _change_group(self, engine: RaftConsensus[ClusterState, CommandResult], state: ClusterState) -> None:
+    async def _change_raft_membership(
+        self, engine: RaftConsensus[ClusterState, CommandResult], state: ClusterState
+    ) -> None:
         """Add or remove one voter; later looks change the next ones."""
         if engine.voter_status is None:
             return
@@ -85,7 +87,7 @@ class VoterSync:
                 await engine.add_voter(node)
                 logger.info("voters: adding %s", node)
             for node in present - after:
-                await self._leave_out(engine, node)
+                await self._remove_voter(engine, node)
             if after == present and (better := self._local.status.better_leader) in heard & present:
                 await engine.transfer_leadership(better)
                 logger.info("voters: transferring leadership to %s, because this node is a spot instance", better)
@@ -95,40 +97,40 @@ class VoterSync:
                 logger.info("voters: %s; retrying", error)
             self._last_problem = str(error)
 
-    async def _leave_out(self, engine: RaftConsensus[ClusterState, CommandResult], node: str) -> None:
+    async def _remove_voter(self, engine: RaftConsensus[ClusterState, CommandResult], node: str) -> None:
         if node != self._node:
             await engine.remove_voter(node)
             logger.info("voters: removing %s", node)
         else:
             await engine.transfer_leadership()  # a leader does not remove itself; the next leader does
 
-    async def _found(self) -> None:
-        await asyncio.to_thread(remove_group, self._folder)
-        await self._consensus.switch_engine(self._link.founder, self._forget_log)
+    async def _found_raft_group(self) -> None:
+        await asyncio.to_thread(delete_raft_log, self._folder)
+        await self._consensus.switch_engine(self._link.create_founding_voter, self._delete_single_node_log)
         self._sent_peers = ()
         logger.info("voters: this single-node cluster is switching to Raft")
 
-    async def _join(self) -> None:
-        await asyncio.to_thread(remove_group, self._folder)
-        await self._consensus.switch_engine(self._link.joiner, self._forget_log)
+    async def _join_raft_group(self) -> None:
+        await asyncio.to_thread(delete_raft_log, self._folder)
+        await self._consensus.switch_engine(self._link.create_joining_voter, self._delete_single_node_log)
         self._sent_peers = ()
         logger.info("voters: this node is starting with an empty log and waiting for the leader to add it")
 
-    async def _follow(self) -> None:
+    async def _become_non_voter(self) -> None:
         async def ready() -> None:
             await self._link.basics.store.save_state({NON_VOTER_FACT: True})  # for the next start
-            await asyncio.to_thread(remove_group, self._folder)
+            await asyncio.to_thread(delete_raft_log, self._folder)
 
         await self._consensus.switch_engine(self._link.create_non_voter, ready)
         self._consensus.problem_hint = ""
         logger.info("voters: this node is no longer a voter; it now gets the cluster state from the voters")
 
-    async def _forget_log(self) -> None:
+    async def _delete_single_node_log(self) -> None:
         """Delete the log of the single-node cluster: started from it, the same cluster id would have two states."""
-        await asyncio.to_thread(remove_local_log, self._folder)
+        await asyncio.to_thread(delete_single_node_log, self._folder)
 
 
-def peers_of(state: ClusterState, nodes: set[str], moved_addresses: Mapping[str, str]) -> tuple[RaftPeer, ...]:
+def build_raft_peers(state: ClusterState, nodes: set[str], moved_addresses: Mapping[str, str]) -> tuple[RaftPeer, ...]:
     """Addresses and keys of some members for the Raft process; one without an address can only dial this node.
 
     `moved_addresses` takes precedence over the addresses in member records.
@@ -141,7 +143,7 @@ def peers_of(state: ClusterState, nodes: set[str], moved_addresses: Mapping[str,
     return tuple(peers)
 
 
-def remove_group(folder: NodeFolder) -> None:
+def delete_raft_log(folder: NodeFolder) -> None:
     """Delete the log of a Raft group that this node does not belong to."""
     if folder.group.exists():
         gone = folder.group.with_name("group.gone")
@@ -151,7 +153,7 @@ def remove_group(folder: NodeFolder) -> None:
         shutil.rmtree(gone, ignore_errors=True)
 
 
-def remove_local_log(folder: NodeFolder) -> None:
+def delete_single_node_log(folder: NodeFolder) -> None:
     """Delete the log of a single-node cluster, newest files first: what an interruption leaves never looks complete."""
     if not folder.log.exists():
         return

@@ -45,7 +45,7 @@ class Sender:
         """The `cluster` field of the payload."""
         return ""
 
-    def is_first(self) -> bool:
+    def is_primary(self) -> bool:
         """Whether no other process takes precedence."""
         return True
 
@@ -57,7 +57,7 @@ class Sender:
         """Messages that are not about incidents; each is sent unless the log has its entries."""
         return ()
 
-    async def synchronize(self, _notifier: "Notifier", /) -> Collection[str]:
+    async def sync_sent_logs(self, _notifier: "Notifier", /) -> Collection[str]:
         """Exchange logs with the other senders; returns the digests of the receivers that those take care of."""
         return ()
 
@@ -133,18 +133,18 @@ class Notifier:
         if not self._plan(receiver):
             receiver.reset()
             return
-        if receiver.webhook.digest in await self._sender.synchronize(self):
+        if receiver.webhook.digest in await self._sender.sync_sent_logs(self):
             receiver.reset()
             receiver.not_before = time() + GROUP_WAIT_S
             return
         for notification in self._plan(receiver):
-            if not receiver.has_waited and (notification.kind == "trouble" or not self._sender.is_first()):
+            if not receiver.has_waited and (notification.kind == "trouble" or not self._sender.is_primary()):
                 receiver.has_waited, receiver.not_before = True, time() + GROUP_WAIT_S
                 return
             if not await self._deliver(receiver, notification):
                 receiver.not_before = time() + RETRY_S[min(receiver.failures, len(RETRY_S)) - 1]
                 return
-            await self._sender.synchronize(self)
+            await self._sender.sync_sent_logs(self)
         receiver.reset()
 
     def _plan(self, receiver: _Receiver) -> list[Notification]:

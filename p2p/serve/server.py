@@ -41,7 +41,7 @@ from p2p.net.principals import EVERYBODY
 from p2p.net.refusal_log import RefusalLog
 from p2p.net.tls import is_loopback_host
 from p2p.node.stop import handle_sighup
-from p2p.node.systemd import Systemd
+from p2p.node.systemd import SystemdNotifier
 from p2p.notify.notifier import Sender, standalone_service
 from p2p.serve.access import ServeAccess
 from p2p.serve.champion_folder import ChampionFolder
@@ -249,7 +249,7 @@ async def serve(options: ServeOptions, environment: Mapping[str, str]) -> None:
     if options.tokens is not None and options.tls is None and not is_loopback_host(options.host):
         logger.warning("tokens are sent in plain text; use --tls-cert and --tls-key, or a proxy with TLS")
     loop, stop = asyncio.get_running_loop(), asyncio.Event()
-    systemd = Systemd(environment.get("NOTIFY_SOCKET", ""), environment.get("WATCHDOG_USEC", ""))
+    systemd = SystemdNotifier(environment.get("NOTIFY_SOCKET", ""), environment.get("WATCHDOG_USEC", ""))
     for number in SIGNALS:
         loop.add_signal_handler(number, task.cancel)
     with (
@@ -260,11 +260,11 @@ async def serve(options: ServeOptions, environment: Mapping[str, str]) -> None:
             for number in SIGNALS:
                 loop.add_signal_handler(number, stop.set)
             logger.info("serving moves at %s", url)
-            systemd.report("READY=1")
-            alive = asyncio.create_task(systemd.run())
+            systemd.notify("READY=1")
+            alive = asyncio.create_task(systemd.run_watchdog())
             await stop.wait()
             alive.cancel()
-            systemd.report("STOPPING=1")
+            systemd.notify("STOPPING=1")
             logger.info("finishing in-flight requests, then stopping")
 
 

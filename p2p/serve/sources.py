@@ -19,7 +19,7 @@ from p2p.net.credentials import CLUSTER_VARIABLE, Credentials
 from p2p.net.http_client import HttpClient
 from p2p.net.tls import create_client_context
 from p2p.net.unreached import describe_request_error
-from p2p.node.settings_sync import load_started
+from p2p.node.settings_sync import load_last_start
 from p2p.serve.champion_folder import read_champion
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
@@ -155,7 +155,7 @@ class FolderSource:
         paths = {str(key): path for key in CONFIG_KEYS if (path := self._find_file(key)) is not None}
         self._files = {game: self._identify(game, path) for game, path in paths.items()}
         path = self._folder.started_settings  # a server may have access to the nets alone
-        started = load_started(path) if os.access(path, os.R_OK) else None
+        started = load_last_start(path) if os.access(path, os.R_OK) else None
         digests = {game: sha256 for game, (_, _, sha256) in self._files.items()}
         return Listing(None if started is None else started.cluster_id, digests)
 

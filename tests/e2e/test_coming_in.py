@@ -24,8 +24,8 @@ from p2p.membership.kept import load_own_addresses
 from p2p.membership.peer_calls import KeyProofClient
 from p2p.membership.reach import DialBackService
 from p2p.net.credentials import Credentials, SecretToken
-from p2p.node.cluster_link import wall
-from p2p.node.joining import Arrival, come_in
+from p2p.node.cluster_link import wall_clock
+from p2p.node.joining import JoinContext, join_or_found_cluster
 from tests.admitting import admission_of
 from tests.commanded import Commanded
 from tests.mesh_nodes import key_of
@@ -56,7 +56,9 @@ async def entering(node: NodeSettings, said: list[str], token: str | None = TOKE
 
     node.data_dir.mkdir(exist_ok=True)
     async with StateManager(node.data_dir / "node.sqlite", time.monotonic) as facts, asyncio.timeout(SOON_S):
-        return await come_in(Arrival(node, access(token), facts, key, record, wall), said.append)
+        return await join_or_found_cluster(
+            JoinContext(node, access(token), facts, key, record, wall_clock), said.append
+        )
 
 
 async def reached(node: NodeSettings) -> tuple[str, ...] | None:
@@ -70,8 +72,8 @@ async def member(stack: AsyncExitStack, node: NodeSettings, cluster_id: str, *, 
     cluster = Commanded()
     cluster.do(FoundCluster(cluster_id=cluster_id))
     cluster.do(Join(node=node.node_id, session=1, cores=1, public_key=key_of(node.node_id).text))
-    gate = access().build_auth_context(wall, time.monotonic)
-    handlers = join_handlers(admission_of(cluster, node.node_id, wall))
+    gate = access().build_auth_context(wall_clock, time.monotonic)
+    handlers = join_handlers(admission_of(cluster, node.node_id, wall_clock))
     if tries:
         trials = DialBackService(KeyProofClient(), lambda _key: (), time.monotonic)
         handlers = {**handlers, **reachability_handlers(key_of(node.node_id), trials)}
@@ -190,7 +192,7 @@ def test_the_lobby_answers_health_and_status_and_its_id_is_cleared_by_hand_alone
             assert (await answer.json())["adopted"] == adoption
             status = await (await session.get(f"http://127.0.0.1:{port}/status")).json()
             assert (status["cluster_id"], "for p to create the cluster" in status["waits_for"]) == ("d" * 32, True)
-        (found,) = await asyncio.to_thread(probe_peers, [f"127.0.0.1:{port}"], wall, token=TOKEN)
+        (found,) = await asyncio.to_thread(probe_peers, [f"127.0.0.1:{port}"], wall_clock, token=TOKEN)
         assert (found.health, found.cluster, found.trouble) == ("joining", "d" * 32, "")
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)

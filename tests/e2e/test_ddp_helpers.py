@@ -57,7 +57,7 @@ def test_a_helper_refuses_any_address_but_the_trusted_one_of_its_host(with_group
 
 def test_a_helper_that_the_run_drops_is_replaced(with_group, caplog):
     async def test(team, helper, job):
-        team.say("helper_dropped", job=job.id, reason="silent")
+        team.set_status("helper_dropped", job=job.id, reason="silent")
         await until(lambda: len(team.started()) == 2)
         assert f"without help from {helper.name}: silent" in caplog.text
 
@@ -66,7 +66,7 @@ def test_a_helper_that_the_run_drops_is_replaced(with_group, caplog):
 
 def test_a_slow_group_is_ended(with_group):
     async def test(team, helper, job):
-        team.say("slow_group", relative_speed=0.4)
+        team.set_status("slow_group", relative_speed=0.4)
         await until(lambda: helper.job(job.id).cause == "slow_group")
 
     with_group(test, machines="auto")
@@ -74,7 +74,7 @@ def test_a_slow_group_is_ended(with_group):
 
 def test_a_slow_group_of_a_chosen_size_is_reported(with_group):
     async def test(team, _helper, _job):
-        team.say("slow_group", relative_speed=0.4)
+        team.set_status("slow_group", relative_speed=0.4)
         (finding,) = team.nodes["n1"].exchange.conditions
         assert "40% of the speed" in finding.message
 

@@ -30,7 +30,7 @@ from p2p.exchange import shard_merger
 from p2p.exchange.download import FetchError
 from p2p.exchange.shard_reader import ShardReaderProcess
 from p2p.node.node_server import NodeServer
-from p2p.node.orchestrator import whole_node
+from p2p.node.orchestrator import open_node
 from p2p.node.screen import NullDisplay
 from p2p.serve.champion_folder import ChampionFolder
 from p2p.serve.follower import ChampionUpdater
@@ -334,7 +334,7 @@ def test_each_broken_duty_is_reported_and_cleared(tmp_path, monkeypatch, fault):
             await row(harness)
 
     async def run():
-        async with whole_node(settings) as node:
+        async with open_node(settings) as node:
             server = NodeServer(node, load_listener_security(settings.node, {}), NullDisplay(), {})
             client = aiohttp.ClientSession(f"http://127.0.0.1:{port}", raise_for_status=True)  # `/health` stays 200
             async with server.serving(settings.node), client as harness.http:

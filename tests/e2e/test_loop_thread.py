@@ -23,10 +23,10 @@ from p2p.api.access import ListenerSecurity
 from p2p.api.routes import ROUTES
 from p2p.net.credentials import Credentials
 from p2p.node.node_server import NodeServer
-from p2p.node.orchestrator import whole_node
-from p2p.node.running import NodeRunOptions, serve
+from p2p.node.orchestrator import open_node
+from p2p.node.running import NodeRunOptions, serve_until_stopped
 from p2p.node.screen import NullDisplay
-from p2p.node.stop import Stop
+from p2p.node.stop import ShutdownState
 from tests.e2e.blocked_loop import Watch, watched_calls
 
 UP_S = 60.0
@@ -53,10 +53,10 @@ def settings_in(folder: Path) -> Settings:
 
 async def with_node(folder: Path, use: Callable[[int], Awaitable[None]]) -> None:
     """A whole node on this loop; `use` gets its port once it has started."""
-    stop = Stop()
-    async with whole_node(settings_in(folder)) as node:
+    stop = ShutdownState()
+    async with open_node(settings_in(folder)) as node:
         shell = NodeServer(node, ListenerSecurity(Credentials(), None, frozenset(), None), NullDisplay(), {})
-        running = asyncio.create_task(serve(shell, NodeRunOptions(must_listen=True), stop))
+        running = asyncio.create_task(serve_until_stopped(shell, NodeRunOptions(must_listen=True), stop))
         try:
             async with asyncio.timeout(UP_S):
                 while not shell.board.addresses and not running.done():  # noqa: ASYNC110 - there is no event for it

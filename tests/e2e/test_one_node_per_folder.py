@@ -14,7 +14,7 @@ import pytest
 from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.log.log_files import FolderInUseError
-from p2p.node.data_folder import opened_state
+from p2p.node.data_folder import open_stopped_state
 from tests.tidy import ROOT
 
 HOLDER = """
@@ -22,7 +22,7 @@ import asyncio, subprocess, sys
 from pathlib import Path
 from config.schema import Settings
 from config.node_section import NodeSettings
-from p2p.node.data_folder import opened_state
+from p2p.node.data_folder import open_stopped_state
 
 async def main():
     async with opened_state(Settings(node=NodeSettings(data_dir=Path(sys.argv[1])))):
@@ -50,7 +50,7 @@ def holder(folder: Path) -> Iterator[tuple[int, int]]:
 
 def opened(folder: Path) -> None:
     async def life() -> None:
-        async with opened_state(Settings(node=NodeSettings(data_dir=folder))):
+        async with open_stopped_state(Settings(node=NodeSettings(data_dir=folder))):
             pass
 
     asyncio.run(life())

@@ -11,7 +11,7 @@ import pytest
 from config.schema import Settings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import AddNet, Command, CommandPayload, FoundCluster, Promote, encode
-from p2p.node.data_folder import opened_state
+from p2p.node.data_folder import open_stopped_state
 from ringrift_core.registry import ModelRegistry
 from tests.commanded import GAME
 from tests.mesh_cluster import Cluster, JsonResponse, agreed
@@ -44,7 +44,7 @@ def crowned(folder: Path) -> str:
     )
 
     async def write() -> None:
-        async with opened_state(Settings.model_validate({"node": {"data_dir": str(folder)}})) as consensus:
+        async with open_stopped_state(Settings.model_validate({"node": {"data_dir": str(folder)}})) as consensus:
             for number, body in enumerate(bodies, 1):
                 command = Command(client="test", sequence=number, at=1e9, body=body)
                 result = await consensus.propose(encode(command), 10.0)

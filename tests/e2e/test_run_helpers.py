@@ -105,7 +105,7 @@ class Team:
         self.say("pace", size="nano", alone_s=500.0)
         await until(lambda: len(self.started()) == 2)
         for node in self.started():
-            node.child.say({"event": "ready"})
+            node.child.set_status({"event": "ready"})
         await until(lambda: len(self.nodes["n1"].exchange.shared_runs._teams[self.job.id]._helpers) == 2)
         assert await self.changes() == {}
         (self.folder / START).write_text(WEIGHTS)
@@ -180,7 +180,7 @@ def test_a_round_ends_without_a_helper_that_fails_and_another_is_asked(team, mon
 
 def test_a_helper_whose_change_is_rejected_is_replaced(team):
     async def test():
-        team.say("rejected", helper=(await team.begin())[0].name, reason="NaN")
+        team.set_status("rejected", helper=(await team.begin())[0].name, reason="NaN")
         await until(lambda: len(team.started()) == 3)
         assert [*team.failures().values()] == [f"dropped from {team.job.id}: NaN"]
 
@@ -201,7 +201,7 @@ def test_a_helper_that_never_gets_ready_is_replaced(team, monkeypatch):
     monkeypatch.setattr(helper_team, "READY_S", 0.01)
 
     async def test():
-        team.say("pace", size="nano", alone_s=500.0)
+        team.set_status("pace", size="nano", alone_s=500.0)
         await until(lambda: team.failures().keys() == {*OTHERS})
         assert "not ready" in team.failures()["n2"]
 

@@ -15,7 +15,7 @@ from managers.runtime.duty import DutyStatus
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER, Member, NodeOrigin, RoleLease
 from p2p.net.node_calls import CallRefusedError, UnreachableError
-from p2p.node.cluster_sender import ClusterSender
+from p2p.node.cluster_sender import ClusterNotificationSender
 from p2p.notify.notifier import Notifier, Sender, standalone_service
 from p2p.notify.records import Delivery, NotificationLogs
 from p2p.notify.webhook import Webhook
@@ -35,7 +35,9 @@ class SimNode:
     def __init__(self, world, name, urls):
         self.world, self.name, self.clock, self.changes = world, name, clock, []
         self.detector, self.tracker = OutageDetector(), IncidentTracker()
-        self.notifier = Notifier(urls, ClusterSender(self, world, world, self.detector, str), self.tracker, clock)
+        self.notifier = Notifier(
+            urls, ClusterNotificationSender(self, world, world, self.detector, str), self.tracker, clock
+        )
 
     state = property(lambda self: self.world.state)
     leads = property(lambda self: self.state.roles[LEADER].node == self.name and self.world.has_quorum)

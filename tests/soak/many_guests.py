@@ -45,7 +45,7 @@ from p2p.net.envelope import ENVELOPE_HEADER, Recipient, SignedRequestParts, sig
 from p2p.net.http_client import HEADERS
 from p2p.net.node_calls import CallError
 from p2p.net.node_key import NodeKey, decode_base64url
-from p2p.node.cluster_link import wall
+from p2p.node.cluster_link import wall_clock
 from tests.commanded import GAME, A, selfplay_outcome
 
 SETTINGS = {
@@ -100,14 +100,19 @@ class Guest:
     def __init__(self, fleet: Fleet, token: str) -> None:
         invitation = JoinTokenContent.model_validate_json(decode_base64url(token.partition(".")[2]))
         self.fleet, self.name, self.key = fleet, invitation.node, NodeKey(decode_base64url(invitation.key))
-        self.session, self.sequence = int(1000 * wall()), 0
+        self.session, self.sequence = int(1000 * wall_clock()), 0
         self.http = aiohttp.ClientSession(fleet.url, headers=HEADERS)
 
     async def request(self, node, method, path, body=b"", *, timeout_s, bytes_max=0) -> bytes:
         fleet, route, nonce = self.fleet, path.partition("?")[0], secrets.token_bytes(12)
         signed = {
             ENVELOPE_HEADER: sign_request(
-                SignedRequestParts.of(method, path, body), self.name, fleet.leader, self.key, now=wall(), nonce=nonce
+                SignedRequestParts.of(method, path, body),
+                self.name,
+                fleet.leader,
+                self.key,
+                now=wall_clock(),
+                nonce=nonce,
             )
         }
         try:
@@ -127,7 +132,7 @@ class Guest:
             version=SCHEMA_NEWEST,
             client=f"{self.name}/{self.session}/{service}",
             sequence=self.sequence,
-            at=wall(),
+            at=wall_clock(),
             body=body,
         )
         with suppress(CallError):  # it is counted
@@ -155,7 +160,7 @@ class Guest:
         )  # fmt: skip
 
     async def send_heartbeats(self) -> None:
-        heartbeat = HeartbeatSender(self.name, self, self.fleet, self.report, Clocks(wall, monotonic), LEASE_S)
+        heartbeat = HeartbeatSender(self.name, self, self.fleet, self.report, Clocks(wall_clock, monotonic), LEASE_S)
         while True:  # not `run`: the periodic loops of one process all beat at the same moment
             await asyncio.gather(heartbeat.send(), asyncio.sleep(LEASE_S / BEATS_PER_LEASE))
 
@@ -175,7 +180,7 @@ class Guest:
                         await self.propose(f"jobs/{job.id}/1", done)
                 if monotonic() >= count_at:
                     games += random.randrange(1000, 2000)
-                    count = DataCount(games=games, rows=31 * games, evaluations=756 * games, newest_at=wall())
+                    count = DataCount(games=games, rows=31 * games, evaluations=756 * games, newest_at=wall_clock())
                     await self.propose("DATA_COUNTER", ReportDataCount(game=GAME, node=self.name, count=count))
                     count_at = monotonic() + max(SHARD_S, pause_s(self.fleet.state))
 

@@ -6,7 +6,7 @@ import json
 import pytest
 
 from managers.runtime.node_folder import NodeFolder
-from p2p.node.data_folder import owned
+from p2p.node.data_folder import lock_data_folder
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.unrated import UNRATED, read_unrated, write_unrated
 from ringrift_core.game.record import parse_header
@@ -14,7 +14,7 @@ from ringrift_core.training.run_folder import SAVED, note_saved, saved_step
 
 
 async def open_folder(folder):
-    async with owned(folder):
+    async with lock_data_folder(folder):
         return json.loads(folder.formats_file.read_text())["versions"]
 
 

@@ -18,7 +18,7 @@ from p2p.exchange.shard_reader import ShardReaderProcess
 from p2p.exchange.withdrawn_guests import WithdrawnGuests
 from p2p.net.node_client import NodeNotRunningError, fetch_blocking
 from p2p.net.node_socket import RECORD, socket_file_name, write_socket_record
-from p2p.node.data_folder import has_group, has_local_log
+from p2p.node.data_folder import has_raft_log, has_single_node_log
 from ringrift_core.commands.paths import files_below
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.unrated import read_unrated
@@ -188,8 +188,8 @@ def test_ratings_that_cannot_be_read_are_logged(tmp_path, caplog):
 @pytest.mark.parametrize(
     ("name", "read"),
     [
-        ("raft", has_local_log),
-        ("raft/group", has_group),
+        ("raft", has_single_node_log),
+        ("raft/group", has_raft_log),
         ("raft/copy/state", lambda folder: read_state_copy(folder.state_copy)),
         ("data/formats.json", check_format_versions),
         ("data/guests.txt", lambda folder: ShardTable(folder).guests.counts_by_guest(GAME)),

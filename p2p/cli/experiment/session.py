@@ -139,10 +139,10 @@ def _is_node_running(data_dir: Path) -> bool:
 @contextmanager
 def _run_temporary_node(data_dir: Path, *, computes: bool) -> Iterator[None]:
     from managers.pipeline import EXPERIMENTS
-    from p2p.node.promotion_command import settings_of
+    from p2p.node.promotion_command import load_promote_settings
     from p2p.node.running import running_node
 
-    settings, ready, stop = settings_of(None, data_dir, daemon=False), Future[None](), Future[None]()
+    settings, ready, stop = load_promote_settings(None, data_dir, daemon=False), Future[None](), Future[None]()
 
     async def run() -> None:
         async with running_node(settings, duty=EXPERIMENTS if computes else frozenset()):

@@ -11,7 +11,7 @@ from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.state.commands import ChangeSettings
 from p2p.cli.node import main
 from p2p.net.node_client import fetch_blocking
-from p2p.node.orchestrator import whole_node
+from p2p.node.orchestrator import open_node
 from p2p.node.running import running_node
 from ringrift_core.errors import RingriftError
 from tests.typed import typed
@@ -146,7 +146,7 @@ def test_a_setting_of_another_release_blocks_nothing_and_can_be_unset(config):
 
 def test_a_restart_applies_its_flags_before_any_service_runs_and_a_one_off_command_stores_none(config):
     async def start(seed, **options):
-        async with whole_node(config.load(seed=seed), **options) as node:
+        async with open_node(config.load(seed=seed), **options) as node:
             return node.local.settings.seed, node.local.state.settings.values["seed"]
 
     assert asyncio.run(start(2)) == (2, 2)

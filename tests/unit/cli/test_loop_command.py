@@ -11,7 +11,7 @@ from config.node_section import NodeSettings
 from config.schema import Settings
 from p2p.cli.loop import halt_or_resume, parse_game_options
 from p2p.cli.main import app
-from p2p.node.data_folder import named_as_before, opened_state
+from p2p.node.data_folder import apply_stored_node_id, open_stopped_state
 from ringrift_core.errors import RingriftError
 from tests.commanded import NODE
 
@@ -50,7 +50,7 @@ def test_a_halt_is_written_where_no_loop_runs_and_stands_until_it_is_taken_back(
     settings = Settings(node=NodeSettings(data_dir=tmp_path))
 
     async def begin() -> None:
-        async with opened_state(settings):
+        async with open_stopped_state(settings):
             pass
 
     asyncio.run(begin())
@@ -64,8 +64,8 @@ def test_a_halt_is_written_where_no_loop_runs_and_stands_until_it_is_taken_back(
 
 def test_a_folder_keeps_the_name_of_its_node(tmp_path: Path):
     folder = NodeSettings(data_dir=tmp_path)
-    assert named_as_before(Settings(node=folder), NODE).node.node_id == NODE
-    assert named_as_before(Settings(node=folder), None).node == folder
+    assert apply_stored_node_id(Settings(node=folder), NODE).node.node_id == NODE
+    assert apply_stored_node_id(Settings(node=folder), None).node == folder
     said = Settings(node=NodeSettings(data_dir=tmp_path, node_id="another"))
     with pytest.raises(ConfigError, match="belongs to node here, not another"):
-        named_as_before(said, NODE)
+        apply_stored_node_id(said, NODE)

@@ -38,7 +38,7 @@ from p2p.net.node_client import NodeNotRunningError
 from p2p.net.node_errors import NodeUnreachable
 from p2p.net.node_socket import make_socket_path, write_socket_record
 from p2p.node import promotion, promotion_command
-from p2p.node.promotion_command import settings_of
+from p2p.node.promotion_command import load_promote_settings
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import gauntlet as gauntlet_job
@@ -118,7 +118,7 @@ def test_the_exit_code_says_whether_the_net_is_champion(monkeypatch, tmp_path, r
 
     monkeypatch.setattr(promotion_command, "promote", promote)
     monkeypatch.setattr(
-        promotion_command, "wait_distributed", lambda *given: asyncio.sleep(0, f"{given[2][:4]} is at n")
+        promotion_command, "wait_for_distribution", lambda *given: asyncio.sleep(0, f"{given[2][:4]} is at n")
     )
     arguments = ["--gauntlet", "--board-type", "hex8", "--num-players", "2", "--games", "50", "--sync-to-cluster"]
     found, output = run("--model", "models/my_model.pth", *arguments, "--data-dir", str(tmp_path))
@@ -145,7 +145,7 @@ def test_the_expert_is_a_file_here_and_a_name_elsewhere(monkeypatch, where):
 @pytest.mark.parametrize(("passed", "code"), [(True, 0), (False, 1)])
 def test_a_dry_run_exits_as_the_promotion_would(monkeypatch, tmp_path, passed, code):
     result = REFUSED.model_copy(update={"dry_run": True, "passed": passed})
-    monkeypatch.setattr(promotion_command, "dry_run", lambda *_: result)
+    monkeypatch.setattr(promotion_command, "dry_run_promotion", lambda *_: result)
     found, output = run("--gauntlet", "--model", "a.pth", "--dry-run", "--data-dir", str(tmp_path))
     assert found == code
     assert ("would be promoted" in output) == passed
@@ -220,15 +220,15 @@ def test_ctrl_c_is_said_with_its_exit_code(monkeypatch, tmp_path):
     async def interrupted(*_: object) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(promotion_command, "watch", interrupted)
+    monkeypatch.setattr(promotion_command, "run_or_watch_promotions", interrupted)
     code, output = run("--daemon", "--data-dir", str(tmp_path))
     assert (code, output.startswith("stopped")) == (130, True)
 
 
 def test_whoever_starts_the_daemon_wants_promotions(monkeypatch, tmp_path):
     monkeypatch.setenv("RINGRIFT_AUTO_PROMOTE", "false")
-    assert settings_of(None, tmp_path, daemon=True).promotion.auto_promote
-    assert not settings_of(None, tmp_path, daemon=False).promotion.auto_promote
+    assert load_promote_settings(None, tmp_path, daemon=True).promotion.auto_promote
+    assert not load_promote_settings(None, tmp_path, daemon=False).promotion.auto_promote
 
 
 def test_the_daemon_has_a_settings_file_of_its_own(monkeypatch, tmp_path):
@@ -236,9 +236,9 @@ def test_the_daemon_has_a_settings_file_of_its_own(monkeypatch, tmp_path):
     (tmp_path / "config").mkdir()
     (tmp_path / "config" / "promotion_daemon.yaml").write_text("promotion:\n  max_promotions_per_day: 70\n")
     (tmp_path / "mine.yaml").write_text("promotion:\n  max_promotions_per_day: 80\n")
-    assert settings_of(None, tmp_path, daemon=True).promotion.max_promotions_per_day == 70
-    assert settings_of(Path("mine.yaml"), tmp_path, daemon=True).promotion.max_promotions_per_day == 80
-    assert settings_of(None, tmp_path, daemon=False).promotion.max_promotions_per_day is None
+    assert load_promote_settings(None, tmp_path, daemon=True).promotion.max_promotions_per_day == 70
+    assert load_promote_settings(Path("mine.yaml"), tmp_path, daemon=True).promotion.max_promotions_per_day == 80
+    assert load_promote_settings(None, tmp_path, daemon=False).promotion.max_promotions_per_day is None
 
 
 @pytest.mark.parametrize(
@@ -247,7 +247,9 @@ def test_the_daemon_has_a_settings_file_of_its_own(monkeypatch, tmp_path):
 )
 def test_the_daemon_judges_the_game_that_is_named(named, games, monkeypatch, tmp_path):
     begun: list[Settings] = []
-    monkeypatch.setattr(promotion_command, "watch", lambda settings, *_: asyncio.sleep(0, begun.append(settings)))
+    monkeypatch.setattr(
+        promotion_command, "run_or_watch_promotions", lambda settings, *_: asyncio.sleep(0, begun.append(settings))
+    )
     assert run("--daemon", "--data-dir", str(tmp_path), *named) == (0, "")
     assert [it.games for it in begun] == [games]
 
@@ -303,7 +305,7 @@ def test_a_dry_run_plays_the_gauntlet_that_would_be_queued_and_changes_nothing(t
 
     monkeypatch.setattr(gauntlet_job, "run_gauntlet", play)
     said: list[str] = []
-    result = promotion.dry_run(settings(root), wish(nets[1].path, 60), said.append)
+    result = promotion.dry_run_promotion(settings(root), wish(nets[1].path, 60), said.append)
     (spec,) = specs
     assert (spec.candidate, spec.champion) == (nets[1].path, root / "models" / "versions" / f"{nets[0].sha256}.pth")
     assert (spec.games, spec.qualify_games, spec.out) == (60, 0, root / "data" / "results" / GAME)
@@ -388,7 +390,7 @@ def test_the_daemon_watches_a_loop_until_it_ends(tmp_path, monkeypatch):
             raise NodeNotRunningError("no loop") from None
 
     said: list[str] = []
-    asyncio.run(promotion._watch_node(PromotionClient(answer), 0.0, said.append))
+    asyncio.run(promotion._print_node_promotions(PromotionClient(answer), 0.0, said.append))
     assert [line for line in said if "too weak" in line] == [f"hex8_2p {B[:16]}: not promoted: too weak"]
     assert said[-1] == "the loop has stopped"
 
@@ -419,20 +421,20 @@ def test_sync_to_cluster_waits_for_the_living_and_says_who_has_the_net(monkeypat
     monkeypatch.setattr(promotion, "promotion_client", lambda *_: node)
     section = PromotionSettings.model_construct(distribution_timeout_seconds=patience_s)
     found = asyncio.run(
-        promotion.wait_distributed(settings(tmp_path).model_copy(update={"promotion": section}), KEY, A)
+        promotion.wait_for_distribution(settings(tmp_path).model_copy(update={"promotion": section}), KEY, A)
     )
     assert found == text
 
 
 def test_sync_to_cluster_without_a_cluster_or_champion_says_so(tmp_path, monkeypatch):
-    alone = asyncio.run(promotion.wait_distributed(settings(tmp_path), KEY, A))
+    alone = asyncio.run(promotion.wait_for_distribution(settings(tmp_path), KEY, A))
     assert alone == "no node is running here, so the net is only in this folder"
 
     async def ask(*_: object) -> dict[str, object]:
         raise RequestError("it is unknown", 409, code="conflict")
 
     monkeypatch.setattr(promotion, "promotion_client", lambda *_: PromotionClient(ask))
-    found = asyncio.run(promotion.wait_distributed(settings(tmp_path), KEY, A))
+    found = asyncio.run(promotion.wait_for_distribution(settings(tmp_path), KEY, A))
     assert found == f"nothing was distributed: {A[:16]} is not the champion of {GAME}"
 
 
@@ -529,7 +531,7 @@ def test_the_daemon_without_a_loop_is_a_node_that_judges(tmp_path):
     said: list[str] = []
 
     async def main() -> None:
-        task = asyncio.create_task(promotion.watch(settings(tmp_path), 0.05, said.append))
+        task = asyncio.create_task(promotion.run_or_watch_promotions(settings(tmp_path), 0.05, said.append))
         async with asyncio.timeout(30):
             while len(said) < 2 and not task.done():  # noqa: ASYNC110 - nobody tells
                 await asyncio.sleep(0.01)

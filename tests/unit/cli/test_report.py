@@ -15,7 +15,7 @@ from p2p.cli.report import report, validate_output_file
 from p2p.cli.report_answers import ResponseRecorder, record_dashboard_data
 from p2p.cli.report_page import build_report_page
 from p2p.net.node_errors import NodeUnreachable
-from p2p.node.data_folder import opened_state
+from p2p.node.data_folder import open_stopped_state
 from ringrift_core.errors import RingriftError
 from tests.browser.prepared import Cluster
 
@@ -103,7 +103,7 @@ def test_a_folder_at_rest_is_shown_and_what_is_missing_is_said(tmp_path: Path, c
     data = tmp_path / "data"
 
     async def begin() -> None:
-        async with opened_state(Settings(node=NodeSettings(data_dir=data))):
+        async with open_stopped_state(Settings(node=NodeSettings(data_dir=data))):
             pass
 
     asyncio.run(begin())

@@ -21,7 +21,7 @@ from p2p.net.envelope import ENVELOPE_HEADER, NONCE_BYTES, Recipient, SignedRequ
 from p2p.net.member_keys import MemberKeys
 from p2p.net.node_key import NodeKey
 from p2p.net.principals import Principal
-from p2p.node.cluster_link import wall
+from p2p.node.cluster_link import wall_clock
 from p2p.node.node_server import NodeServer
 from tests.commanded import Commanded
 from tests.http_door import Client
@@ -48,8 +48,8 @@ async def node(folder: Path, *bodies: CommandPayload) -> AsyncIterator[Client]:
             assert (await found.pipeline.node.proposer("test").propose(body)).accepted
         shell = NodeServer(found, load_listener_security(settings.node, {}), FakeDisplay(), {})
         try:
-            gate = shell.gate()
-            app = build_node_app(shell.handlers(gate, RequestMetrics({})), gate, RequestMetrics({}))
+            gate = shell.create_request_gate()
+            app = build_node_app(shell.build_handlers(gate, RequestMetrics({})), gate, RequestMetrics({}))
             async with TestClient(TestServer(app)) as client:
                 yield client
         finally:
@@ -67,7 +67,7 @@ def signed(
 ) -> dict[str, str]:
     """The headers of a call without a body, from outside."""
     call, address = SignedRequestParts.of(method, target, b""), Recipient("here", cluster, epoch)
-    envelope = sign_request(call, sender, address, key, now=wall(), nonce=secrets.token_bytes(NONCE_BYTES))
+    envelope = sign_request(call, sender, address, key, now=wall_clock(), nonce=secrets.token_bytes(NONCE_BYTES))
     return FAR | {ENVELOPE_HEADER: envelope}
 
 

@@ -21,7 +21,7 @@ from p2p.api.access import load_listener_security
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.routes import ROUTES
 from p2p.node.node_server import NodeServer
-from p2p.node.running import sources_of
+from p2p.node.running import infer_setting_sources
 from tests.commanded import selfplay
 from tests.lone_node import lone_pipeline
 from tests.node_parts import resting_node
@@ -36,7 +36,7 @@ def test_every_route_has_a_handler_and_every_handler_a_route(tmp_path: Path):
             node = NodeServer(found, access, FakeDisplay(), {})
             try:
                 gate = access.build_auth_context(time.monotonic, time.monotonic)
-                handlers = node.handlers(gate, RequestMetrics({}))
+                handlers = node.build_handlers(gate, RequestMetrics({}))
             finally:
                 node.board.close()
         assert handlers.keys() == {f"{route.method} {route.pattern}" for route in ROUTES}
@@ -45,7 +45,7 @@ def test_every_route_has_a_handler_and_every_handler_a_route(tmp_path: Path):
 
 
 def test_without_a_provenance_what_is_not_by_default_was_said_by_somebody():
-    found = sources_of(Settings(games=("square8_2p",)))
+    found = infer_setting_sources(Settings(games=("square8_2p",)))
     assert (found["games"], found["seed"]) == ("said", "default")
 
 

@@ -96,7 +96,7 @@ def simulate(tmp_path, monkeypatch):
 
 def fail(child, *events):
     for event in (*events, "device_failed"):
-        child.say({"event": event})
+        child.set_status({"event": event})
     child.end(ExitCause.FAILED, "the GPU failed")
 
 

@@ -63,7 +63,7 @@ from p2p.doctor.node_probe import (
 from p2p.doctor.peer_probe import probe_peer_health, probe_peers
 from p2p.net.http_client import HttpClient
 from p2p.net.tls import create_client_context
-from p2p.node.data_folder import opened_state
+from p2p.node.data_folder import open_stopped_state
 from tests.certificates import write_certificate
 from tests.commanded import Commanded, alone
 from tests.recorded_node import RecordedNode
@@ -159,7 +159,7 @@ def test_a_process_that_dies_costs_its_facts_only():
 
 def test_a_folder_of_a_node_is_read_and_not_changed(tmp_path: Path):
     async def use() -> None:
-        async with opened_state(settings(tmp_path)):
+        async with open_stopped_state(settings(tmp_path)):
             assert is_folder_locked(NodeFolder(tmp_path).log)
 
     assert not is_folder_locked(NodeFolder(tmp_path).log)

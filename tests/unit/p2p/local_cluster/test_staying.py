@@ -11,7 +11,7 @@ from config.node_section import NodeSettings
 from managers.runtime.service import Beat, Service
 from p2p.local_cluster.nodes import LocalCluster, LocalClusterResult, LocalClusterSpec
 from p2p.local_cluster.plan import plan_nodes
-from p2p.node.stop import Stop
+from p2p.node.stop import ShutdownState
 from tests.virtual_time import run_virtual
 
 MINUTES = 60.0
@@ -42,11 +42,11 @@ def test_only_a_cluster_that_stays_outlives_its_champion_and_its_time_limit(tmp_
     screen, results = Screen(), list[LocalClusterResult]()
 
     async def body() -> None:
-        stop = Stop()
+        stop = ShutdownState()
         running = asyncio.ensure_future(Crowned(order, screen, None).run(stop))
         await asyncio.sleep(2 * 60 * MINUTES)
         assert running.done() is not stays
-        stop.signalled(signal.SIGINT, screen)
+        stop.handle_signal(signal.SIGINT, screen)
         results.append(await running)
 
     run_virtual(body())

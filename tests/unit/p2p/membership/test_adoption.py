@@ -14,8 +14,8 @@ from managers.runtime.state_manager import StateManager
 from managers.state.cluster_state import ClusterState
 from p2p.membership.adoption import CLUSTER_ID_FACT
 from p2p.net.node_key import load_or_create_key
-from p2p.node.data_folder import opened_state
-from p2p.node.orchestrator import whole_node
+from p2p.node.data_folder import open_stopped_state
+from p2p.node.orchestrator import open_node
 from ringrift_core.errors import RingriftError, StorageError
 
 
@@ -27,7 +27,7 @@ def life(folder: Path) -> ClusterState:
     """The state of a node that was started and ended."""
 
     async def run() -> ClusterState:
-        async with whole_node(settings_of(folder), duty=REQUESTED_PROMOTIONS) as node:
+        async with open_node(settings_of(folder), duty=REQUESTED_PROMOTIONS) as node:
             return node.pipeline.consensus.state
 
     return asyncio.run(run())
@@ -35,7 +35,7 @@ def life(folder: Path) -> ClusterState:
 
 def recovered(folder: Path) -> ClusterState:
     async def run() -> ClusterState:
-        async with opened_state(settings_of(folder)) as consensus:
+        async with open_stopped_state(settings_of(folder)) as consensus:
             return consensus.state
 
     return asyncio.run(run())

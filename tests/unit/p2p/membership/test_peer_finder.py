@@ -6,7 +6,7 @@ from managers.state.commands import Join
 from p2p.membership.peer_calls import PeerError
 from p2p.membership.peer_finder import MovedVoterFinder
 from p2p.membership.reach import KeyProof, KeyProofRequest, sign_key_proof
-from p2p.node.voter_sync import peers_of
+from p2p.node.voter_sync import build_raft_peers
 from tests.commanded import Commanded
 from tests.mesh_nodes import key_of
 
@@ -49,9 +49,9 @@ def test_a_voter_is_found_by_its_key_and_counts_as_there_until_its_record_names_
     asyncio.run(finder.locate_voters(("b",)))
     assert sorted(network.dialled) == ["down:8770", "x:8770", "y:8770"], "where its record says it is not"
     assert finder.new_addresses == {"b": "x:8770"}
-    assert [it.addresses[0] for it in peers_of(cluster.state, {"b"}, finder.new_addresses)] == ["x:8770"]
+    assert [it.addresses[0] for it in build_raft_peers(cluster.state, {"b"}, finder.new_addresses)] == ["x:8770"]
     joined(cluster, "b", 2, "b")
     assert finder.new_addresses == {"b": "x:8770"}, "a new life begins with the old addresses"
     joined(cluster, "b", 3, "z")
     assert finder.new_addresses == {}
-    assert [it.addresses for it in peers_of(cluster.state, {"b"}, finder.new_addresses)] == [("z:8770",)]
+    assert [it.addresses for it in build_raft_peers(cluster.state, {"b"}, finder.new_addresses)] == [("z:8770",)]

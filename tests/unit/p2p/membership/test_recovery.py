@@ -35,7 +35,7 @@ from p2p.membership.kept import ADOPTED_FACT, CONTACTS_FACT
 from p2p.membership.leaving import prepare_leave
 from p2p.membership.recovery import LOST, SEQ_LEAP, prepare_recovery, recover_as_new_cluster, replay_log
 from p2p.membership.resting import NAME_FACT, NON_VOTER_FACT, read_node_facts, write_node_facts
-from p2p.node.data_folder import ConsensusMode, kind_of
+from p2p.node.data_folder import ConsensusMode, detect_consensus_mode
 from ringrift_core.errors import RingriftError, StorageError
 from tests.commanded import GAME, Commanded, digest
 
@@ -139,9 +139,9 @@ def test_a_recovery_that_was_cut_off_is_finished_by_the_next_one(
             recover_as_new_cluster(found, AT)
     if step == "write_node_facts":
         with pytest.raises(StorageError, match="complete it with: ringrift-p2p voters recover"):
-            kind_of(folder, read_node_facts(folder))
+            detect_consensus_mode(folder, read_node_facts(folder))
     else:
-        assert kind_of(folder, read_node_facts(folder)) is ConsensusMode.VOTER
+        assert detect_consensus_mode(folder, read_node_facts(folder)) is ConsensusMode.VOTER
     with prepare_recovery(tmp_path) as found:
         assert found.interrupted == (step == "write_node_facts")
         done = recover_as_new_cluster(found, AT)
@@ -183,7 +183,9 @@ def test_a_node_that_did_not_vote_goes_on_from_its_copy(tmp_path: Path, joining:
     folder.node_state.parent.mkdir()
     write_node_facts(folder, {NAME_FACT: "b", CLUSTER_ID_FACT: OLD, NON_VOTER_FACT: True})
     write_state_copy(folder.state_copy, 42, cluster.machine.dump(cluster.state), ("a",))
-    assert kind_of(folder, read_node_facts(folder)) is ConsensusMode.FOLLOWER, "the copy is no log of its own"
+    assert detect_consensus_mode(folder, read_node_facts(folder)) is ConsensusMode.FOLLOWER, (
+        "the copy is no log of its own"
+    )
     if joining:  # it was to vote, and had not got the state
         store = RaftStore(DiskFolder(folder.group))
         store.open()
@@ -193,7 +195,7 @@ def test_a_node_that_did_not_vote_goes_on_from_its_copy(tmp_path: Path, joining:
         assert "run the recovery there instead" in "\n".join(found.summary_lines())
         done = recover_as_new_cluster(found, AT)
     assert done.archived.name == "copy.lost-20260131T120005Z"
-    assert kind_of(folder, read_node_facts(folder)) is ConsensusMode.VOTER
+    assert detect_consensus_mode(folder, read_node_facts(folder)) is ConsensusMode.VOTER
     store = RaftStore(DiskFolder(folder.group))
     store.load_read_only()
     state, version, _ = replay_log(store)

@@ -22,7 +22,7 @@ from p2p.net.key_pins import SERVER_NAME, unverified_tls_context
 from p2p.net.reloader import STALLED_S, SecretReloader
 from p2p.net.tls_files import ReloadingTlsContexts
 from p2p.net.view_token import make_view_token
-from p2p.node.coordination_log import NAME, hide_secrets, logging_to
+from p2p.node.coordination_log import NAME, hide_secrets, log_to_folder
 from tests.certificates import Issued, mount_secret
 from tests.commanded import Commanded
 
@@ -169,7 +169,7 @@ def test_a_new_token_ends_the_sessions_of_the_old_one(tmp_path, setting):
 
 
 def test_a_renewed_token_stays_out_of_the_log(tmp_path):
-    with logging_to(tmp_path, debug=False, secrets=[OLD]):
+    with log_to_folder(tmp_path, debug=False, secrets=[OLD]):
         hide_secrets([NEW])
         logging.getLogger("test").info("%s %s", OLD, NEW)
     assert "*** ***" in (tmp_path / NAME).read_text()

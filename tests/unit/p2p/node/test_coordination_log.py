@@ -10,8 +10,8 @@ import pytest
 
 from managers.events.outcomes import ActivityLine
 from p2p.node import coordination_log
-from p2p.node.coordination_log import NAME, BoundedHandler, FileHandler, SecretsFilter, logging_to
-from p2p.node.node_server import log
+from p2p.node.coordination_log import NAME, BoundedQueueHandler, RotatingLogHandler, SecretsFilter, log_to_folder
+from p2p.node.node_server import log_outcome
 from ringrift_core.errors import StorageError
 
 logger = logging.getLogger("tests.coordination")
@@ -22,7 +22,7 @@ def lines(folder: Path) -> list[str]:
 
 
 def test_every_event_is_a_line_with_its_time_and_level(tmp_path: Path):
-    with logging_to(tmp_path, debug=False):
+    with log_to_folder(tmp_path, debug=False):
         logger.info("gauntlet of %s: passed", "abc")
         logger.error("two\nlines")
         logger.debug("not asked for")
@@ -34,7 +34,7 @@ def test_every_event_is_a_line_with_its_time_and_level(tmp_path: Path):
 
 
 def test_a_traceback_is_one_line_too(tmp_path: Path):
-    with logging_to(tmp_path, debug=False):
+    with log_to_folder(tmp_path, debug=False):
         try:
             int("inside")
         except ValueError:
@@ -45,7 +45,7 @@ def test_a_traceback_is_one_line_too(tmp_path: Path):
 
 
 def test_debug_writes_down_more(tmp_path: Path):
-    with logging_to(tmp_path, debug=True):
+    with log_to_folder(tmp_path, debug=True):
         logger.debug("a detail")
     assert lines(tmp_path)[0].endswith("logger=tests.coordination a detail level=debug")
 
@@ -53,13 +53,13 @@ def test_debug_writes_down_more(tmp_path: Path):
 def test_a_log_that_cannot_be_opened_is_said_with_its_name(tmp_path: Path):
     (tmp_path / "coordination.log").mkdir()
     message = r"coordination.log: cannot be written \(Is a directory\); move it aside"
-    with pytest.raises(StorageError, match=message), logging_to(tmp_path, debug=False):
+    with pytest.raises(StorageError, match=message), log_to_folder(tmp_path, debug=False):
         pass
 
 
 def test_it_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(coordination_log, "BYTES_MAX", 2000)
-    with logging_to(tmp_path, debug=False):
+    with log_to_folder(tmp_path, debug=False):
         for number in range(500):
             logger.info("line %d of many that do not fit into so small a file", number)
     files = list(tmp_path.iterdir())
@@ -69,7 +69,7 @@ def test_it_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
 
 def test_lines_that_find_no_room_are_counted_and_nobody_waits():
     waiting: queue.Queue[logging.LogRecord] = queue.Queue(2)
-    handler = BoundedHandler(waiting)
+    handler = BoundedQueueHandler(waiting)
     for _ in range(5):
         handler.handle(logger.makeRecord("x", logging.INFO, "f", 1, "text", (), None))
     assert handler.lost == 3
@@ -80,7 +80,7 @@ def test_lines_that_find_no_room_are_counted_and_nobody_waits():
 
 
 def test_a_disk_that_refuses_costs_lines_and_nothing_else(tmp_path: Path, capsys: pytest.CaptureFixture[str]):
-    handler = FileHandler(tmp_path / "coordination.log")
+    handler = RotatingLogHandler(tmp_path / "coordination.log")
     assert handler.stream is not None
     handler.stream.close()
     handler.emit(logger.makeRecord("x", logging.INFO, "f", 1, "text", (), None))
@@ -89,9 +89,11 @@ def test_a_disk_that_refuses_costs_lines_and_nothing_else(tmp_path: Path, capsys
 
 
 def test_the_greps_of_the_documents_find_their_lines(tmp_path: Path):
-    with logging_to(tmp_path, debug=False):
-        log(ActivityLine(at=1, event="job_started", game="hex8_2p", job="gauntlet-7", weight="outcome", text="begins"))
-        log(
+    with log_to_folder(tmp_path, debug=False):
+        log_outcome(
+            ActivityLine(at=1, event="job_started", game="hex8_2p", job="gauntlet-7", weight="outcome", text="begins")
+        )
+        log_outcome(
             ActivityLine(at=1, event="job_failed", game="hex8_2p", job="gauntlet-7", weight="trouble", text="no memory")
         )
         try:
@@ -113,7 +115,7 @@ def test_the_greps_of_the_documents_find_their_lines(tmp_path: Path):
 
 def test_fields_stand_behind_the_text_in_quotes_where_they_need_them(tmp_path: Path):
     fields = {"game": "hex8_2p", "why": 'no "room" left', "empty": "", "equal": "a=b", "n": 3, "text": "a\nb"}
-    with logging_to(tmp_path, debug=False):
+    with log_to_folder(tmp_path, debug=False):
         logger.info("text", extra={"fields": fields})
         logger.info("none", extra={"fields": "no mapping"})
     assert [line.split(" ", 2)[2] for line in lines(tmp_path)] == [
@@ -124,7 +126,7 @@ def test_fields_stand_behind_the_text_in_quotes_where_they_need_them(tmp_path: P
 
 @pytest.mark.parametrize("letter", ["\n", "\r", "\x1b", "\x00", "\x85", "\u2028", "\u202e", "\x7f", "\ud800", "\v"])
 def test_whoever_writes_a_text_begins_no_line_and_moves_no_cursor(tmp_path: Path, letter: str):
-    with logging_to(tmp_path, debug=False):
+    with log_to_folder(tmp_path, debug=False):
         logger.info("a%sb", letter, extra={"fields": {"x": f"c{letter}d"}})
     content = (tmp_path / "coordination.log").read_bytes()
     assert content.count(b"\n") == 1
@@ -132,7 +134,7 @@ def test_whoever_writes_a_text_begins_no_line_and_moves_no_cursor(tmp_path: Path
 
 
 def test_a_backslash_that_was_written_is_told_from_one_of_ours(tmp_path: Path):
-    with logging_to(tmp_path, debug=False):
+    with log_to_folder(tmp_path, debug=False):
         logger.info("a\\nb")
         logger.info("a\nb")
     first, second = (line.split(" ", 2)[2] for line in lines(tmp_path))
@@ -140,7 +142,7 @@ def test_a_backslash_that_was_written_is_told_from_one_of_ours(tmp_path: Path):
 
 
 def test_a_long_text_is_cut_and_keeps_its_fields_and_level(tmp_path: Path):
-    with logging_to(tmp_path, debug=False):
+    with log_to_folder(tmp_path, debug=False):
         logger.info("x" * 100_000, extra={"fields": {"game": "hex8_2p"}})
     (line,) = lines(tmp_path)
     assert line.endswith("xxx game=hex8_2p level=info")
@@ -149,7 +151,7 @@ def test_a_long_text_is_cut_and_keeps_its_fields_and_level(tmp_path: Path):
 
 def test_secrets_are_shown_by_no_line(tmp_path: Path):
     secrets = ["correct horse battery", "correct horse", "a.b*c\\d", ""]
-    with logging_to(tmp_path, debug=False, secrets=secrets):
+    with log_to_folder(tmp_path, debug=False, secrets=secrets):
         logger.info("token correct horse battery", extra={"fields": {"t": "a.b*c\\d", "n": 5}})
         logger.info("%s, %r, ?token=correct%%20horse", "correct horse", {"k": "a.b*c\\d"})
         try:
@@ -172,7 +174,7 @@ def test_without_secrets_a_record_is_left_as_it_is():
 
 
 def test_lines_that_could_not_be_written_are_told_by_the_next_one(tmp_path: Path):
-    handler = FileHandler(tmp_path / "coordination.log")
+    handler = RotatingLogHandler(tmp_path / "coordination.log")
     assert handler.stream is not None
     stream, full = handler.stream, [True]
 
@@ -198,7 +200,7 @@ def test_lines_that_could_not_be_written_are_told_by_the_next_one(tmp_path: Path
 
 
 def test_a_renamed_log_is_opened_again(tmp_path):
-    with closing(FileHandler(tmp_path / NAME)) as file:
+    with closing(RotatingLogHandler(tmp_path / NAME)) as file:
         file.emit(logging.makeLogRecord({"msg": "before"}))
         (tmp_path / NAME).rename(tmp_path / "rotated")
         file.emit(logging.makeLogRecord({"msg": "after"}))

@@ -9,7 +9,7 @@ from managers.runtime.state_manager import StateManager
 from p2p.api.request_metrics import RequestMetrics
 from p2p.net.refusal import Refusal
 from p2p.net.refusal_log import RefusalLog
-from p2p.node.http_watch import HttpWatch
+from p2p.node.http_watch import HttpServerMonitor
 from ringrift_core.errors import StorageError
 
 
@@ -21,20 +21,20 @@ def test_refusals_are_stored_once_and_again_after_a_disk_that_failed(tmp_path: P
             refusals.record(Refusal(code, 401, ""), "GET", "/", "10.0.0.1")
 
         async with StateManager(tmp_path / "n", lambda: 1.9e9) as kept:
-            watch, count = HttpWatch(RequestMetrics({}), refusals, kept), kept.count_refusal
+            watch, count = HttpServerMonitor(RequestMetrics({}), refusals, kept), kept.count_refusal
             for code in ("clock_off", "clock_off", "replayed"):
                 refuse(code)
-            await watch.store()
-            await watch.store()
+            await watch.save_refusal_counts()
+            await watch.save_refusal_counts()
 
             async def fail(_code: str, _count: int = 1) -> None:
                 raise StorageError("full")
 
             refuse("clock_off")
             monkeypatch.setattr(kept, "count_refusal", fail)
-            await watch.store()
+            await watch.save_refusal_counts()
             monkeypatch.setattr(kept, "count_refusal", count)
-            await watch.store()
+            await watch.save_refusal_counts()
             return [(it.code, it.count) for it in await kept.refusals()]
 
     assert asyncio.run(run()) == [("clock_off", 3), ("replayed", 1)]

@@ -16,9 +16,9 @@ from managers.events.outcomes import ActivityLine
 from managers.report.status_records import NodeStatus
 from managers.state.commands import Promote
 from managers.state.tally import count_promotions
-from p2p.node.node_server import log
+from p2p.node.node_server import log_outcome
 from p2p.node.running import running_node
-from p2p.node.stop import Stop, notices
+from p2p.node.stop import ShutdownState, preemption_signals
 from tests.commanded import GAME, alone, digest, rollback
 
 
@@ -37,12 +37,12 @@ class FakeDisplay:
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 0), (signal.SIGHUP, 0)])
 def test_the_first_signal_asks_for_the_end_and_the_second_one_hurries(number: signal.Signals, code: int):
     async def run() -> None:
-        stop, screen, hurried = Stop(), FakeDisplay(), []
+        stop, screen, hurried = ShutdownState(), FakeDisplay(), []
         stop.kill_now = lambda: hurried.append(True)
-        stop.signalled(number, screen)
-        assert (stop.requested.is_set(), stop.code, hurried) == (True, code, [])
-        stop.signalled(signal.SIGTERM, screen)
-        assert (stop.code, hurried) == (code, [True])
+        stop.handle_signal(number, screen)
+        assert (stop.requested.is_set(), stop.exit_code, hurried) == (True, code, [])
+        stop.handle_signal(signal.SIGTERM, screen)
+        assert (stop.exit_code, hurried) == (code, [True])
         assert screen.said == [
             "stopping: jobs are returning to the queue; send the signal again to stop immediately",
             "stopping immediately",
@@ -62,17 +62,17 @@ def test_the_first_signal_asks_for_the_end_and_the_second_one_hurries(number: si
 )
 def test_some_signals_announce_that_the_machine_is_taken_away(number: signal.Signals, spot: bool, expected: bool):
     async def run() -> None:
-        stop = Stop()
-        assert not stop.taken_away(spot=True)
-        stop.signalled(number, FakeDisplay())
-        assert stop.taken_away(spot=spot) is expected
+        stop = ShutdownState()
+        assert not stop.is_preempted(spot=True)
+        stop.handle_signal(number, FakeDisplay())
+        assert stop.is_preempted(spot=spot) is expected
         assert not stop.at_once.is_set()
-        stop.signalled(signal.SIGTERM, FakeDisplay())
+        stop.handle_signal(signal.SIGTERM, FakeDisplay())
         assert stop.at_once.is_set()
 
     asyncio.run(run())
-    assert notices({"SLURM_JOB_ID": "17"}) == (signal.SIGUSR1,)
-    assert notices({"RUNPOD_POD_ID": "x"}) == ()
+    assert preemption_signals({"SLURM_JOB_ID": "17"}) == (signal.SIGUSR1,)
+    assert preemption_signals({"RUNPOD_POD_ID": "x"}) == ()
 
 
 def test_champions_are_counted_however_they_became_it_and_also_when_they_were_taken_back():
@@ -88,8 +88,8 @@ def test_champions_are_counted_however_they_became_it_and_also_when_they_were_ta
 
 def test_the_log_names_the_event_its_subject_and_troubles_as_errors(caplog: pytest.LogCaptureFixture):
     caplog.set_level("INFO")
-    log(ActivityLine(at=1, event="job_failed", game=GAME, job="gauntlet-1", weight="trouble", text="boom"))
-    log(ActivityLine(at=1, event="halted", weight="outcome", text="by admin"))
+    log_outcome(ActivityLine(at=1, event="job_failed", game=GAME, job="gauntlet-1", weight="trouble", text="boom"))
+    log_outcome(ActivityLine(at=1, event="halted", weight="outcome", text="by admin"))
     assert [(it.levelname, it.getMessage()) for it in caplog.records] == [
         ("ERROR", f"job_failed game={GAME} job=gauntlet-1: boom"),
         ("INFO", "halted: by admin"),
@@ -129,7 +129,7 @@ def test_a_status_is_new_for_whoever_asks_though_nobody_has_asked_for_a_while(tm
 
 HANG_UP = """
 import asyncio, os, signal, subprocess, sys, types
-from p2p.node.stop import Stop, signals
+from p2p.node.stop import ShutdownState, handle_stop_signals
 async def main():
     with signals(stop := Stop(), types.SimpleNamespace(show_message=print)):
         stop.reload = (reloaded := asyncio.Event()).set

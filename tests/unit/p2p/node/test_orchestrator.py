@@ -17,9 +17,9 @@ from p2p.consensus.following import NonVoterConsensus, NonVoterTiming
 from p2p.membership.bootstrap import BootstrapResult, BootstrapRole, NodeContact
 from p2p.net.node_key import NodeKey
 from p2p.node import cluster_link
-from p2p.node.data_folder import ConsensusMode, NodeBasics
-from p2p.node.joining import linked
-from p2p.node.orchestrator import expected, whole_node
+from p2p.node.data_folder import ConsensusMode, NodeContext
+from p2p.node.joining import connect_to_cluster
+from p2p.node.orchestrator import open_node, unwrap_ringrift_error
 from ringrift_core.errors import RulesError, StorageError
 
 
@@ -27,7 +27,7 @@ def test_a_refusal_in_the_block_comes_out_as_it_is(tmp_path: Path):
     settings = Settings(node=NodeSettings(data_dir=tmp_path, node_id="node", cores=1))
 
     async def ask() -> None:
-        async with whole_node(settings, duty=REQUESTED_PROMOTIONS):
+        async with open_node(settings, duty=REQUESTED_PROMOTIONS):
             raise RulesError("unknown version 7 of hex8_2p")
 
     with pytest.raises(RulesError, match="unknown version 7"):
@@ -36,12 +36,12 @@ def test_a_refusal_in_the_block_comes_out_as_it_is(tmp_path: Path):
 
 def test_an_error_of_ours_is_found_in_what_a_group_of_tasks_raises():
     error = ServiceFailedError("JOB_MANAGER failed too often and was stopped")
-    assert expected(BaseExceptionGroup("outer", [BaseExceptionGroup("inner", [error])])) is error
-    assert expected(BaseExceptionGroup("outer", [StorageError("full")])).__class__ is StorageError
+    assert unwrap_ringrift_error(BaseExceptionGroup("outer", [BaseExceptionGroup("inner", [error])])) is error
+    assert unwrap_ringrift_error(BaseExceptionGroup("outer", [StorageError("full")])).__class__ is StorageError
 
 
 def test_a_fault_beside_it_is_not_hidden():
-    assert expected(BaseExceptionGroup("outer", [StorageError("full"), ZeroDivisionError()])) is None
+    assert unwrap_ringrift_error(BaseExceptionGroup("outer", [StorageError("full"), ZeroDivisionError()])) is None
 
 
 def test_a_follower_that_finds_no_voter_goes_back_to_where_nodes_wait_and_says_why(
@@ -58,8 +58,8 @@ def test_a_follower_that_finds_no_voter_goes_back_to_where_nodes_wait_and_says_w
 
     async def begin() -> None:
         async with StateManager(NodeFolder(tmp_path).node_state, time.monotonic) as kept:
-            basics = NodeBasics(settings, NodeFolder(tmp_path), kept, NodeKey(bytes(32)))
-            async with linked(basics, ConsensusMode.FOLLOWER, "", arrive):
+            basics = NodeContext(settings, NodeFolder(tmp_path), kept, NodeKey(bytes(32)))
+            async with connect_to_cluster(basics, ConsensusMode.FOLLOWER, "", arrive):
                 raise AssertionError("there is no voter")
 
     NodeFolder(tmp_path).node_state.parent.mkdir()

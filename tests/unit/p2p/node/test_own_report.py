@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 from p2p.gossip.member import MemberHealth, NodeMetadata
 from p2p.membership.heartbeat import HeartbeatTimes
-from p2p.node.own_report import OwnReport
+from p2p.node.own_report import SelfReporter
 from tests.commanded import Commanded
 from tests.unit.managers.test_pipeline import FULL, pipeline_of
 
@@ -16,12 +16,12 @@ ROOT = "ab" * 32
 def test_files_and_health_travel_by_gossip_and_the_machine_by_heartbeat(tmp_path: Path):
     pipeline = pipeline_of(Commanded("a"), tmp_path)
     pipeline.node.machine.resources = FULL
-    own = OwnReport(pipeline, SimpleNamespace(manifest_root=ROOT), lambda: 100.0)
+    own = SelfReporter(pipeline, SimpleNamespace(manifest_root=ROOT), lambda: 100.0)
 
     async def describe() -> NodeMetadata:
-        return own.description()  # the supervisor reads the loop's clock
+        return own.build_gossip_record()  # the supervisor reads the loop's clock
 
-    about, report = asyncio.run(describe()), own.heartbeat(HeartbeatTimes(0.5, -1.0))
+    about, report = asyncio.run(describe()), own.build_heartbeat(HeartbeatTimes(0.5, -1.0))
     assert about.manifest.hex() == ROOT
     assert about.health is not MemberHealth.OK
     assert report == pipeline.node.report.model_copy(update={"round_trip_s": 0.5, "clock_ahead_s": -1.0})

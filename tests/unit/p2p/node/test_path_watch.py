@@ -1,4 +1,4 @@
-"""When PathWatch probes which address; tests/e2e/test_lossy_path.py has a real path."""
+"""When PathMtuMonitor probes which address; tests/e2e/test_lossy_path.py has a real path."""
 
 import asyncio
 
@@ -6,7 +6,7 @@ import pytest
 
 from p2p.net.path_probe import MtuBlackHole
 from p2p.node import path_watch
-from p2p.node.path_watch import FIRST_MAX, ROUTINE_ROUNDS, PathWatch
+from p2p.node.path_watch import FIRST_MAX, ROUTINE_ROUNDS, PathMtuMonitor
 
 MEMBERS = {"b:1": "b", "c:1": "c"}
 
@@ -28,7 +28,7 @@ class Paths:
     def rounds(self, count):
         self.probed = []
         for _ in range(count):
-            asyncio.run(self.watch.probe_some())
+            asyncio.run(self.watch.probe_due_addresses())
         return sorted(self.probed)
 
 
@@ -45,8 +45,8 @@ class Probe:
 
 @pytest.fixture
 def paths(monkeypatch):
-    made = Paths(PathWatch((), None))
-    made.watch.members, made.watch.failed = MEMBERS.copy, made.take_failed
+    made = Paths(PathMtuMonitor((), None))
+    made.watch.members_by_address, made.watch.pop_failed_nodes = MEMBERS.copy, made.take_failed
     monkeypatch.setattr(path_watch, "PathMtuProbe", made)
     assert made.rounds(FIRST_MAX) == [*MEMBERS]
     return made
@@ -72,10 +72,10 @@ def test_a_repaired_path_is_no_longer_reported_after_a_minute(paths):
 
 def test_many_failed_calls_cause_few_probes(paths):
     many = {f"n{it}:1": f"n{it}" for it in range(100)}
-    paths.watch.members, paths.failed = many.copy, {*many.values()}
+    paths.watch.members_by_address, paths.failed = many.copy, {*many.values()}
     assert len(paths.rounds(1)) == FIRST_MAX
 
 
 def test_a_node_that_keeps_failing_does_not_keep_the_other_paths_from_being_probed(paths):
-    paths.watch.failed = lambda: {"c"}
+    paths.watch.pop_failed_nodes = lambda: {"c"}
     assert "b:1" in paths.rounds(ROUTINE_ROUNDS)

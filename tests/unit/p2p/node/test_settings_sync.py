@@ -12,7 +12,7 @@ from managers.local_node import LocalObservations
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import ChangeSettings, FinalizeUpgrade, FoundCluster, Join, Leave, SetVoters, TakeRole
 from p2p.backup.restore import build_new_cluster_state
-from p2p.node.settings_conflicts import SettingsConflicts
+from p2p.node.settings_conflicts import SettingsConflictMonitor
 from p2p.node.settings_sync import SettingsSync
 from ringrift_core.errors import StorageError
 from tests.commanded import Commanded
@@ -199,7 +199,10 @@ def test_before_finalization_explicit_values_and_the_defaults_of_voters_conflict
         local, sync = cluster.create(
             name, explicit_values(own.settings), settings=own.settings, status=LocalObservations()
         )
-        checks[name] = local, SettingsConflicts(local, sync, SimpleNamespace(request=ask), lambda: cluster.later(1000))
+        checks[name] = (
+            local,
+            SettingsConflictMonitor(local, sync, SimpleNamespace(request=ask), lambda: cluster.later(1000)),
+        )
     cluster.do(TakeRole(role="LEADER", node="a", session=1, lease_s=60))
     cluster.do(SetVoters(voters=("a", "voter")))
     for _, check in [*checks.values()] * 2:
@@ -218,7 +221,7 @@ def test_a_comparison_that_keeps_failing_is_logged_once(tmp_path, caplog):
     cluster = Nodes(tmp_path, schema=1)
     cluster.create("b", {})
     local, sync = cluster.create("a", {}, settings=load_settings(environment={}).settings, status=LocalObservations())
-    check = SettingsConflicts(local, sync, SimpleNamespace(request=ask), iter(range(0, 10**6, 1000)).__next__)
+    check = SettingsConflictMonitor(local, sync, SimpleNamespace(request=ask), iter(range(0, 10**6, 1000)).__next__)
     caplog.set_level("WARNING", "p2p.node.settings_conflicts")
     warnings = []
     for _ in range(6):

@@ -10,7 +10,7 @@ import pytest
 from config.schema import Settings
 from managers.report.status import StatusInputs, build_node_status
 from p2p.node.screen import NullDisplay
-from p2p.node.systemd import reporting
+from p2p.node.systemd import report_to_systemd
 from tests.commanded import GAME, alone
 from tests.virtual_time import run_virtual
 
@@ -30,7 +30,7 @@ def heard(waiting: socket.socket) -> str:
 def test_systemd_hears_that_the_node_is_ready_works_and_stops(waiting: socket.socket):
     async def run() -> None:
         environment = {"NOTIFY_SOCKET": waiting.getsockname(), "WATCHDOG_USEC": "300000"}
-        async with reporting(environment, NullDisplay()) as screen:
+        async with report_to_systemd(environment, NullDisplay()) as screen:
             assert heard(waiting) == "READY=1"
             screen.show_message("waits for\nits cluster")
             assert heard(waiting) == "STATUS=waits for its cluster"
@@ -47,9 +47,9 @@ def test_messages_reach_the_screen_without_systemd():
     async def run() -> None:
         screen, messages = NullDisplay(), []
         screen.show_message = messages.append
-        async with reporting({"WATCHDOG_USEC": "300000"}, screen) as same:
+        async with report_to_systemd({"WATCHDOG_USEC": "300000"}, screen) as same:
             assert same is screen
-        async with reporting({"NOTIFY_SOCKET": "/nonexistent/notify"}, screen) as other:
+        async with report_to_systemd({"NOTIFY_SOCKET": "/nonexistent/notify"}, screen) as other:
             other.show_message("still running")
         assert messages == ["still running"]
 

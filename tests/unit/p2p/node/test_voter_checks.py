@@ -13,7 +13,7 @@ from p2p.consensus.effects import DivergenceKind
 from p2p.consensus.outdated import REASONS, DivergedNodes
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.net.node_calls import CallRefusedError, CallTimeoutError
-from p2p.node.voter_checks import SET_CLOCK, VoterChecks, is_outvoted
+from p2p.node.voter_checks import SET_CLOCK, VoterHealthMonitor, is_own_clock_wrong
 from tests.unit.p2p.node.test_voter_sync import state_of
 
 LEASE_S = 30.0
@@ -39,7 +39,7 @@ class Node:
         self.settings = SimpleNamespace(jobs=SimpleNamespace(lease_seconds=LEASE_S))
         self.events = SimpleNamespace(publish_state_replaced=lambda node, why: self.published.append((node, why)))
         given: Any = (self, self, consensus, self.heartbeat)
-        self.checks = VoterChecks(*given, lambda: self.now)
+        self.checks = VoterHealthMonitor(*given, lambda: self.now)
 
     async def request(self, node: str, *_: object, **__: object) -> bytes:
         raise self.responses.get(node, CallTimeoutError(node, "no complete response within 3 s"))
@@ -59,7 +59,7 @@ class Node:
         return self.engine.may_lead
 
     def looked(self) -> Mapping[str, str]:
-        asyncio.run(self.checks.check())
+        asyncio.run(self.checks.update_node_problems())
         return self.others.problems
 
 
@@ -115,7 +115,7 @@ def test_a_leader_hands_over_when_most_members_do_not_call_it_though_gossip_hear
     ],
 )  # fmt: skip
 def test_a_clock_is_wrong_when_most_others_agree_on_another_time(ahead_s: list[float], outvoted: bool):
-    assert is_outvoted(ahead_s) == outvoted
+    assert is_own_clock_wrong(ahead_s) == outvoted
 
 
 def test_a_leader_with_another_time_than_most_hands_over_and_says_so():
@@ -155,7 +155,7 @@ def test_a_voter_that_came_back_with_an_old_copy_is_named_by_the_leader_and_by_i
         for leads, named in ((True, {"a", "b"}), (False, {"a"})):
             node.leads = leads
             node.checks.update_may_lead()
-            await node.checks.check()
+            await node.checks.update_node_problems()
             assert node.others.problems.keys() == named
 
     node = Node("")

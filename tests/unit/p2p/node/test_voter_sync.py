@@ -19,7 +19,7 @@ from p2p.consensus.pipe import RaftPeer
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.membership.resting import NON_VOTER_FACT
 from p2p.net.node_key import NodeKey
-from p2p.node.voter_sync import VoterSync, peers_of, remove_group, remove_local_log
+from p2p.node.voter_sync import VoterReconciler, build_raft_peers, delete_raft_log, delete_single_node_log
 from ringrift_core.errors import RulesError
 from tests.commanded import Commanded
 
@@ -129,7 +129,7 @@ def looked(
     link.basics = SimpleNamespace(store=SimpleNamespace(save_state=follows))
     status = SimpleNamespace(better_leader=better)
     local: Any = SimpleNamespace(name=node, folder=NodeFolder(folder), is_leader=leads, status=status)
-    voting = VoterSync(local, link, Removed(removed, "they have gone on"))  # type: ignore[arg-type]
+    voting = VoterReconciler(local, link, Removed(removed, "they have gone on"))  # type: ignore[arg-type]
     asyncio.run(voting.reconcile())
     return seat.changes + kept
 
@@ -226,7 +226,7 @@ def test_who_has_no_key_is_no_peer_and_who_has_no_address_can_only_dial():
     cluster.do(Join(node="a", session=1, cores=1, public_key=KEYS["a"].text))
     cluster.do(Join(node="b", session=1, cores=1, raft_address="h:1"))
     cluster.do(Join(node="c", session=1, cores=1, public_key=KEYS["c"].text, raft_address="[::1]:5"))
-    found = peers_of(cluster.state, {"a", "b", "c", "x"}, {})
+    found = build_raft_peers(cluster.state, {"a", "b", "c", "x"}, {})
     assert [(peer.node, peer.addresses) for peer in found] == [("a", ()), ("c", ("[::1]:5",))]
 
 
@@ -243,7 +243,7 @@ def test_a_voter_is_dialled_where_it_was_found_and_one_of_the_released_version_a
                 raft_address=raft,
             )
         )
-    found = peers_of(cluster.state, {"b", "c"}, {"b": "10.0.0.9:9000", "c": "[::9]:9010"})
+    found = build_raft_peers(cluster.state, {"b", "c"}, {"b": "10.0.0.9:9000", "c": "[::9]:9010"})
     assert [peer.addresses for peer in found] == [
         ("10.0.0.9:9000", "b:8770"),
         ("[::9]:9011", "[::9]:9010", "c:8771", "c:8770"),
@@ -251,5 +251,5 @@ def test_a_voter_is_dialled_where_it_was_found_and_one_of_the_released_version_a
 
 
 def test_what_is_removed_may_be_gone_already(tmp_path: Path):
-    remove_group(NodeFolder(tmp_path))
-    remove_local_log(NodeFolder(tmp_path))
+    delete_raft_log(NodeFolder(tmp_path))
+    delete_single_node_log(NodeFolder(tmp_path))

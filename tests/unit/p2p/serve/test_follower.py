@@ -19,7 +19,7 @@ from managers.runtime.duty import DutyRegistry
 from managers.runtime.node_folder import NodeFolder
 from p2p.api import node_champions
 from p2p.net.credentials import Credentials, SecretToken
-from p2p.node.settings_sync import StartedSettings
+from p2p.node.settings_sync import LastStartSettings
 from p2p.serve import champion_folder, sources
 from p2p.serve.champion_folder import ChampionFolder
 from p2p.serve.follower import DEADLINE_S, ChampionUpdater
@@ -239,7 +239,7 @@ def write_data_folder(root: Path, cluster: str, **nets: bytes) -> None:
     folder = NodeFolder(root)
     for path in (folder.models, folder.started_settings.parent):
         path.mkdir(parents=True, exist_ok=True)
-    folder.started_settings.write_text(StartedSettings(cluster_id=cluster, values={}).model_dump_json())
+    folder.started_settings.write_text(LastStartSettings(cluster_id=cluster, values={}).model_dump_json())
     for game, net in nets.items():
         (folder.models / f"canonical_{game}.pth").write_bytes(net)
 
