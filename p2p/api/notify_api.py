@@ -21,7 +21,7 @@ def notify_handlers(notifier: Notifier) -> Handlers:
         return json_response(await notifier.send_test())
 
     async def exchange_logs(request: web.Request) -> web.Response:
-        notifier.merge(await parse_request_body(request, NotificationLogs))
-        return json_response(notifier.logs)
+        notifier.merge_sent_logs(await parse_request_body(request, NotificationLogs))
+        return json_response(notifier.sent_logs)
 
     return {"POST /admin/notify/test": send_test, "POST /cluster/notifications": exchange_logs}

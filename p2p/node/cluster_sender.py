@@ -22,7 +22,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER
 from p2p.consensus.following import NodeRequester
 from p2p.net.node_calls import CallError, CallRefusedError
-from p2p.notify.notifier import Notifier, Sender
+from p2p.notify.notifier import NotificationSender, Notifier
 from p2p.notify.records import LOGS_BYTES_MAX, NotificationLogs
 
 ROUTE = "/cluster/notifications"
@@ -32,7 +32,7 @@ CALL_TIMEOUT_S = 3.0
 logger = logging.getLogger(__name__)
 
 
-class ClusterNotificationSender(Sender):
+class ClusterNotificationSender(NotificationSender):
     """A node as one of the possible senders of its cluster."""
 
     def __init__(
@@ -75,14 +75,14 @@ class ClusterNotificationSender(Sender):
         """Exchange logs with the other senders; returns the receivers of those with a higher rank."""
         senders = rank_senders(self._node.state)
         if self.name not in senders:
-            return notifier.logs.logs.keys()
+            return notifier.sent_logs.logs.keys()
         receivers = await asyncio.gather(
             *(self._exchange_sent_logs(peer, notifier) for peer in senders if peer != self.name)
         )
         return {digest for digests in receivers[: senders.index(self.name)] for digest in digests}
 
     async def _exchange_sent_logs(self, peer: str, notifier: Notifier) -> Collection[str]:
-        own = notifier.logs
+        own = notifier.sent_logs
         body = own.model_dump_json(exclude_defaults=True).encode()
         try:
             content = await self._calls.request(
@@ -96,7 +96,7 @@ class ClusterNotificationSender(Sender):
             if is_old and peer == rank_senders(self._node.state)[0]:
                 self._announced_until = self._node.clock()
             return own.logs.keys() if is_old else ()
-        notifier.merge(response)
+        notifier.merge_sent_logs(response)
         return response.logs.keys()
 
 

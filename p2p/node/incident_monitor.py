@@ -77,7 +77,7 @@ class IncidentMonitor:
         except ValidationError as error:
             logger.warning("the notification log is unreadable, so notifications may be repeated: %s", error)
         self._leader = self._saved.leader
-        self.notifier.merge(self._saved.notified)
+        self.notifier.merge_sent_logs(self._saved.notified)
         if self._saved.is_running:
             samples = await self._store.samples()
             down_s = max(0.0, self._local.clock() - samples[-1].at) if samples else None
@@ -159,7 +159,7 @@ class IncidentMonitor:
             self._history.record(ConditionCleared, {**payload, "outcome": change})
 
     async def _save(self, *, is_running: bool = True) -> None:
-        state = _SavedState(is_running=is_running, leader=self._leader, notified=self.notifier.logs)
+        state = _SavedState(is_running=is_running, leader=self._leader, notified=self.notifier.sent_logs)
         try:
             await self._history.save()
             if state != self._saved or not is_running:  # a cancelled write may still have reached the disk

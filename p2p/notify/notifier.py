@@ -34,7 +34,7 @@ PASS_TIMEOUT_S = 300.0  # for one message per game, and two about incidents
 logger = logging.getLogger(__name__)
 
 
-class Sender:
+class NotificationSender:
     """A process that notifies on its own, such as `serve`. A node overrides the methods to involve its cluster."""
 
     def __init__(self, name: str, link: Callable[[], str]) -> None:
@@ -63,7 +63,7 @@ class Sender:
 
 
 @dataclass(slots=True)
-class _Receiver:
+class _ReceiverState:
     webhook: Webhook
     log: NotificationLog = field(default_factory=dict)
     not_before: float = 0.0  # by the event loop's clock
@@ -80,10 +80,10 @@ class Notifier:
     """The notifications of one process."""
 
     def __init__(
-        self, urls: Mapping[str, str], sender: Sender, tracker: IncidentTracker, clock: Callable[[], float]
+        self, urls: Mapping[str, str], sender: NotificationSender, tracker: IncidentTracker, clock: Callable[[], float]
     ) -> None:
         """`urls` are by the name of their setting; `clock` returns unix seconds."""
-        self._receivers = [_Receiver(Webhook(name, url)) for name, url in urls.items()]
+        self._receivers = [_ReceiverState(Webhook(name, url)) for name, url in urls.items()]
         self._sender, self._tracker, self._clock = sender, tracker, clock
 
     @property
@@ -92,11 +92,11 @@ class Notifier:
         return Service(name="NOTIFY", run=self.run, progress_s=PASS_TIMEOUT_S)
 
     @property
-    def logs(self) -> NotificationLogs:
+    def sent_logs(self) -> NotificationLogs:
         """What each receiver has been sent, as far as this process knows."""
         return NotificationLogs(logs={receiver.webhook.digest: receiver.log for receiver in self._receivers})
 
-    def merge(self, other: NotificationLogs) -> None:
+    def merge_sent_logs(self, other: NotificationLogs) -> None:
         """Learn what another node, or an earlier run, has sent."""
         for receiver in self._receivers:
             receiver.log = merge_logs(receiver.log, other.logs.get(receiver.webhook.digest, {}))
@@ -124,20 +124,22 @@ class Notifier:
         """Run until cancelled; a slow receiver does not delay the others."""
         async with asyncio.TaskGroup() as tasks:
             for receiver in self._receivers:
-                tasks.create_task(every(POLL_S, partial(self._poll, receiver), timeout_s=PASS_TIMEOUT_S, beat=beat))
+                tasks.create_task(
+                    every(POLL_S, partial(self._deliver_due, receiver), timeout_s=PASS_TIMEOUT_S, beat=beat)
+                )
 
-    async def _poll(self, receiver: _Receiver) -> None:
+    async def _deliver_due(self, receiver: _ReceiverState) -> None:
         time = asyncio.get_running_loop().time
         if time() < receiver.not_before:
             return
-        if not self._plan(receiver):
+        if not self._due_notifications(receiver):
             receiver.reset()
             return
         if receiver.webhook.digest in await self._sender.sync_sent_logs(self):
             receiver.reset()
             receiver.not_before = time() + GROUP_WAIT_S
             return
-        for notification in self._plan(receiver):
+        for notification in self._due_notifications(receiver):
             if not receiver.has_waited and (notification.kind == "trouble" or not self._sender.is_primary()):
                 receiver.has_waited, receiver.not_before = True, time() + GROUP_WAIT_S
                 return
@@ -147,7 +149,7 @@ class Notifier:
             await self._sender.sync_sent_logs(self)
         receiver.reset()
 
-    def _plan(self, receiver: _Receiver) -> list[Notification]:
+    def _due_notifications(self, receiver: _ReceiverState) -> list[Notification]:
         def delay_s(condition: Condition) -> float | None:
             is_own = condition.type is ConditionType.NOTIFICATION_FAILING and condition.subject == receiver.webhook.name
             return None if is_own else self._sender.delay_s(condition)
@@ -159,7 +161,7 @@ class Notifier:
             return [Notification("trouble", f"Delayed, and possibly out of date: {receiver.undelivered}", {})]
         return due
 
-    async def _deliver(self, receiver: _Receiver, notification: Notification) -> bool:
+    async def _deliver(self, receiver: _ReceiverState, notification: Notification) -> bool:
         delivery = await self._post(receiver, notification.kind, notification.text)
         if delivery.delivered:
             receiver.log = merge_logs(receiver.log, notification.entries)
@@ -171,14 +173,14 @@ class Notifier:
         receiver.failures, receiver.error = receiver.failures + 1, delivery.detail
         return False
 
-    async def _post(self, receiver: _Receiver, kind: NotificationKind, text: str) -> Delivery:
+    async def _post(self, receiver: _ReceiverState, kind: NotificationKind, text: str) -> Delivery:
         sender = self._sender
         origin = {"cluster": sender.cluster_id(), "node": sender.name, "link": sender.link()}
         return await receiver.webhook.post({"at": self._clock(), "kind": kind, "text": text, **origin})
 
 
-def standalone_service(
-    urls: Mapping[str, str], sender: Sender, registry: ConditionRegistry, clock: Callable[[], float]
+def build_notify_service(
+    urls: Mapping[str, str], sender: NotificationSender, registry: ConditionRegistry, clock: Callable[[], float]
 ) -> Service:
     """A service that notifies about the conditions of a process that is not a node; the caller refreshes `registry`."""
     tracker = IncidentTracker()

@@ -42,7 +42,7 @@ from p2p.net.refusal_log import RefusalLog
 from p2p.net.tls import is_loopback_host
 from p2p.node.stop import handle_sighup
 from p2p.node.systemd import SystemdNotifier
-from p2p.notify.notifier import Sender, standalone_service
+from p2p.notify.notifier import NotificationSender, build_notify_service
 from p2p.serve.access import ServeAccess
 from p2p.serve.champion_folder import ChampionFolder
 from p2p.serve.door import ServeRequestGuard
@@ -285,8 +285,8 @@ def _build_notifiers(
     except ValidationError:  # its text would show the secret
         raise ConfigError(f"{NOTIFY_VARIABLE} is invalid; use http:// or https:// URLs, separated by commas") from None
     receivers = {f"{NOTIFY_VARIABLE}[{index}]": url for index, url in enumerate(urls)}
-    sender = Sender(f"serve@{socket.gethostname()[:50]}:{options.port}", lambda: "")
-    return [standalone_service(receivers, sender, conditions, clock)]
+    sender = NotificationSender(f"serve@{socket.gethostname()[:50]}:{options.port}", lambda: "")
+    return [build_notify_service(receivers, sender, conditions, clock)]
 
 
 def _log_transition(transition: ConditionChange) -> None:

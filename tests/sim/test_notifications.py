@@ -16,7 +16,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER, Member, NodeOrigin, RoleLease
 from p2p.net.node_calls import CallRefusedError, UnreachableError
 from p2p.node.cluster_sender import ClusterNotificationSender
-from p2p.notify.notifier import Notifier, Sender, standalone_service
+from p2p.notify.notifier import NotificationSender, Notifier, build_notify_service
 from p2p.notify.records import Delivery, NotificationLogs
 from p2p.notify.webhook import Webhook
 from tests.prepared_status import NOW, board, champion
@@ -99,7 +99,7 @@ class World:
     def start(self, name, urls=URLS):
         previous, node = self.nodes.get(name), SimNode(self, name, urls)
         if previous is not None:
-            node.notifier.merge(previous.notifier.logs)
+            node.notifier.merge_sent_logs(previous.notifier.sent_logs)
         self.nodes[name] = node
         self.down.discard(name)
         self.stopped.discard(name)
@@ -117,8 +117,8 @@ class World:
             raise CallRefusedError(peer, 404, "not_found", "no such path", {})
         if peer in self.down or peer not in self.nodes:
             raise UnreachableError(peer, "no connection")
-        self.nodes[peer].notifier.merge(NotificationLogs.model_validate_json(body))
-        return self.nodes[peer].notifier.logs.model_dump_json().encode()
+        self.nodes[peer].notifier.merge_sent_logs(NotificationLogs.model_validate_json(body))
+        return self.nodes[peer].notifier.sent_logs.model_dump_json().encode()
 
     async def collect(self, seconds=400):
         """The texts that have arrived since the previous call, after this much more time."""
@@ -358,7 +358,7 @@ async def test_a_new_champion_is_sent_once_in_the_released_payload(world, leader
 async def test_a_process_without_a_cluster_notifies_on_its_own(world):
     registry, conditions = ConditionRegistry(clock), [BACKUP]
     registry.add_source(lambda: conditions)
-    services = (registry.service, standalone_service(URLS, Sender("serve", str), registry, clock))
+    services = (registry.service, build_notify_service(URLS, NotificationSender("serve", str), registry, clock))
     world.tasks = [asyncio.create_task(service.run(lambda: None)) for service in services]
     assert await world.collect() == ["The backup is overdue. Check the disk."]
     conditions.clear()
