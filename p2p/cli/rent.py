@@ -142,10 +142,12 @@ def show_forecast(loaded: "LoadedSettings", costs: "CostReport", *, as_json: boo
     from config.environment import process_environment
     from p2p.cli.rent_view import format_forecast
     from p2p.rental.forecast import fetch_forecast
-    from p2p.rental.keys import keys_of
+    from p2p.rental.keys import read_api_keys
 
     settings = loaded.settings
-    forecast = asyncio.run(fetch_forecast(settings.rental, len(settings.games), keys_of(process_environment()), costs))
+    forecast = asyncio.run(
+        fetch_forecast(settings.rental, len(settings.games), read_api_keys(process_environment()), costs)
+    )
     typer.echo(forecast.model_dump_json() if as_json else "\n".join(format_forecast(forecast)), err=to_stderr)
 
 
@@ -165,9 +167,9 @@ def run_renting_node(loaded: "LoadedSettings", *, as_json: bool) -> int:
     from p2p.cli.loop import run_in_foreground
     from p2p.node.running import NodeRunOptions
     from p2p.rental.sleep_inhibitor import inhibit_sleep, inhibitor_command
-    from p2p.rental.without_node import give_plan
+    from p2p.rental.without_node import store_plan
 
-    asyncio.run(give_plan(open_ledger_file(loaded), loaded.settings.rental.plan))
+    asyncio.run(store_plan(open_ledger_file(loaded), loaded.settings.rental.plan))
     token = loaded.settings.node.admin_token_file
     if token is not None and not token.exists():
         create_admin_token(token)
@@ -212,14 +214,16 @@ def destroy_all_without_node(loaded: "LoadedSettings") -> int:
     import asyncio
 
     from config.environment import process_environment
-    from p2p.rental.keys import keys_of
-    from p2p.rental.without_node import end_all
+    from p2p.rental.keys import read_api_keys
+    from p2p.rental.without_node import destroy_all_machines
 
     settings = loaded.settings
 
     def show(ledger: "Ledger") -> None:
         typer.echo(f"{len(ledger.rentals)} machines are not yet confirmed destroyed", err=True)
 
-    asyncio.run(end_all(open_ledger_file(loaded), settings.rental, keys_of(process_environment()), show))
+    asyncio.run(
+        destroy_all_machines(open_ledger_file(loaded), settings.rental, read_api_keys(process_environment()), show)
+    )
     typer.echo("no rented machines are left")
     return 0

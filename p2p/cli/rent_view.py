@@ -12,7 +12,7 @@ from managers.state.line import one_line
 from p2p.cli.table import TerminalTable
 
 if TYPE_CHECKING:
-    from p2p.rental.forecast import Forecast
+    from p2p.rental.forecast import CostForecast
 
 
 def render_costs(costs: CostReport) -> RenderableType:
@@ -58,7 +58,7 @@ def format_cost_summary(costs: CostReport) -> list[str]:
     return [one_line(it) for it in lines]
 
 
-def format_forecast(forecast: "Forecast") -> list[str]:
+def format_forecast(forecast: "CostForecast") -> list[str]:
     """The expected machines, cost, duration and load."""
     owner, notes = forecast.owner, [f"note:      {one_line(note)}" for note in forecast.notes]
     if not forecast.machines:

@@ -80,9 +80,9 @@ from p2p.node.settings_conflicts import SettingsConflictMonitor
 from p2p.node.settings_sync import SettingsSync
 from p2p.node.voter_checks import VoterHealthMonitor
 from p2p.node.voter_sync import VoterReconciler
-from p2p.rental.keys import keys_of
-from p2p.rental.lost_cluster import lost_cluster_services
-from p2p.rental.renting import Renting
+from p2p.rental.keys import read_api_keys
+from p2p.rental.lost_cluster import orphan_watchdog_services
+from p2p.rental.renting import RentalService
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import prepare_folder
 
@@ -244,8 +244,8 @@ class Node:
         self._settings_conflicts = SettingsConflictMonitor(local, self.settings_sync, link.file_calls, time.monotonic)
 
         # rented machines and backups
-        keys = keys_of(process_environment()) if duty == EVERYTHING else {}
-        self.renting = Renting(local, self.member_admin, keys, calls, exchange.withdrawn)
+        keys = read_api_keys(process_environment()) if duty == EVERYTHING else {}
+        self.renting = RentalService(local, self.member_admin, keys, calls, exchange.withdrawn)
         role, hours = local.role(EXTERNAL_SYNC_LEADER), settings.exchange.backup_hours
         targets = () if settings.exchange.backup_folder is None else (settings.exchange.backup_folder.absolute(),)
         self._backups = tuple(
@@ -289,7 +289,7 @@ class Node:
             self._settings_conflicts.service,
             *self.exchange.services,
             *self.renting.services,
-            *lost_cluster_services(process_environment(), self.local, self.lifecycle.hand_over_work),
+            *orphan_watchdog_services(process_environment(), self.local, self.lifecycle.hand_over_work),
             *(it.service for it in self._backups),
         )
 

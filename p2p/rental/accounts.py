@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from managers.rental.provider import Provider
 from p2p.net.credentials import SecretToken
 from p2p.rental import runpod, vast
-from p2p.rental.provider_calls import ProviderCalls
+from p2p.rental.provider_calls import ProviderClient
 
 URLS: Mapping[str, str] = {vast.NAME: vast.URL, runpod.NAME: runpod.URL}
 
@@ -20,5 +20,5 @@ async def open_account(
     `clock`: unix seconds. `url`: another address of its API, for tests.
     """
     spacing_s = runpod.PAUSE_S if provider == runpod.NAME else 0.0  # Vast.ai limits each endpoint instead
-    async with ProviderCalls(provider, url or URLS[provider], key, spacing_s=spacing_s) as calls:
-        yield vast.Vast(calls) if provider == vast.NAME else runpod.Runpod(calls, clock)
+    async with ProviderClient(provider, url or URLS[provider], key, spacing_s=spacing_s) as calls:
+        yield vast.VastProvider(calls) if provider == vast.NAME else runpod.RunpodProvider(calls, clock)

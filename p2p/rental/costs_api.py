@@ -17,25 +17,25 @@ from managers.rental.costs import BudgetRequest, CostReport
 from p2p.api.elsewhere import PeerQueries
 from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response
-from p2p.rental.renting import Renting
-from p2p.rental.traffic_poller import read_own_counters
+from p2p.rental.renting import RentalService
+from p2p.rental.traffic_poller import read_network_counters
 
 NO_KEY = (
     "this node has no provider API key: start a node with VAST_API_KEY or RUNPOD_API_KEY, and send the request there"
 )
 
 
-def costs_handlers(renting: Renting, elsewhere: PeerQueries) -> Handlers:
+def costs_handlers(renting: RentalService, elsewhere: PeerQueries) -> Handlers:
     """The handlers, by route."""
 
     async def show(request: web.Request) -> web.Response:
-        other = renting.other
+        other = renting.remote_renter
         if other is not None and elsewhere.should_query(request, other):
             return json_response(await elsewhere.fetch_record(other, "/costs", CostReport))
-        return json_response(renting.costs())
+        return json_response(renting.cost_report())
 
     async def order(request: web.Request) -> web.Response:
-        budget, other = await parse_request_body(request, BudgetRequest), renting.other
+        budget, other = await parse_request_body(request, BudgetRequest), renting.remote_renter
         if other is not None:
             raise RequestError(
                 f"{other} rents the machines for this cluster: send the request there",
@@ -46,18 +46,18 @@ def costs_handlers(renting: Renting, elsewhere: PeerQueries) -> Handlers:
         if not renting.can_rent:
             raise RequestError(NO_KEY, 409, code="no_key")
         try:
-            await renting.obey(budget)
+            await renting.set_budget(budget)
         except ValidationError as error:
             raise RequestError(
                 f"the rental plan has a value that is out of range: {error.errors()[0]['msg']}"
             ) from None
-        return json_response(renting.costs())
+        return json_response(renting.cost_report())
 
     async def ledger(_request: web.Request) -> web.Response:
         return json_response(renting.ledger)
 
     async def traffic(_request: web.Request) -> web.Response:
-        return json_response(await asyncio.to_thread(read_own_counters))
+        return json_response(await asyncio.to_thread(read_network_counters))
 
     async def package(request: web.Request) -> web.Response:
         own = renting.package

@@ -1,4 +1,4 @@
-"""Forecast: what a plan will cost, how long it will run, and what it demands of the owner's machine.
+"""CostForecast: what a plan will cost, how long it will run, and what it demands of the owner's machine.
 
 The machines are chosen by the autoscaler's own rules, and the load comes from the budgets that the leader enforces.
 """
@@ -24,7 +24,7 @@ from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S
 from p2p.net.credentials import SecretToken
 from p2p.rental import runpod, vast
 from p2p.rental.accounts import open_account
-from p2p.rental.renter import fetch_choices
+from p2p.rental.renter import fetch_offers
 
 OFFERS_S = 20.0  # for the offers of one entry
 # A response takes a second; at Runpod each machine needs two more calls under the same limit
@@ -38,7 +38,7 @@ AUDITORS_MIN = 3  # with fewer machines, the owner audits too
 MBIT_BYTES = 125_000
 
 
-class OwnerLoad(StateRecord):
+class LeaderLoad(StateRecord):
     """The leader's average load when all its budgets are used up, without jobs of its own."""
 
     cores: float
@@ -47,7 +47,7 @@ class OwnerLoad(StateRecord):
     download_gb_per_hour: float
 
 
-class Forecast(StateRecord):
+class CostForecast(StateRecord):
     """What a plan is expected to do with the rest of its budget."""
 
     machines: int
@@ -58,13 +58,13 @@ class Forecast(StateRecord):
     remaining_dollars: float
     dollars: float  # expected to be spent, with traffic
     hours: float | None  # that the average machine runs; null: nothing will be rented
-    owner: OwnerLoad
+    owner: LeaderLoad
     notes: tuple[str, ...]  # assumptions, and what limits the plan
 
 
 async def fetch_forecast(
     settings: RentalSettings, games: int, keys: Mapping[str, SecretToken], costs: CostReport
-) -> Forecast:
+) -> CostForecast:
     """The forecast at current offers; an entry whose offers cannot be read counts at its maximum price."""
     choices, notes, urls = list[MatchedOffer](), list[str](), settings.provider_urls
     for name in dict.fromkeys(request.provider for request in settings.machines):
@@ -74,32 +74,32 @@ async def fetch_forecast(
                 async with open_account(name, keys[name], SteadyClock(), urls[name]) as provider:
                     while pending:
                         async with asyncio.timeout(OFFERS_S):
-                            choices += await fetch_choices(provider, pending[0])
+                            choices += await fetch_offers(provider, pending[0])
                         pending.pop(0)
             except (ProviderError, TimeoutError) as error:
                 reason = str(error) or f"no response within {OFFERS_S:g} s"
         if pending:
-            choices += map(_assume_choice, pending)
+            choices += map(_max_price_offer, pending)
             notes.append(f"cannot read the offers of {name} ({reason}); assuming your maximum prices")
     listed = Counter(choice.request for choice in choices if choice.request.provider == vast.NAME)
     if cut := [request for request, count in listed.items() if vast.OFFERS_MAX <= count < settings.max_nodes]:
-        choices += map(_assume_choice, cut)
+        choices += map(_max_price_offer, cut)
         notes.append(f"only the cheapest {vast.OFFERS_MAX} offers were read; assuming your maximum price for the rest")
-    return build_forecast(settings, games, [*_rented_choices(settings, costs), *choices], costs.dollars, notes)
+    return build_forecast(settings, games, [*_rented_as_offers(settings, costs), *choices], costs.dollars, notes)
 
 
-def _rented_choices(settings: RentalSettings, costs: CostReport) -> Iterator[MatchedOffer]:
+def _rented_as_offers(settings: RentalSettings, costs: CostReport) -> Iterator[MatchedOffer]:
     """Machines that are rented already are no longer offered, but still available to the plan."""
     for machine in costs.machines:
         requests = [request for request in settings.machines if request.provider == machine.provider]
         if requests and machine.phase in {RentalPhase.STARTING, RentalPhase.JOINED}:
-            choice = _assume_choice(max(requests, key=lambda request: request.max_dollars_per_hour))
+            choice = _max_price_offer(max(requests, key=lambda request: request.max_dollars_per_hour))
             yield replace(choice, offer=replace(choice.offer, dollars_per_hour=machine.dollars_per_hour, is_pool=False))
 
 
 def build_forecast(
     settings: RentalSettings, games: int, choices: Sequence[MatchedOffer], spent: float = 0.0, notes: Sequence[str] = ()
-) -> Forecast:
+) -> CostForecast:
     """The forecast for a cluster that trains this many games and has `spent` dollars so far. Pure."""
     plan, accounts = settings.plan, dict.fromkeys(ORDER_S, AccountStatus())
     ledger = Ledger(cluster="0" * 8, node="forecast", plan=plan, past_dollars=spent, accounts=accounts)
@@ -119,7 +119,7 @@ def build_forecast(
     if (wanted := sum(request.max_nodes or 0 for request in plan.machines)) > plan.max_nodes:
         notes = (*notes, f"the entries allow {wanted} machines, but rental.max_nodes is {plan.max_nodes}")
     checks_s = (len(offers) - 1) // settings.nodes_per_check * settings.check_seconds
-    return Forecast(
+    return CostForecast(
         machines=len(offers),
         max_nodes=plan.max_nodes,
         ordering_minutes=max(checks_s, sum(ORDER_S[offer.provider] for offer in offers)) / MINUTE_S,
@@ -128,17 +128,17 @@ def build_forecast(
         remaining_dollars=remaining,
         dollars=dollars,
         hours=hours,
-        owner=estimate_owner_load(len(offers), games),
+        owner=estimate_leader_load(len(offers), games),
         notes=tuple(notes),
     )
 
 
-def estimate_owner_load(machines: int, games: int) -> OwnerLoad:
+def estimate_leader_load(machines: int, games: int) -> LeaderLoad:
     """The load of a leader with this many rented machines, which train this many games."""
     control_bytes_s = BASE_BYTES_S + MACHINE_BYTES_S * machines
     download_bytes_s = control_bytes_s + ARCHIVE_BYTES_S + min(LEADER_BYTES_S, games * PLAYER_BYTES_S)
     verification = DUTY + NET_READING_CORES + (OWN_DUTY if machines < AUDITORS_MIN else 0.0)
-    return OwnerLoad(
+    return LeaderLoad(
         cores=BASE_CORES + MACHINE_CORES * machines + verification,
         download_mbit_per_s=download_bytes_s / MBIT_BYTES,
         upload_mbit_per_s=control_bytes_s / MBIT_BYTES,
@@ -146,7 +146,7 @@ def estimate_owner_load(machines: int, games: int) -> OwnerLoad:
     )
 
 
-def _assume_choice(request: MachineRequest) -> MatchedOffer:
+def _max_price_offer(request: MachineRequest) -> MatchedOffer:
     offer = MachineOffer(
         provider=request.provider, offer_id="", gpu=request.gpu, gpus=request.gpus, cores=1, spot=request.spot,
         dollars_per_hour=request.max_dollars_per_hour, host="", traffic_price=ASSUMED_TRAFFIC[request.provider],

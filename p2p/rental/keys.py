@@ -5,10 +5,10 @@ from collections.abc import Mapping
 from config.environment import read_secret
 from p2p.net.credentials import SecretToken
 
-KEYS = {"vast": "VAST_API_KEY", "runpod": "RUNPOD_API_KEY"}  # variables, by provider
+API_KEY_VARIABLES = {"vast": "VAST_API_KEY", "runpod": "RUNPOD_API_KEY"}  # variables, by provider
 
 
-def keys_of(environment: Mapping[str, str]) -> dict[str, SecretToken]:
+def read_api_keys(environment: Mapping[str, str]) -> dict[str, SecretToken]:
     """The keys for providers that are set; ConfigError if one cannot be a key."""
-    found = ((name, variable, read_secret(variable, environment)) for name, variable in KEYS.items())
+    found = ((name, variable, read_secret(variable, environment)) for name, variable in API_KEY_VARIABLES.items())
     return {name: SecretToken(text, variable) for name, variable, text in found if text is not None}

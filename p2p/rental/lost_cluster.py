@@ -14,7 +14,7 @@ from managers.local_node import LocalNode
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from p2p.rental.order import LOST_MINUTES
-from p2p.rental.own_machine import end, provider_of
+from p2p.rental.own_machine import detect_provider, self_destruct
 
 POLL_S = 30.0
 POLL_TIMEOUT_S = 300.0  # for a last copy of the files, and two calls to the provider
@@ -22,7 +22,7 @@ POLL_TIMEOUT_S = 300.0  # for a last copy of the files, and two calls to the pro
 logger = logging.getLogger(__name__)
 
 
-class Loneliness:
+class NoContactTimer:
     """How long no node has been heard from. Time in which this process stood still does not count."""
 
     def __init__(self) -> None:
@@ -36,7 +36,7 @@ class Loneliness:
         self.seconds = 0.0 if hears else self.seconds + min(passed_s, 2 * POLL_S)
 
 
-class LostCluster:
+class OrphanWatchdog:
     """Shuts down the machine of one node."""
 
     def __init__(
@@ -45,7 +45,7 @@ class LostCluster:
         node: LocalNode,
         hand_over: Callable[[asyncio.Event], Awaitable[None]],
         monotonic: Callable[[], float] = time.monotonic,
-        end_machine: Callable[[Mapping[str, str]], str] = end,
+        end_machine: Callable[[Mapping[str, str]], str] = self_destruct,
     ) -> None:
         """`hand_over` passes the node's files on if any other node is online.
 
@@ -57,7 +57,7 @@ class LostCluster:
         self._monotonic = monotonic
         self._end_machine = end_machine
         self._limit_s = 60.0 * float(environment[LOST_MINUTES])
-        self._loneliness = Loneliness()
+        self._no_contact = NoContactTimer()
 
     async def run(self, beat: Beat) -> None:
         """Run until cancelled."""
@@ -67,9 +67,9 @@ class LostCluster:
         """Shut down the machine if it is time; after a failure the next check tries again."""
         observed = self._node.membership.gossip.observations()  # empty if gossip is off
         gossip = any(it.is_alive and not self._node.state.is_guest(node) for node, it in observed.items())
-        hears = gossip or not self._node.consensus.write_problem
-        self._loneliness.update(self._monotonic(), hears=hears)
-        if self._loneliness.seconds < self._limit_s:
+        has_contact = gossip or not self._node.consensus.write_problem
+        self._no_contact.update(self._monotonic(), hears=has_contact)
+        if self._no_contact.seconds < self._limit_s:
             return
         logger.warning(
             "no contact with the cluster for %.0f minutes: shutting down this rented machine", self._limit_s / 60
@@ -79,13 +79,13 @@ class LostCluster:
             logger.warning("cannot shut down this machine; it is still being billed: %s", fault)
 
 
-def lost_cluster_services(
+def orphan_watchdog_services(
     environment: Mapping[str, str],
     node: LocalNode,
     hand_over: Callable[[asyncio.Event], Awaitable[None]],
 ) -> tuple[Service, ...]:
     """The service for a rented machine that can end itself; none elsewhere."""
-    if not (environment.get(LOST_MINUTES) and provider_of(environment)):
+    if not (environment.get(LOST_MINUTES) and detect_provider(environment)):
         return ()
-    guard = LostCluster(environment, node, hand_over)
+    guard = OrphanWatchdog(environment, node, hand_over)
     return (Service(name="LOST_CLUSTER", run=guard.run, progress_s=POLL_TIMEOUT_S),)

@@ -17,12 +17,12 @@ HOME = "/workspace"  # the folder that outlives a stop of the container
 CUDA_MIN = 13.0  # the builds of PyTorch in constraints.txt need it
 LOST_MINUTES = "RENTAL_LOST_MINUTES"  # variable: how long the machine lives on without its cluster
 
-BEGINNING = f"""#!/bin/sh
+SCRIPT_PREFIX = f"""#!/bin/sh
 # Starts a node of RingRift on this rented machine.
 mkdir -p {HOME}/ringrift && cd {HOME}/ringrift || exit 1
 cat > own_machine.py <<'END_OF_PROGRAM'
 """
-END = """END_OF_PROGRAM
+SCRIPT_SUFFIX = """END_OF_PROGRAM
 
 fetch() {
     rm -rf source.new
@@ -53,7 +53,7 @@ fi
 """
 
 
-def machine_order(
+def build_machine_order(
     name: str,
     token: str,
     source: str,
@@ -85,7 +85,7 @@ def machine_order(
     return MachineOrder(
         name=name,
         image=image,
-        start=BEGINNING + inspect.getsource(own_machine) + END,
+        start=SCRIPT_PREFIX + inspect.getsource(own_machine) + SCRIPT_SUFFIX,
         ports=(PORT,),
         environment={variable: value for variable, value in environment.items() if value},
         disk_gb=disk_gb,

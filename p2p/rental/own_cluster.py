@@ -1,4 +1,4 @@
-"""OwnCluster: what renting needs from the cluster, on a running node.
+"""LiveClusterAdapter: what renting needs from the cluster, on a running node.
 
 Rented machines join as guests, each with its own token: they compute, and never vote. Their owners can read
 everything on them, so the cluster token never goes there.
@@ -16,8 +16,8 @@ from p2p.membership.bootstrap import NodeContact, list_voter_contacts
 from p2p.membership.invitation import create_join_token
 from p2p.membership.member_orders import MemberAdmin
 from p2p.net.errors import RequestError
-from p2p.rental.own_package import Package
-from p2p.rental.reachability import is_reached
+from p2p.rental.own_package import SourcePackage
+from p2p.rental.reachability import is_reachable
 from ringrift_core.errors import RingriftError
 
 ORDER_S = 180.0  # 120 s for an order (provider_calls.py), and 60 s by which the clocks of two nodes may differ
@@ -26,7 +26,7 @@ ADVERTISE = "start a node with --host 0.0.0.0 and with --advertise set to its pu
 NO_SOURCE = "rented machines could not download RingRift from this node: {why}; set rental.source"
 
 
-class OwnCluster:
+class LiveClusterAdapter:
     """The cluster of one node; a `RentingCluster`."""
 
     def __init__(
@@ -34,7 +34,7 @@ class OwnCluster:
         node: LocalNode,
         orders: MemberAdmin,
         apis: Collection[str],
-        package: Package | None,
+        package: SourcePackage | None,
         observe: Callable[[], RenterObservations] | None = None,
     ) -> None:
         """`apis`: the URLs of the providers that this node has keys for; `package`: the one that it serves."""
@@ -59,9 +59,9 @@ class OwnCluster:
             raise RingriftError(problem)
         tls = self._node.settings.node.tls_cert is not None
         record, token = create_join_token(
-            self._node.state, self._contacts(), self._node.clock() + for_s, rented=True, tls=tls
+            self._node.state, self._reachable_contacts(), self._node.clock() + for_s, rented=True, tls=tls
         )
-        await self._do(record)
+        await self._write_command(record)
         return record.node, token
 
     async def drain(self, node: str) -> bool:
@@ -70,39 +70,39 @@ class OwnCluster:
 
     async def resume(self, node: str) -> None:
         """Give a node jobs again that was draining."""
-        await self._do(Drain(node=node, draining=False))
+        await self._write_command(Drain(node=node, draining=False))
 
-    async def forget(self, node: str) -> None:
+    async def remove_node(self, node: str) -> None:
         """Remove a node that is gone, or has never come."""
         with suppress(RequestError):  # it is not a member
             await self._orders.remove(node)
 
     @property
-    def source(self) -> str:
+    def source_url(self) -> str:
         """The URL from which rented machines download RingRift; "" if there is none."""
         if (chosen := self._node.settings.rental.source) is not None:
             return chosen
         own = self._node.state.members.get(self._node.name)
-        addresses = [it for it in (() if own is None else own.addresses) if is_reached(it, self._apis)]
+        addresses = [it for it in (() if own is None else own.addresses) if is_reachable(it, self._apis)]
         if not addresses or self._package is None:
             return ""
         return f"http://{addresses[0]}/package/{self._package.digest}#sha256={self._package.digest}"
 
-    def _contacts(self) -> tuple[NodeContact, ...]:
-        return tuple(it for it in list_voter_contacts(self._node.state) if is_reached(it.address, self._apis))[
+    def _reachable_contacts(self) -> tuple[NodeContact, ...]:
+        return tuple(it for it in list_voter_contacts(self._node.state) if is_reachable(it.address, self._apis))[
             :CONTACTS_MAX
         ]
 
     def _find_join_problem(self) -> str:
         """Why a new machine could not join; "" if nothing is known to prevent it."""
-        if not self._contacts():
+        if not self._reachable_contacts():
             known = ", ".join(it.address for it in list_voter_contacts(self._node.state))
             return f"no rented machine could reach this cluster{f' at {known}' if known else ''}: {ADVERTISE}"
-        if not self.source:
+        if not self.source_url:
             return NO_SOURCE.format(why="the node has no public address" if self._package else "see its log")
         return ""
 
-    async def _do(self, payload: CommandPayload) -> None:
+    async def _write_command(self, payload: CommandPayload) -> None:
         result = await self._node.write(payload)
         if not result.accepted:
             raise RingriftError(f"{payload.kind} was refused: {result.reason}")

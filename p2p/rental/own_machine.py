@@ -31,23 +31,23 @@ CALLS = {  # the first one ends all costs; the second one is for keys that may n
 }
 
 
-def key_of(environment: Mapping[str, str], provider: str) -> str:
+def get_api_key(environment: Mapping[str, str], provider: str) -> str:
     """The key for this machine, "" if it is not one of this provider."""
     identity, key = IDENTITIES[provider]
     return (environment.get(KEY) or environment.get(key, "")) if environment.get(identity) else ""
 
 
-def provider_of(environment: Mapping[str, str]) -> str:
+def detect_provider(environment: Mapping[str, str]) -> str:
     """The provider of this machine, "" if it was not rented or cannot end itself."""
-    return next((name for name in IDENTITIES if key_of(environment, name)), "")
+    return next((name for name in IDENTITIES if get_api_key(environment, name)), "")
 
 
-def end(environment: Mapping[str, str]) -> str:
+def self_destruct(environment: Mapping[str, str]) -> str:
     """Destroy this machine, or stop it if that is refused; returns why neither worked, "" if one did."""
-    provider = provider_of(environment)
+    provider = detect_provider(environment)
     if not provider:
         return "this machine has no API key from its provider"
-    machine, key = environment[IDENTITIES[provider][0]], key_of(environment, provider)
+    machine, key = environment[IDENTITIES[provider][0]], get_api_key(environment, provider)
     url = urlsplit(environment.get(URL) or URLS[provider])
     faults = []
     for method, path, body in CALLS[provider]:
@@ -70,4 +70,4 @@ def end(environment: Mapping[str, str]) -> str:
 
 
 if __name__ == "__main__":
-    sys.exit(end(dict(line.split("=", 1) for line in sys.stdin.read().splitlines() if "=" in line)))
+    sys.exit(self_destruct(dict(line.split("=", 1) for line in sys.stdin.read().splitlines() if "=" in line)))

@@ -23,23 +23,23 @@ SHARE = "share/ringrift"  # where an installation has the files that a checkout 
 
 
 @dataclass(frozen=True, slots=True)
-class Package:
+class SourcePackage:
     """A gzipped tar archive and its SHA-256."""
 
     archive: bytes
     digest: str
 
 
-def own_package() -> Package:
+def build_source_package() -> SourcePackage:
     """The package of this installation; StorageError if its files cannot be read."""
     try:
-        archive = archive_of(dict(_files()))
+        archive = build_archive(dict(_list_source_files()))
     except (OSError, metadata.PackageNotFoundError) as error:
         raise StorageError(f"cannot package this RingRift installation: {error}") from error
-    return Package(archive, hashlib.sha256(archive).hexdigest())
+    return SourcePackage(archive, hashlib.sha256(archive).hexdigest())
 
 
-def archive_of(files: Mapping[str, Path]) -> bytes:
+def build_archive(files: Mapping[str, Path]) -> bytes:
     """A gzipped tar archive of source files by name, with their commit; equal sources make equal archives."""
     packed = io.BytesIO()
     with (
@@ -55,8 +55,8 @@ def archive_of(files: Mapping[str, Path]) -> bytes:
     return packed.getvalue()
 
 
-def _files() -> Iterator[tuple[str, Path]]:
-    top = _top()
+def _list_source_files() -> Iterator[tuple[str, Path]]:
+    top = _find_project_root()
     setup = tomllib.loads((top / PROJECT).read_text(encoding="utf-8"))["tool"]["setuptools"]
     modules = [f"{it.rstrip('*')}/**/*.py" for it in setup["packages"]["find"]["include"]]
     data = [f"{name.replace('.', '/')}/{it}" for name, patterns in setup["package-data"].items() for it in patterns]
@@ -65,7 +65,7 @@ def _files() -> Iterator[tuple[str, Path]]:
             yield path.relative_to(base).as_posix(), path
 
 
-def _top() -> Path:
+def _find_project_root() -> Path:
     """The folder with pyproject.toml and deploy/."""
     if (ROOT / "deploy").is_dir() and (ROOT / PROJECT).is_file():
         return ROOT

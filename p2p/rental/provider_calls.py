@@ -1,6 +1,6 @@
-"""ProviderCalls: sends requests to the API of a provider of rented machines.
+"""ProviderClient: sends requests to the API of a provider of rented machines.
 
-    async with ProviderCalls("vast", "https://console.vast.ai", key) as calls:
+    async with ProviderClient("vast", "https://console.vast.ai", key) as calls:
         reply = await calls.ask(LIST, query={"limit": "25"})
 
 Calls of an endpoint take turns, spaced by the provider's minimum interval. A query is retried when the provider is
@@ -30,11 +30,11 @@ from p2p.net.http_client import HttpClient, iter_body_chunks
 from p2p.net.node_errors import describe_connect_error
 
 RESPONSE_BYTES_MAX = 8 << 20
-PASSING = frozenset({429, 500, 502, 503, 504})  # statuses after which the same question may be answered
+RETRY_STATUSES = frozenset({429, 500, 502, 503, 504})  # statuses after which the same question may be answered
 REFUSALS = frozenset(range(400, 500)) - {408}  # statuses after which nothing was done
 WAITS_S = (2.0, 4.0, 8.0, 16.0)  # before each repetition, longer by a random share of up to 1
-BREAK_S_MAX = 120.0  # longest wait when the provider asks to back off; a longer one fails the call
-ORDER_BREAK_S_MAX = 30.0  # the same for an order, which is sent while its node may rent, or not at all
+BACKOFF_S_MAX = 120.0  # longest wait when the provider asks to back off; a longer one fails the call
+ORDER_BACKOFF_S_MAX = 30.0  # the same for an order, which is sent while its node may rent, or not at all
 TURN_S_MAX = 300.0  # until a call has its turn
 
 Content = TypeVar("Content", bound=BaseModel)
@@ -43,7 +43,7 @@ logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Endpoint:
+class ProviderEndpoint:
     """One kind of call."""
 
     method: str
@@ -54,39 +54,39 @@ class Endpoint:
 
 
 @dataclass(frozen=True, slots=True)
-class Reply:
+class ApiResponse:
     """An answer of the provider, also of an error."""
 
     status: int
     content: bytes
-    break_s: float = 0.0  # for how long the provider wants no such call
+    retry_after_s: float = 0.0  # for how long the provider wants no such call
 
-    def read(self, content: type[Content]) -> Content:
+    def parse(self, content: type[Content]) -> Content:
         """The content in its expected form; ProviderError if it has another one."""
         try:
             return content.model_validate_json(self.content)
         except ValidationError as error:
             if self.content.lstrip()[:1] not in {b"{", b"["}:
-                raise ProviderError(f"its response (status {self.status}) is not valid JSON: {self.text}") from None
+                raise ProviderError(f"its response (status {self.status}) is not valid JSON: {self.excerpt}") from None
             first = error.errors(include_url=False, include_input=False)[0]
             where = ".".join(map(str, first["loc"])) or "the whole"
             raise ProviderError(f"its response has an unexpected format: {where}: {first['msg']}") from None
 
     @property
-    def text(self) -> str:
+    def excerpt(self) -> str:
         """The beginning of the content, in one line."""
         return one_line(self.content[:1000].decode(errors="replace"), 200)
 
 
 @dataclass(slots=True)
-class _Turns:
+class _RateLimitState:
     """Whose turn it is to call an endpoint, and from when on."""
 
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     free_at: float = 0.0
 
 
-class ProviderCalls:
+class ProviderClient:
     """Calls to one account; `async with` opens and closes the connections."""
 
     def __init__(
@@ -109,7 +109,7 @@ class ProviderCalls:
         self._monotonic = monotonic
         self._sleep = sleep
         self._rng = rng or np.random.default_rng()
-        self._turns: dict[Endpoint, _Turns] = {}
+        self._rate_limits: dict[ProviderEndpoint, _RateLimitState] = {}
         self._spacing_s = spacing_s
         self._next_call_at = 0.0
 
@@ -121,57 +121,59 @@ class ProviderCalls:
         await self._http.__aexit__(*error)
 
     async def request(
-        self, endpoint: Endpoint, *ids: str, query: Mapping[str, str] | None = None, body: object = None
-    ) -> Reply:
+        self, endpoint: ProviderEndpoint, *ids: str, query: Mapping[str, str] | None = None, body: object = None
+    ) -> ApiResponse:
         """Call an endpoint; returns the answer, whatever its status, or raises ProviderError if none came."""
         path = self._prefix + endpoint.path.format(*(quote(it, safe="") for it in ids))
         target = f"{path}?{urlencode(query)}" if query else path
         content = b"" if body is None else json.dumps(body).encode()
-        outcome = await self._in_turn(endpoint, target, content)
+        outcome = await self._send_rate_limited(endpoint, target, content)
         for wait_s in WAITS_S if endpoint.is_idempotent else ():
-            if isinstance(outcome, Reply) and outcome.status not in PASSING:
+            if isinstance(outcome, ApiResponse) and outcome.status not in RETRY_STATUSES:
                 break
-            self._break(endpoint, wait_s * (1 + self._rng.random()))
-            outcome = await self._in_turn(endpoint, target, content)
+            self._back_off(endpoint, wait_s * (1 + self._rng.random()))
+            outcome = await self._send_rate_limited(endpoint, target, content)
         if isinstance(outcome, ProviderError):
             raise outcome
         return outcome
 
-    async def _in_turn(self, endpoint: Endpoint, target: str, content: bytes) -> Reply | ProviderError:
+    async def _send_rate_limited(
+        self, endpoint: ProviderEndpoint, target: str, content: bytes
+    ) -> ApiResponse | ProviderError:
         """Send a request when the endpoint may be called again."""
-        turns = self._turns.setdefault(endpoint, _Turns())
+        limit = self._rate_limits.setdefault(endpoint, _RateLimitState())
         try:
             async with asyncio.timeout(TURN_S_MAX):
-                await turns.lock.acquire()
+                await limit.lock.acquire()
         except TimeoutError:
             raise OrderRefusedError(f"{self.provider}: too many calls are queued") from None
         try:
-            wait_s = turns.free_at - self._monotonic()
-            if wait_s > (BREAK_S_MAX if endpoint.is_idempotent else ORDER_BREAK_S_MAX):
+            wait_s = limit.free_at - self._monotonic()
+            if wait_s > (BACKOFF_S_MAX if endpoint.is_idempotent else ORDER_BACKOFF_S_MAX):
                 raise OrderRefusedError(f"{self.provider} is rate-limiting these calls for {wait_s:.0f} s")
             if wait_s > 0:
                 await self._sleep(wait_s)
-            await self._wait_for_account()
+            await self._wait_for_account_limit()
             outcome = await self._send(endpoint, target, content)
-            self._break(endpoint, endpoint.pause_s)
-            if isinstance(outcome, Reply):
-                self._break(endpoint, outcome.break_s)
+            self._back_off(endpoint, endpoint.pause_s)
+            if isinstance(outcome, ApiResponse):
+                self._back_off(endpoint, outcome.retry_after_s)
             return outcome
         finally:
-            turns.lock.release()
+            limit.lock.release()
 
-    async def _wait_for_account(self) -> None:
+    async def _wait_for_account_limit(self) -> None:
         now = self._monotonic()
         start = max(now, self._next_call_at)
         self._next_call_at = start + self._spacing_s
         if start > now:
             await self._sleep(start - now)
 
-    def _break(self, endpoint: Endpoint, seconds: float) -> None:
-        turns = self._turns[endpoint]
-        turns.free_at = max(turns.free_at, self._monotonic() + seconds)
+    def _back_off(self, endpoint: ProviderEndpoint, seconds: float) -> None:
+        limit = self._rate_limits[endpoint]
+        limit.free_at = max(limit.free_at, self._monotonic() + seconds)
 
-    async def _send(self, endpoint: Endpoint, target: str, content: bytes) -> Reply | ProviderError:
+    async def _send(self, endpoint: ProviderEndpoint, target: str, content: bytes) -> ApiResponse | ProviderError:
         secret = self._key.reveal()
         headers = {"Authorization": f"Bearer {secret}", "Accept": "application/json"}
         if content:
@@ -180,12 +182,18 @@ class ProviderCalls:
         what = f"{self.provider}: {endpoint.method} {endpoint.path}"
         try:
             async with await self._http.send(
-                endpoint.method, self._address, target, content, limits=limits, headers=headers, signing=_once()
+                endpoint.method,
+                self._address,
+                target,
+                content,
+                limits=limits,
+                headers=headers,
+                signing=_no_retry_middleware(),
             ) as response:
                 parts = [part async for part in iter_body_chunks(response, RESPONSE_BYTES_MAX)]
                 found = b"".join(parts).replace(secret.encode(), b"(key)")
                 logger.debug("%s: status %d", what, response.status)
-                return Reply(response.status, found, _break_s(response.headers))
+                return ApiResponse(response.status, found, _parse_retry_after(response.headers))
         except TimeoutError:
             return ProviderError(f"{what}: no response within {endpoint.limit_s:g} s")
         except (aiohttp.ClientError, OSError, ValueError) as error:
@@ -193,7 +201,7 @@ class ProviderCalls:
             return ProviderError(f"{what}: {one_line(describe_connect_error(cause)).replace(secret, '(key)')}")
 
 
-def _once() -> aiohttp.ClientMiddlewareType:
+def _no_retry_middleware() -> aiohttp.ClientMiddlewareType:
     """Lets a request pass once: aiohttp itself repeats a PUT after a broken connection, which would rent twice."""
     is_sent = False
 
@@ -207,7 +215,7 @@ def _once() -> aiohttp.ClientMiddlewareType:
     return send
 
 
-def _break_s(headers: Mapping[str, str]) -> float:
+def _parse_retry_after(headers: Mapping[str, str]) -> float:
     """The seconds in `Retry-After`; 0 without it, and for a date, since clocks differ."""
     with suppress(ValueError):
         return max(0.0, float(headers.get("Retry-After", 0)))

@@ -8,16 +8,16 @@ from urllib.parse import urlsplit
 LOCAL_ENDINGS = (".local", ".lan", ".localdomain", ".home", ".home.arpa", ".internal", ".corp", ".ts.net")
 
 
-def is_reached(address: str, apis: Collection[str]) -> bool:
+def is_reachable(address: str, apis: Collection[str]) -> bool:
     """Whether machines of the providers with these API URLs may reach HOST:PORT.
 
     A provider whose API is in a private network, or on this machine, is taken to have its machines there too.
     """
-    scope = _scope(address.rpartition(":")[0].strip("[]"))
-    return scope == "internet" or {_scope(urlsplit(it).hostname or "") for it in apis} == {scope}
+    scope = _network_scope(address.rpartition(":")[0].strip("[]"))
+    return scope == "internet" or {_network_scope(urlsplit(it).hostname or "") for it in apis} == {scope}
 
 
-def _scope(host: str) -> Literal["internet", "network", "machine"]:
+def _network_scope(host: str) -> Literal["internet", "network", "machine"]:
     try:
         found = ip_address(host)
     except ValueError:

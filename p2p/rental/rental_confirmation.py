@@ -17,15 +17,15 @@ from ringrift_core.errors import StorageError
 logger = logging.getLogger(__name__)
 
 
-async def confirm_rentals(node: LocalNode, ledger: Ledger, providers: Collection[str]) -> None:
+async def confirm_rented_guests(node: LocalNode, ledger: Ledger, providers: Collection[str]) -> None:
     """Take the rights of a rented machine from guests that are not in the ledger, if this node has rented last."""
     state, role = node.state, node.state.roles.get(RENTER)
     if not state.unconfirmed_rentals or role is None or role.node != node.name:
-        _bar_guests(node, frozenset())
+        _mark_not_rented(node, frozenset())
         return
     unconfirmed = frozenset(state.unconfirmed_rentals)
     confirmed = unconfirmed & {rental.node_name for rental in ledger.rentals.values()}
-    _bar_guests(node, unconfirmed - confirmed)
+    _mark_not_rented(node, unconfirmed - confirmed)
     # A ledger that was copied or lost has all machines only after the providers have listed them.
     is_listed = all(ledger.account(name).listed_at >= ledger.trusted_from for name in providers)
     is_complete = confirmed == unconfirmed or (is_listed and ledger.grant == role.seq)
@@ -36,7 +36,7 @@ async def confirm_rentals(node: LocalNode, ledger: Ledger, providers: Collection
             logger.warning("cannot record which guests are rented, and will try again: %s", error)
 
 
-def _bar_guests(node: LocalNode, guests: frozenset[str]) -> None:
+def _mark_not_rented(node: LocalNode, guests: frozenset[str]) -> None:
     trust, reliance = TrustPolicy.from_settings(node.settings), node.membership.reliability
     if trust.trained_by is trust.judged_by is NodeOrigin.INVITED:
         guests = frozenset()

@@ -47,7 +47,7 @@ from managers.rental.provider import (
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.state.line import one_line
-from p2p.rental.worker_pool import for_each
+from p2p.rental.worker_pool import run_concurrently
 from ringrift_core.errors import RingriftError, StorageError
 
 POLL_S = 30.0  # between two looks at all machines
@@ -82,7 +82,7 @@ class RentingCluster(Protocol):
     async def resume(self, node: str) -> None:
         """Give a node jobs again that was draining."""
 
-    async def forget(self, node: str) -> None:
+    async def remove_node(self, node: str) -> None:
         """Remove a node that is gone, or has never come."""
 
 
@@ -91,7 +91,7 @@ def poll_interval_s(settings: RentalSettings) -> float:
     return min(POLL_S, settings.proof_seconds / 2)
 
 
-async def fetch_choices(provider: Provider, request: MachineRequest) -> list[MatchedOffer]:
+async def fetch_offers(provider: Provider, request: MachineRequest) -> list[MatchedOffer]:
     """The offers for an entry of the plan; ProviderError if they cannot be read."""
     search = OfferSearch(request.gpu, request.gpus, request.disk_gb, request.spot, request.max_dollars_per_hour)
     return [MatchedOffer(request, offer) for offer in await provider.search_offers(search)]
@@ -117,7 +117,7 @@ class Renter:
         self._settings = settings
         self._providers = providers
         self._cluster = cluster
-        self._order = order
+        self._build_order = order
         self._save = save
         self._clock = clock
         self._storing = asyncio.Lock()
@@ -135,7 +135,7 @@ class Renter:
         self.waits = ""  # why no more machines are rented
         self.would_rent: tuple[MatchedOffer, ...] = ()  # if there were a budget
 
-    async def store(self) -> None:
+    async def save_ledger(self) -> None:
         """Return when the present ledger is on the disk."""
         async with self._storing:
             present = self.ledger
@@ -145,26 +145,26 @@ class Renter:
 
     # ---- AUTO_SCALING ----
 
-    async def check(self) -> None:
+    async def scale_up(self) -> None:
         """Rent more machines if they are wanted and allowed; without a budget only say which."""
         self.would_rent = ()
         if not self._cluster.may_rent():
             return
         cluster, now = self._cluster.view(), self._clock()
-        await for_each(self._scaling.machines_to_resume(self.ledger, cluster), self._return, NODE_CALLS)
+        await run_concurrently(self._scaling.machines_to_resume(self.ledger, cluster), self._resume_machine, NODE_CALLS)
         count, self.waits = self._scaling.decide_scale_up(self.ledger, cluster, now)
         self.useful, self._refusals = count_useful_machines(self.ledger, cluster), 0
         self._error = cluster.join_problem if self.waits == cluster.join_problem else ""
         try:
             if count:
-                await self._read_lists(age_s=2 * self.ledger.listing_time_s)
-                await self._rent_some(count, now + ORDERING_S)
+                await self._refresh_machine_lists(age_s=2 * self.ledger.listing_time_s)
+                await self._rent_machines(count, now + ORDERING_S)
         except RingriftError as error:  # the next check tries again
             logger.warning("not renting a machine: %s", error)
             self.waits = self._error = one_line(str(error))
         self._recent_errors.append(self._error if self.ledger.plan.budget_dollars else "")
 
-    async def _choices(self) -> list[MatchedOffer]:
+    async def _fetch_all_offers(self) -> list[MatchedOffer]:
         """All offers for the machines of the plan."""
         found = list[MatchedOffer]()
         for request in self.ledger.plan.machines:
@@ -172,16 +172,16 @@ class Renter:
             if provider is None:
                 continue
             try:
-                found += await fetch_choices(provider, request)
+                found += await fetch_offers(provider, request)
             except ProviderError as error:
                 self._error = f"cannot list offers from {request.provider}: {error}"
                 logger.warning("%s", self._error)
         return found
 
-    async def _rent_some(self, count: int, deadline: float) -> None:
+    async def _rent_machines(self, count: int, deadline: float) -> None:
         """Rent the best machines that are allowed, or only name them if no budget is set."""
         while count and self._may_order(deadline):
-            plan, choices = self.ledger.plan, await self._choices()
+            plan, choices = self.ledger.plan, await self._fetch_all_offers()
             if self.ledger.plan != plan:  # the offers may be for other machines
                 continue
             if not plan.budget_dollars:
@@ -217,10 +217,10 @@ class Renter:
         """Rent one machine; False if there is surely none."""
         node, token = await self._cluster.invite(INVITED_S + 60 * self._settings.start_minutes)
         name = self.ledger.machine_name(node)
-        order = self._order(choice.request, name, token)
+        order = self._build_order(choice.request, name, token)
         self.ledger = record_planned_order(self.ledger, choice.offer, choice.request, name, self._clock())
         try:
-            machine_id = await self._send(choice, order)
+            machine_id = await self._send_order(choice, order)
         except (OrderRefusedError, StorageError) as error:
             logger.warning("no machine was rented: %s", error)
             self.waits = one_line(str(error))
@@ -228,7 +228,7 @@ class Renter:
                 self._error = self.waits
             closed = one_line(str(error)) if isinstance(error, AccountBlockedError) else ""
             self.ledger = record_order_refused(self.ledger, name, self._clock(), closed)
-            await self._forget(node)
+            await self._remove_node(node)
             return False
         except ProviderError as error:
             logger.warning("%s may or may not have been rented: %s", name, error)
@@ -237,17 +237,17 @@ class Renter:
             logger.info("rented %s: %s at %s, %.3f dollars per hour", name, choice.offer.gpu or "no GPU",
                         choice.offer.provider, choice.offer.dollars_per_hour)  # fmt: skip
             self.ledger = record_order_accepted(self.ledger, name, machine_id, self._clock())
-        await self.store()
+        await self.save_ledger()
         return True
 
-    async def _send(self, choice: MatchedOffer, order: MachineOrder) -> str:
+    async def _send_order(self, choice: MatchedOffer, order: MachineOrder) -> str:
         """Store the intent, then send the order; returns the id of the machine."""
-        await self.store()
+        await self.save_ledger()
         if not self._cluster.may_rent():
             raise OrderRefusedError("another node may have taken over renting machines")
         return await self._providers[choice.offer.provider].rent(choice.offer, order)
 
-    async def _return(self, rental: Rental) -> None:
+    async def _resume_machine(self, rental: Rental) -> None:
         try:
             await self._cluster.resume(rental.node_name)
         except RingriftError as error:
@@ -285,15 +285,15 @@ class Renter:
         """Read the lists of all machines, move each machine on, and end those that are not wanted."""
         if not self._cluster.may_rent():
             return
-        await self._read_lists()
+        await self._refresh_machine_lists()
         before, now = self.ledger, self._clock()
         pause_s = now - self._watched_at - 2 * poll_interval_s(self._settings) - before.listing_time_s
         ledger, self._watched_at = extend_deadlines(apply_charges(before, now), pause_s, now), now
         ledger = update_rental_phases(ledger, self._cluster.view(), self._settings, now)
         self.ledger = enforce_limits(ledger, self._settings, now)
-        self._log_changes(before)
+        self._log_phase_changes(before)
         try:
-            await self.store()
+            await self.save_ledger()
         except StorageError as error:  # machines must still be destroyed
             logger.error("%s", error)  # noqa: TRY400
         if not self._cluster.may_rent():
@@ -302,15 +302,15 @@ class Renter:
         ending = machines_to_destroy(self.ledger, now, self._settings.proof_seconds)
         keeping, until = machines_to_extend(self.ledger, now)
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(for_each(gone, self._forget, NODE_CALLS, UPKEEP_S))
+            tasks.create_task(run_concurrently(gone, self._remove_node, NODE_CALLS, UPKEEP_S))
             for name, provider in self._providers.items():
                 tasks.create_task(self._destroy_all(provider, [rental for rental in ending if rental.provider == name]))
                 due = [rental for rental in keeping if rental.provider == name]
                 tasks.create_task(
-                    for_each(due, partial(self._postpone_shutdown, until=until), PROVIDER_CALLS, UPKEEP_S)
+                    run_concurrently(due, partial(self._postpone_shutdown, until=until), PROVIDER_CALLS, UPKEEP_S)
                 )
 
-    async def _read_lists(self, age_s: float = 0.0) -> None:
+    async def _refresh_machine_lists(self, age_s: float = 0.0) -> None:
         """Read the providers' lists, unless they are newer than `age_s`; rarely where nothing is rented or wanted."""
         ledger, now = self.ledger, self._clock()
         wants_some = bool(ledger.plan.machines) and not ledger.end_all_at
@@ -322,9 +322,9 @@ class Renter:
                 known_since = max(account.clean_since, ledger.trusted_from)  # lists before that prove nothing
                 is_quiet = account.listed_at - known_since > self._settings.lag_seconds
                 if ledger.rentals or wants_some or not is_quiet or now - account.listed_at >= SWEEP_S:
-                    tasks.create_task(self._read_list(name, provider, now))
+                    tasks.create_task(self._refresh_machine_list(name, provider, now))
 
-    async def _read_list(self, name: str, provider: Provider, now: float) -> None:
+    async def _refresh_machine_list(self, name: str, provider: Provider, now: float) -> None:
         try:
             machines = await provider.list_machines()
         except ProviderError as error:
@@ -344,7 +344,7 @@ class Renter:
                 for rental in rentals:
                     self.ledger = record_destroy_call(self.ledger, rental, self._clock())
                 rentals = [rental for rental in rentals if rental.called_at and not rental.absent_at]
-        await for_each(rentals, self._destroy, PROVIDER_CALLS, UPKEEP_S)
+        await run_concurrently(rentals, self._destroy, PROVIDER_CALLS, UPKEEP_S)
 
     async def _destroy(self, rental: Rental) -> None:
         self.ledger = record_destroy_call(self.ledger, rental, self._clock())
@@ -358,7 +358,7 @@ class Renter:
 
         That takes time, during which `check` keeps running: it destroys them when their time is up.
         """
-        await for_each(machines_to_drain(self.ledger), self._drain, NODE_CALLS)
+        await run_concurrently(machines_to_drain(self.ledger), self._drain, NODE_CALLS)
 
     async def _drain(self, rental: Rental) -> None:
         current = self.ledger.rentals.get(rental.name)
@@ -378,13 +378,13 @@ class Renter:
         else:
             self.ledger = record_expiry(self.ledger, rental, until)
 
-    async def _forget(self, node: str) -> None:
+    async def _remove_node(self, node: str) -> None:
         try:
-            await self._cluster.forget(node)
+            await self._cluster.remove_node(node)
         except RingriftError as error:  # the leader forgets it later, because it is silent
             logger.info("rented machine %s has not been removed from the cluster yet: %s", node, error)
 
-    def _log_changes(self, before: Ledger) -> None:
+    def _log_phase_changes(self, before: Ledger) -> None:
         """Log which machines are in another phase."""
         for name in before.rentals.keys() | self.ledger.rentals.keys():
             old, new = before.rentals.get(name), self.ledger.rentals.get(name)

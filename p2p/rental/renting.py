@@ -1,4 +1,4 @@
-"""Renting: the services of a node that has keys for providers of machines.
+"""RentalService: the services of a node that has keys for providers of machines.
 
 One node rents at a time: it holds the role RENTER, a lease in the replicated state. Others with keys copy its ledger,
 and one of them takes over when the lease expires. A copy may lack the latest machines, so the new node first waits
@@ -36,10 +36,10 @@ from p2p.net.credentials import SecretToken
 from p2p.net.node_calls import CallError
 from p2p.rental.accounts import URLS, open_account
 from p2p.rental.ledger_file import BYTES_MAX, LedgerFile
-from p2p.rental.order import machine_order
-from p2p.rental.own_cluster import ORDER_S, OwnCluster
-from p2p.rental.own_package import Package, own_package
-from p2p.rental.rental_confirmation import confirm_rentals
+from p2p.rental.order import build_machine_order
+from p2p.rental.own_cluster import ORDER_S, LiveClusterAdapter
+from p2p.rental.own_package import SourcePackage, build_source_package
+from p2p.rental.rental_confirmation import confirm_rented_guests
 from p2p.rental.renter import Renter, poll_interval_s
 from p2p.rental.traffic_poller import TrafficPoller
 from ringrift_core.errors import StorageError
@@ -60,7 +60,7 @@ logger = logging.getLogger(__name__)
 Action = Callable[[], Awaitable[None]]
 
 
-class Renting:
+class RentalService:
     """The renting of one node; `async with` opens its accounts."""
 
     def __init__(
@@ -87,21 +87,21 @@ class Renting:
         self._read_error = ""  # why the stored ledger was discarded
         self._wakes = set[asyncio.Event]()  # of the services, for orders of people
         self.renter: Renter | None = None  # while this node has the role
-        self.package: Package | None = None  # that rented machines download from this node
+        self.package: SourcePackage | None = None  # that rented machines download from this node
         self._duty = node.duties.register(
-            RENTAL, STEP_S, is_pending=lambda: bool(self.ledger.rentals) and self.other is None
+            RENTAL, STEP_S, is_pending=lambda: bool(self.ledger.rentals) and self.remote_renter is None
         )
 
     async def __aenter__(self) -> Self:
         if self._keys:
-            self._saved_ledger = await self._read()
+            self._saved_ledger = await self._load_ledger()
         if self._keys and self._settings.source is None:
             try:
-                self.package = await asyncio.to_thread(own_package)
+                self.package = await asyncio.to_thread(build_source_package)
             except StorageError as error:
                 logger.warning("%s", error)
         for name, key in self._keys.items():
-            account = open_account(name, key, self._node.clock, self._url(name))
+            account = open_account(name, key, self._node.clock, self._provider_url(name))
             self._providers[name] = await self._stack.enter_async_context(account)
         return self
 
@@ -114,19 +114,21 @@ class Renting:
         """The services under their public names; none without keys."""
         poll_s = poll_interval_s(self._settings)
         services = (
-            Service(name="RENTER", run=self._every(min(ROLE_S, poll_s), self._run_renter), progress_s=STEP_S),
+            Service(
+                name="RENTER", run=self._periodic_runner(min(ROLE_S, poll_s), self._run_role_step), progress_s=STEP_S
+            ),
             Service(
                 name="AUTO_SCALING",
-                run=self._every(self._settings.check_seconds, self._check),
+                run=self._periodic_runner(self._settings.check_seconds, self._scale_up),
                 progress_s=STEP_S + self._settings.check_seconds,
             ),
-            Service(name="IDLE_SHUTDOWN", run=self._every(poll_s, self._manage_machines), progress_s=STEP_S),
-            Service(name="RENTAL_DRAIN", run=self._every(poll_s, self._drain), progress_s=STEP_S),
-            Service(name="RENTAL_TRAFFIC", run=self._every(READING_S, self._poll_traffic), progress_s=STEP_S),
+            Service(name="IDLE_SHUTDOWN", run=self._periodic_runner(poll_s, self._manage_machines), progress_s=STEP_S),
+            Service(name="RENTAL_DRAIN", run=self._periodic_runner(poll_s, self._drain), progress_s=STEP_S),
+            Service(name="RENTAL_TRAFFIC", run=self._periodic_runner(READING_S, self._poll_traffic), progress_s=STEP_S),
         )
         return services if self._keys else ()
 
-    def _every(self, interval_s: float, action: Action) -> Callable[[Beat], Coroutine[Any, Any, None]]:
+    def _periodic_runner(self, interval_s: float, action: Action) -> Callable[[Beat], Coroutine[Any, Any, None]]:
         async def run(beat: Beat) -> None:
             wake = asyncio.Event()
             self._wakes.add(wake)
@@ -137,13 +139,13 @@ class Renting:
 
         return run
 
-    async def _run_renter(self) -> None:
+    async def _run_role_step(self) -> None:
         await self.maintain_role()
-        await confirm_rentals(self._node, self.ledger, self._keys)
+        await confirm_rented_guests(self._node, self.ledger, self._keys)
 
-    async def _check(self) -> None:
+    async def _scale_up(self) -> None:
         if self.renter is not None:
-            await self.renter.check()
+            await self.renter.scale_up()
 
     async def _manage_machines(self) -> None:
         if (renter := self.renter) is not None:
@@ -163,7 +165,7 @@ class Renting:
         if self.renter is not None:
             await self._traffic.poll(self.renter.ledger)
 
-    def _observe(self) -> RenterObservations:
+    def _collect_observations(self) -> RenterObservations:
         node = self._node
         return RenterObservations(
             node.silent_nodes, self._withdrawn, node.reports, self._traffic.readings, node.status.gpu_efficiency
@@ -172,57 +174,61 @@ class Renting:
     # ---- who rents ----
 
     @property
-    def other(self) -> str | None:
+    def remote_renter(self) -> str | None:
         """The other node that rents now; None if there is none."""
         return self._role.other_holder
 
     async def maintain_role(self) -> None:
         """Take or renew the role while there is something to rent or to end; else copy the ledger of who has it."""
-        other, ledger = self.other, self._saved_ledger if self.renter is None else self.renter.ledger
+        other, ledger = self.remote_renter, self._saved_ledger if self.renter is None else self.renter.ledger
         if other is not None:
             self.renter = None
-            await self._copy(other)
+            await self._copy_ledger(other)
         elif ledger.rentals or ledger.plan.machines or self._settings.machines or ledger.end_all_at:
-            await self._rent()
+            await self._acquire_role()
 
-    async def _rent(self) -> None:
+    async def _acquire_role(self) -> None:
         before = self._role.lease
         if reason := await self._role.acquire():
             logger.warning("this node is not allowed to rent machines right now: %s", reason)
             return
         role = self._node.state.roles[RENTER]
         if self.renter is None or self.renter.ledger.grant != role.seq:  # a renewal keeps it
-            self.renter = self._renter(role, before)
+            self.renter = self._create_renter(role, before)
             logger.info("this node is now renting machines for the cluster")
-            self._wake()
+            self._wake_services()
         elif before is not None and before.until - self._node.clock() <= ORDER_S < role.until - self._node.clock():
-            self._wake()  # the services have been skipping their turns, as after a sleep
+            self._wake_services()  # the services have been skipping their turns, as after a sleep
 
-    def _renter(self, role: RoleLease, before: RoleLease | None) -> Renter:
+    def _create_renter(self, role: RoleLease, before: RoleLease | None) -> Renter:
         """What rents with the role that this node has just got; `before`: as it was until then."""
         grant = RenterRoleGrant(self._node.name, role.seq, 0 if before is None else before.seq)
         ledger = take_over_ledger(
             self._saved_ledger, grant, self._settings.plan, self._node.clock(), self._settings.lag_seconds
         )
-        cluster = OwnCluster(
-            self._node, self._orders, [self._url(name) for name in self._keys], self.package, self._observe
+        cluster = LiveClusterAdapter(
+            self._node,
+            self._orders,
+            [self._provider_url(name) for name in self._keys],
+            self.package,
+            self._collect_observations,
         )
-        order = partial(self._order, cluster)
+        order = partial(self._build_order, cluster)
         return Renter(self._settings, self._providers, cluster, order, self._save_ledger, self._node.clock, ledger)
 
-    def _order(self, cluster: OwnCluster, request: MachineRequest, name: str, token: str) -> MachineOrder:
-        settings, url = self._settings, self._url(request.provider)
-        return machine_order(
+    def _build_order(self, cluster: LiveClusterAdapter, request: MachineRequest, name: str, token: str) -> MachineOrder:
+        settings, url = self._settings, self._provider_url(request.provider)
+        return build_machine_order(
             name,
             token,
-            cluster.source,
+            cluster.source_url,
             image=settings.image,
             disk_gb=request.disk_gb,
             lost_minutes=settings.lost_minutes,
             url="" if url == URLS[request.provider] else url,
         )
 
-    def _url(self, provider: str) -> str:
+    def _provider_url(self, provider: str) -> str:
         return self._settings.provider_urls[provider]
 
     # ---- the ledger ----
@@ -236,7 +242,7 @@ class Renting:
         self._saved_ledger = ledger
         await self._file.write(ledger)
 
-    async def _read(self) -> Ledger:
+    async def _load_ledger(self) -> Ledger:
         """The stored ledger. If it is damaged all machines end: it is not known what has been spent."""
         try:
             return await self._file.read() or self._saved_ledger
@@ -247,7 +253,7 @@ class Renting:
                 update={"settings_plan": self._settings.plan, "end_all_at": self._node.clock()}
             )
 
-    async def _copy(self, node: str) -> None:
+    async def _copy_ledger(self, node: str) -> None:
         """Copy the ledger of the node that rents."""
         try:
             content = await self._calls.request(node, "GET", LEDGER, timeout_s=COPY_S, bytes_max=BYTES_MAX)
@@ -275,20 +281,20 @@ class Renting:
             )
         yield from self.renter.conditions()
 
-    async def obey(self, request: BudgetRequest) -> None:
+    async def set_budget(self, request: BudgetRequest) -> None:
         """Carry out a person's order; it is on the disk when this returns. StorageError if that is impossible."""
         if self.renter is None:
-            await self._rent()
+            await self._acquire_role()
         if self.renter is None:
             raise StorageError(
                 "this node cannot rent machines right now: the cluster has not assigned the renter role to any node"
             )
         self.renter.ledger = apply_budget_request(self.renter.ledger, request, self._node.clock())
-        await self.renter.store()
+        await self.renter.save_ledger()
         self._read_error = ""
-        self._wake()
+        self._wake_services()
 
-    def _wake(self) -> None:
+    def _wake_services(self) -> None:
         """Have all services look now."""
         for wake in self._wakes:
             wake.set()
@@ -298,7 +304,7 @@ class Renting:
         """Whether this node has a key."""
         return bool(self._keys)
 
-    def costs(self) -> CostReport:
+    def cost_report(self) -> CostReport:
         """What this node rents, or what is known of it."""
         ledger, renter = self.ledger, self.renter
         is_empty = renter is not None and is_all_destroyed(ledger, self._providers, self._settings.proof_seconds)

@@ -1,4 +1,4 @@
-"""Runpod: containers in data centers (SECURE) and on machines of others (COMMUNITY), by its REST API, version 2.
+"""RunpodProvider: containers in data centers (SECURE) and on machines of others (COMMUNITY), by its REST API, version 2.
 
 The provider stops a machine at a time that is postponed for as long as its cluster wants it. Only the volume with the
 folder of the node is left then, at twice its price, until the machine is destroyed. Spot machines and those without
@@ -31,18 +31,18 @@ from managers.rental.requirements import MEMORY_GB_PER_GPU, meets_requirements
 from managers.state.line import one_line
 from p2p.rental.order import CUDA_MIN, HOME
 from p2p.rental.own_machine import URLS
-from p2p.rental.provider_calls import REFUSALS, Endpoint, ProviderCalls, Reply
+from p2p.rental.provider_calls import REFUSALS, ApiResponse, ProviderClient, ProviderEndpoint
 
 NAME = "runpod"
 URL = URLS[NAME]
 
 PAUSE_S = 1.0  # the account has 60 calls a minute
-OFFERS = Endpoint("GET", "/catalog/gpus", PAUSE_S, is_idempotent=True)
-MACHINES = Endpoint("GET", "/pods", PAUSE_S, is_idempotent=True)
-MACHINE = Endpoint("GET", "/pods/{}", PAUSE_S, is_idempotent=True)
-RENT = Endpoint("POST", "/pods", PAUSE_S, limit_s=60.0)
-DESTROY = Endpoint("DELETE", "/pods/{}", PAUSE_S)
-CHANGE = Endpoint("PATCH", "/pods/{}", PAUSE_S)
+OFFERS = ProviderEndpoint("GET", "/catalog/gpus", PAUSE_S, is_idempotent=True)
+MACHINES = ProviderEndpoint("GET", "/pods", PAUSE_S, is_idempotent=True)
+MACHINE = ProviderEndpoint("GET", "/pods/{}", PAUSE_S, is_idempotent=True)
+RENT = ProviderEndpoint("POST", "/pods", PAUSE_S, limit_s=60.0)
+DESTROY = ProviderEndpoint("DELETE", "/pods/{}", PAUSE_S)
+CHANGE = ProviderEndpoint("PATCH", "/pods/{}", PAUSE_S)
 
 CLOUDS = ("SECURE", "COMMUNITY")
 PAGES_MAX = 100
@@ -71,7 +71,7 @@ class _DataCenter(BaseModel):
     availability: str = ""
 
 
-class _Gpu(BaseModel):
+class _GpuType(BaseModel):
     id: str
     name: str = ""
     availability: str = ""
@@ -81,8 +81,8 @@ class _Gpu(BaseModel):
     data_centers: list[_DataCenter] | None = Field(None, alias="dataCenters")
 
 
-class _Gpus(BaseModel):
-    gpus: list[_Gpu]
+class _GpuCatalog(BaseModel):
+    gpus: list[_GpuType]
 
 
 class _PortMapping(BaseModel):
@@ -92,7 +92,7 @@ class _PortMapping(BaseModel):
     ip: str | None = None
 
 
-class _Runtime(BaseModel):
+class _PodRuntime(BaseModel):
     ports: list[_PortMapping] | None = None
 
 
@@ -108,7 +108,7 @@ class _Pod(BaseModel):
     volume_gb: float | None = Field(None, validation_alias=AliasPath("mounts", "persistent", "size"))
     made_at: datetime | None = Field(None, alias="createdAt")
     started_at: datetime | None = Field(None, alias="startedAt")
-    runtime: _Runtime | None = None  # None also while it starts, and always in the list
+    runtime: _PodRuntime | None = None  # None also while it starts, and always in the list
 
 
 class _Pagination(BaseModel):
@@ -117,31 +117,31 @@ class _Pagination(BaseModel):
     has_next_page: bool = Field(default=False, alias="hasNextPage")
 
 
-class _Page(BaseModel):
+class _PodListPage(BaseModel):
     model_config = ConfigDict(extra="allow")
     pods: list[_Pod]
     pagination: _Pagination = Field(default_factory=lambda: _Pagination.model_validate({}))
 
 
-class _Problem(BaseModel):
+class _ErrorBody(BaseModel):
     title: str = ""
     detail: str = ""
     errors: list[object] = []
 
 
-_Start = tuple[str, datetime | None]  # a machine, and when it was started last; each start gives it other ports
+_BootKey = tuple[str, datetime | None]  # a machine, and when it was started last; each start gives it other ports
 
 
-class Runpod:
+class RunpodProvider:
     """One account; a `Provider`."""
 
     name = NAME
 
-    def __init__(self, calls: ProviderCalls, clock: Callable[[], float]) -> None:
+    def __init__(self, calls: ProviderClient, clock: Callable[[], float]) -> None:
         """`clock`: unix seconds."""
         self._calls = calls
         self._clock = clock
-        self._running: dict[_Start, _Runtime] = {}  # of machines whose container runs
+        self._running: dict[_BootKey, _PodRuntime] = {}  # of machines whose container runs
 
     async def search_offers(self, search: OfferSearch) -> Sequence[MachineOffer]:
         """Machines that could be rented now, the cheapest first."""
@@ -151,58 +151,61 @@ class Runpod:
         for cloud in CLOUDS:
             query = {"include": "AVAILABILITY", "product": "POD", "cloud": cloud}
             query |= {"count": str(search.gpus), "minCudaVersion": f"{CUDA_MIN:.1f}"}
-            gpus = _checked(await self._calls.request(OFFERS, query=query)).read(_Gpus).gpus
+            gpus = _require_status(await self._calls.request(OFFERS, query=query)).parse(_GpuCatalog).gpus
             found += (
-                offer for gpu in gpus for offer in _offers(gpu, cloud, search) if meets_requirements(offer, search)
+                offer
+                for gpu in gpus
+                for offer in _parse_offers(gpu, cloud, search)
+                if meets_requirements(offer, search)
             )
         return sorted(found, key=lambda it: it.dollars_per_hour)
 
     async def list_machines(self) -> Sequence[ListedMachine]:
         """All machines of the account; ProviderError if the list cannot be read."""
-        pods = [pod async for pod in self._pods() if pod.status != GONE]
-        running = {_start(pod): pod for pod in pods if pod.status == "RUNNING"}
+        pods = [pod async for pod in self._list_pods() if pod.status != GONE]
+        running = {_boot_key(pod): pod for pod in pods if pod.status == "RUNNING"}
         self._running = {start: it for start, it in self._running.items() if start in running}
         for start in list(running.keys() - self._running.keys())[:DETAILS_MAX]:
-            runtime = running[start].runtime or await self._runtime(running[start].id)
+            runtime = running[start].runtime or await self._fetch_pod_runtime(running[start].id)
             if runtime is not None:
                 self._running[start] = runtime
-        return [_machine(pod, self._running.get(_start(pod))) for pod in pods]
+        return [_parse_machine(pod, self._running.get(_boot_key(pod))) for pod in pods]
 
     async def rent(self, offer: MachineOffer, order: MachineOrder) -> str:
         """Rent a machine; returns its id."""
-        reply = await self._calls.request(RENT, body=_content(offer, order, self._clock() + FIRST_S))
-        return _checked(reply, 201).read(_Pod).id
+        response = await self._calls.request(RENT, body=_build_order_body(offer, order, self._clock() + FIRST_S))
+        return _require_status(response, 201).parse(_Pod).id
 
     async def destroy(self, machine_id: str) -> None:
         """End a machine and all its costs."""
-        reply = await self._calls.request(DESTROY, machine_id)
-        if reply.status != 404 or _problem(reply) is None:
-            _checked(reply, 204)
+        response = await self._calls.request(DESTROY, machine_id)
+        if response.status != 404 or _parse_error_body(response) is None:
+            _require_status(response, 204)
 
     async def schedule_shutdown(self, machine_id: str, until: float) -> None:
         """Let the provider stop the machine at a time, unless this is called again."""
-        _checked(await self._calls.request(CHANGE, machine_id, body={"stopAt": _time(until)}))
+        _require_status(await self._calls.request(CHANGE, machine_id, body={"stopAt": _format_iso_time(until)}))
 
-    async def _pods(self) -> AsyncIterator[_Pod]:
+    async def _list_pods(self) -> AsyncIterator[_Pod]:
         query: dict[str, str] = {}
         for _ in range(PAGES_MAX):
-            page = _checked(await self._calls.request(MACHINES, query=query)).read(_Page)
+            page = _require_status(await self._calls.request(MACHINES, query=query)).parse(_PodListPage)
             for pod in page.pods:
                 yield pod
             cursor = page.pagination.next_cursor
             if not cursor:
-                _refuse_more(page)
+                _require_last_page(page)
                 return
             query = {"cursor": cursor}
         raise ProviderError(f"{NAME} returned a machine list with too many pages to read")
 
-    async def _runtime(self, machine_id: str) -> _Runtime | None:
+    async def _fetch_pod_runtime(self, machine_id: str) -> _PodRuntime | None:
         """What the list does not say of a running machine; None while its container starts, or if it is gone."""
-        reply = await self._calls.request(MACHINE, machine_id)
-        return None if reply.status == 404 else _checked(reply).read(_Pod).runtime
+        response = await self._calls.request(MACHINE, machine_id)
+        return None if response.status == 404 else _require_status(response).parse(_Pod).runtime
 
 
-def _refuse_more(page: _Page) -> None:
+def _require_last_page(page: _PodListPage) -> None:
     """ProviderError if the last page says in some way that there is another one."""
     fields = {**(page.model_extra or {}), **(page.pagination.model_extra or {})}
     odd = [name for name, value in fields.items() if value and PAGING.search(name)]
@@ -212,7 +215,7 @@ def _refuse_more(page: _Page) -> None:
         )
 
 
-def _offers(gpu: _Gpu, cloud: str, search: OfferSearch) -> Iterator[MachineOffer]:
+def _parse_offers(gpu: _GpuType, cloud: str, search: OfferSearch) -> Iterator[MachineOffer]:
     """An offer for each data center that has enough of these GPUs; one for the cloud if it names no data center."""
     price, most = gpu.price.get(cloud.lower()), gpu.most.get(cloud.lower())
     wanted = search.gpu.replace("_", " ").casefold()
@@ -243,7 +246,7 @@ def _offers(gpu: _Gpu, cloud: str, search: OfferSearch) -> Iterator[MachineOffer
         )
 
 
-def _content(offer: MachineOffer, order: MachineOrder, until: float) -> Mapping[str, object]:
+def _build_order_body(offer: MachineOffer, order: MachineOrder, until: float) -> Mapping[str, object]:
     """The body of an order. What is on the volume is all that survives a stop.
 
     A container that exits is restarted, and costs money, for ever: the start script does not exit, and `stopAt` ends
@@ -261,15 +264,15 @@ def _content(offer: MachineOffer, order: MachineOrder, until: float) -> Mapping[
         "ports": [f"{port}/tcp" for port in order.ports],
         "env": {**order.environment, START: base64.b64encode(order.start.encode()).decode()},
         "args": COMMAND,
-        "stopAt": _time(until),
+        "stopAt": _format_iso_time(until),
     }
 
 
-def _start(pod: _Pod) -> _Start:
+def _boot_key(pod: _Pod) -> _BootKey:
     return pod.id, pod.started_at
 
 
-def _machine(pod: _Pod, runtime: _Runtime | None) -> ListedMachine:
+def _parse_machine(pod: _Pod, runtime: _PodRuntime | None) -> ListedMachine:
     status = STATUSES.get(pod.status, MachineStatus.UNKNOWN)
     if status is MachineStatus.RUNNING and runtime is None:
         status = MachineStatus.STARTING
@@ -290,27 +293,27 @@ def _machine(pod: _Pod, runtime: _Runtime | None) -> ListedMachine:
     )
 
 
-def _time(at: float) -> str:
+def _format_iso_time(at: float) -> str:
     return datetime.fromtimestamp(at, UTC).isoformat(timespec="seconds")
 
 
-def _checked(reply: Reply, status: int = 200) -> Reply:
+def _require_status(response: ApiResponse, status: int = 200) -> ApiResponse:
     """An answer with the expected status; for others the error, which says whether a machine may have been made."""
-    if reply.status == status:
-        return reply
-    problem = _problem(reply) or _Problem()
+    if response.status == status:
+        return response
+    problem = _parse_error_body(response) or _ErrorBody()
     message = " ".join(map(str, filter(None, (problem.title, problem.detail, *problem.errors))))
-    text = f"{NAME} responded with status {reply.status}: {one_line(message) or reply.text}"
-    if reply.status in {401, 402, 403}:
+    text = f"{NAME} responded with status {response.status}: {one_line(message) or response.excerpt}"
+    if response.status in {401, 402, 403}:
         raise AccountBlockedError(text)
-    if reply.status == 400:  # no capacity is available; the same status as for some mistakes
+    if response.status == 400:  # no capacity is available; the same status as for some mistakes
         raise OfferGoneError(text)
-    raise OrderRefusedError(text) if reply.status in REFUSALS else ProviderError(text)
+    raise OrderRefusedError(text) if response.status in REFUSALS else ProviderError(text)
 
 
-def _problem(reply: Reply) -> _Problem | None:
+def _parse_error_body(response: ApiResponse) -> _ErrorBody | None:
     """The description of an error; None if it has another form, so that the provider's API has not written it."""
     try:
-        return _Problem.model_validate_json(reply.content)
+        return _ErrorBody.model_validate_json(response.content)
     except ValidationError:
         return None

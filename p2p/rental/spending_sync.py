@@ -14,7 +14,7 @@ from p2p.consensus.following import NodeRequester
 from p2p.exchange.node_files import current_leader
 from p2p.net.json_answer import Handlers, json_response
 from p2p.net.node_calls import CallError
-from p2p.rental.renting import COPY_S, Renting
+from p2p.rental.renting import COPY_S, RentalService
 
 INTERVAL_S = 60.0
 IDLE_PASSES = 10  # between two copies from the leader while no other node rents
@@ -26,15 +26,15 @@ logger = logging.getLogger(__name__)
 class SpendingSync:
     """Keeps this node's data/spending.json up to date."""
 
-    def __init__(self, node: LocalNode, renting: Renting, calls: NodeRequester) -> None:
+    def __init__(self, node: LocalNode, renting: RentalService, calls: NodeRequester) -> None:
         self._node, self._renting, self._calls = node, renting, calls
         self._passes = count()
         self.service = periodic_service("SPENDING_SYNC", INTERVAL_S, self.sync, timeout_s=10 * INTERVAL_S)
-        self.handlers: Handlers = {f"GET {PATH}": self._serve}
+        self.handlers: Handlers = {f"GET {PATH}": self._handle_get}
 
     async def sync(self) -> None:
         """Take over a newer copy, then add what this node's ledger has spent since."""
-        node, renter = self._node, self._renting.other
+        node, renter = self._node, self._renting.remote_renter
         if node.state.is_guest(node.name):
             return
         stored = spending = await asyncio.to_thread(read_spending, node.folder)
@@ -54,5 +54,5 @@ class SpendingSync:
             logger.info("could not copy the spending history from %s: %s", source, error)
             return SpendingHistory()
 
-    async def _serve(self, _request: web.Request) -> web.Response:
+    async def _handle_get(self, _request: web.Request) -> web.Response:
         return json_response(await asyncio.to_thread(read_spending, self._node.folder))

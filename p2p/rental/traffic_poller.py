@@ -10,7 +10,7 @@ from managers.rental.ledger import Ledger, RentalPhase
 from managers.rental.traffic import FREE, READING_S, TrafficCounters, TrafficReading
 from p2p.consensus.following import NodeRequester
 from p2p.net.node_calls import CallError
-from p2p.rental.worker_pool import for_each
+from p2p.rental.worker_pool import run_concurrently
 
 PATH = "/cluster/traffic"
 LOOPBACK = frozenset({"lo", "lo0"})
@@ -21,7 +21,7 @@ BYTES_MAX = 1024
 logger = logging.getLogger(__name__)
 
 
-def read_own_counters() -> TrafficCounters:
+def read_network_counters() -> TrafficCounters:
     """The counters of this machine or container; blocks."""
     interfaces = [counters for name, counters in psutil.net_io_counters(pernic=True).items() if name not in LOOPBACK]
     return TrafficCounters(
@@ -47,9 +47,9 @@ class TrafficPoller:
         nodes = [rental.node_name for rental in running if rental.traffic.price != FREE]
         self._polled_at = {node: self._polled_at.get(node, 0.0) for node in nodes}
         self.readings = {node: self.readings[node] for node in nodes if node in self.readings}
-        await for_each(sorted(nodes, key=self._polled_at.__getitem__), self._read, CALLS, READING_S)
+        await run_concurrently(sorted(nodes, key=self._polled_at.__getitem__), self._fetch_counters, CALLS, READING_S)
 
-    async def _read(self, node: str) -> None:
+    async def _fetch_counters(self, node: str) -> None:
         self._polled_at[node] = self._clock()
         try:
             content = await self._calls.request(node, "GET", PATH, timeout_s=CALL_S, bytes_max=BYTES_MAX)

@@ -34,17 +34,17 @@ from managers.rental.traffic import FREE, TrafficPrice
 from managers.state.line import one_line
 from p2p.rental.order import CUDA_MIN
 from p2p.rental.own_machine import URLS
-from p2p.rental.provider_calls import REFUSALS, Endpoint, ProviderCalls, Reply
+from p2p.rental.provider_calls import REFUSALS, ApiResponse, ProviderClient, ProviderEndpoint
 
 NAME = "vast"
 URL = URLS[NAME]
 
 PAUSE_S = 5.5  # the longest that the provider's documents name for any endpoint
-OFFERS = Endpoint("POST", "/api/v0/bundles/", PAUSE_S, is_idempotent=True)
-MACHINES = Endpoint("GET", "/api/v1/instances/", PAUSE_S, is_idempotent=True)
-RENT = Endpoint("PUT", "/api/v0/asks/{}/", PAUSE_S, limit_s=60.0)
-DESTROY = Endpoint("DELETE", "/api/v0/instances/{}/", PAUSE_S)
-DESTROY_MANY = Endpoint("DELETE", "/api/v0/instances/", PAUSE_S)
+OFFERS = ProviderEndpoint("POST", "/api/v0/bundles/", PAUSE_S, is_idempotent=True)
+MACHINES = ProviderEndpoint("GET", "/api/v1/instances/", PAUSE_S, is_idempotent=True)
+RENT = ProviderEndpoint("PUT", "/api/v0/asks/{}/", PAUSE_S, limit_s=60.0)
+DESTROY = ProviderEndpoint("DELETE", "/api/v0/instances/{}/", PAUSE_S)
+DESTROY_MANY = ProviderEndpoint("DELETE", "/api/v0/instances/", PAUSE_S)
 
 DESTROY_BATCH = 64  # machines in one call, as the provider's own client sends them
 OFFERS_MAX = 256  # the cheapest may be avoided hosts, or have expensive traffic
@@ -56,7 +56,7 @@ PAGES_MAX = 100
 BID_SHARE = 1.05  # of the least bid, which may rise until the order comes
 BID_DOLLARS = (0.001, 32.0)  # per hour; the provider refuses other bids
 START_CHARS_MAX = 4048  # of `onstart`, as the reference of the API says; other pages say 16 KB
-GIVES_UP = ("oci runtime create failed", "error response from daemon")  # a machine that says so will never start
+FATAL_MESSAGES = ("oci runtime create failed", "error response from daemon")  # a machine that says so will never start
 CLOSED_CODES = ("auth_error", "insufficient_credit")
 STATUSES: Mapping[str, MachineStatus] = {
     "": MachineStatus.STARTING,
@@ -69,7 +69,7 @@ STATUSES: Mapping[str, MachineStatus] = {
 }
 
 
-class _Priced(BaseModel):
+class _TrafficPrices(BaseModel):
     inet_down_cost: float | None = None  # dollars per GB
     inet_up_cost: float | None = None
 
@@ -81,7 +81,7 @@ class _Priced(BaseModel):
         return TrafficPrice(download=download, upload=upload)
 
 
-class _Offer(_Priced):
+class _Offer(_TrafficPrices):
     id: int
     machine_id: int
     num_gpus: int
@@ -98,7 +98,7 @@ class _Offer(_Priced):
     inet_up: float | None = None
 
 
-class _Offers(BaseModel):
+class _OfferList(BaseModel):
     offers: list[_Offer]
 
 
@@ -106,7 +106,7 @@ class _PortMapping(BaseModel):
     port: str | int = Field(alias="HostPort")
 
 
-class _Instance(_Priced):
+class _Instance(_TrafficPrices):
     id: int
     label: str | None = None
     machine_id: int | None = None
@@ -123,13 +123,13 @@ class _Instance(_Priced):
     ports: dict[str, list[_PortMapping] | None] | None = None
 
 
-class _Page(BaseModel):
+class _InstanceListPage(BaseModel):
     instances: list[_Instance]
     total_instances: int
     next_token: str | None = None
 
 
-class _Result(BaseModel):
+class _OrderResponse(BaseModel):
     """The answer to an order, and every refusal; all fields are None if it is no JSON."""
 
     success: bool | None = None
@@ -144,12 +144,12 @@ class _Result(BaseModel):
         return " ".join(filter(None, (self.error, self.msg, self.detail)))
 
 
-class Vast:
+class VastProvider:
     """One account; a `Provider`."""
 
     name = NAME
 
-    def __init__(self, calls: ProviderCalls) -> None:
+    def __init__(self, calls: ProviderClient) -> None:
         self._calls = calls
 
     async def search_offers(self, search: OfferSearch) -> Sequence[MachineOffer]:
@@ -178,8 +178,8 @@ class Vast:
             filters["gpu_ram"] = {"gte": round(MB_PER_GB * GPU_MEMORY_GB_MIN)}
         if search.gpu:
             filters["gpu_name"] = {"eq": search.gpu.replace("_", " ")}
-        found = _checked(await self._calls.request(OFFERS, body=filters)).read(_Offers).offers
-        offers = [_offer(it, spot=search.spot) for it in found if not search.spot or it.min_bid is not None]
+        found = _require_ok(await self._calls.request(OFFERS, body=filters)).parse(_OfferList).offers
+        offers = [_parse_offer(it, spot=search.spot) for it in found if not search.spot or it.min_bid is not None]
         affordable = (
             it for it in offers if it.dollars_per_hour <= search.dollars_per_hour_max and it.bid <= BID_DOLLARS[1]
         )
@@ -192,25 +192,25 @@ class Vast:
         found: dict[int, _Instance] = {}
         query, totals = {"limit": str(PAGE)}, list[int]()
         for _ in range(PAGES_MAX):
-            page = _checked(await self._calls.request(MACHINES, query=query)).read(_Page)
+            page = _require_ok(await self._calls.request(MACHINES, query=query)).parse(_InstanceListPage)
             found.update((it.id, it) for it in page.instances)
             totals.append(page.total_instances)
             if not page.next_token:
                 if len(found) < min(totals):  # machines are rented and destroyed between pages
                     raise ProviderError(f"{NAME} lists {len(found)} machines of {page.total_instances}")
-                return [_machine(it) for it in found.values()]
+                return [_parse_machine(it) for it in found.values()]
             query["after_token"] = page.next_token
         raise ProviderError(f"{NAME} returned a machine list with too many pages to read")
 
     async def rent(self, offer: MachineOffer, order: MachineOrder) -> str:
         """Rent a machine; returns its id."""
-        if len(_onstart(order.start)) > START_CHARS_MAX:
+        if len(_pack_start_script(order.start)) > START_CHARS_MAX:
             raise OrderRefusedError(f"{NAME}: the packed start script is longer than {START_CHARS_MAX} characters")
-        reply = await self._calls.request(RENT, offer.offer_id, body=_content(offer, order))
-        result = _result(reply)
+        response = await self._calls.request(RENT, offer.offer_id, body=_build_order_body(offer, order))
+        result = _parse_order_response(response)
         if result.success and result.new_contract is not None:
             return str(result.new_contract)
-        refusal = _error(reply, result)
+        refusal = _classify_error(response, result)
         if result.new_contract is None:
             raise refusal
         try:
@@ -224,19 +224,19 @@ class Vast:
 
     async def destroy(self, machine_id: str) -> None:
         """End a machine and all its costs."""
-        reply = await self._calls.request(DESTROY, machine_id)
-        result = _result(reply)
+        response = await self._calls.request(DESTROY, machine_id)
+        result = _parse_order_response(response)
         if not result.success and "no_such_instance" not in result.error_text:
-            raise _error(reply, result)
+            raise _classify_error(response, result)
 
     async def destroy_many(self, machine_ids: Sequence[str]) -> None:
         """End many machines: one at a time, a hundred would take ten minutes. A refused batch stops no other."""
         errors = []
         for first in range(0, len(machine_ids), DESTROY_BATCH):
             batch = [int(machine_id) for machine_id in machine_ids[first : first + DESTROY_BATCH]]
-            reply = await self._calls.request(DESTROY_MANY, body={"instance_ids": batch})
-            if not (result := _result(reply)).success:
-                errors.append(_error(reply, result))
+            response = await self._calls.request(DESTROY_MANY, body={"instance_ids": batch})
+            if not (result := _parse_order_response(response)).success:
+                errors.append(_classify_error(response, result))
         if errors:
             raise errors[0]
 
@@ -244,7 +244,7 @@ class Vast:
         """Do nothing: this provider never terminates a machine on its own."""
 
 
-def _offer(offer: _Offer, *, spot: bool) -> MachineOffer:
+def _parse_offer(offer: _Offer, *, spot: bool) -> MachineOffer:
     least = offer.min_bid or 0.0
     bid = max(BID_DOLLARS[0], math.ceil(round(least * BID_SHARE * 1000, 6)) / 1000) if spot else 0.0
     disk = max(0.0, offer.dph_total - least) if offer.storage_total_cost is None else offer.storage_total_cost
@@ -270,7 +270,7 @@ def _offer(offer: _Offer, *, spot: bool) -> MachineOffer:
     )
 
 
-def _onstart(script: str) -> str:
+def _pack_start_script(script: str) -> str:
     """The script, or a shorter one that unpacks and runs it."""
     if len(script) <= START_CHARS_MAX:
         return script
@@ -278,7 +278,7 @@ def _onstart(script: str) -> str:
     return f'#!/bin/sh\neval "$(echo {packed} | base64 -d | gunzip)"\n'
 
 
-def _content(offer: MachineOffer, order: MachineOrder) -> Mapping[str, object]:
+def _build_order_body(offer: MachineOffer, order: MachineOrder) -> Mapping[str, object]:
     """The body of an order; the environment also names the ports."""
     ports = {f"-p {port}:{port}": "1" for port in order.ports}
     content: dict[str, object] = {
@@ -287,7 +287,7 @@ def _content(offer: MachineOffer, order: MachineOrder) -> Mapping[str, object]:
         "disk": order.disk_gb,
         "label": order.name,
         "runtype": "ssh_direct",
-        "onstart": _onstart(order.start),
+        "onstart": _pack_start_script(order.start),
         "env": {**order.environment, **ports},
         "target_state": "running",
         "cancel_unavail": True,
@@ -295,8 +295,8 @@ def _content(offer: MachineOffer, order: MachineOrder) -> Mapping[str, object]:
     return {**content, "price": offer.bid} if offer.spot else content
 
 
-def _machine(instance: _Instance) -> ListedMachine:
-    status = _status(instance)
+def _parse_machine(instance: _Instance) -> ListedMachine:
+    status = _parse_status(instance)
     host, ports = (instance.public_ipaddr or "").strip(), instance.ports or {}
     named = f"[{host}]" if ":" in host else host
     mappings = {inner.removesuffix("/tcp"): mappings[0].port for inner, mappings in ports.items() if mappings}
@@ -319,35 +319,35 @@ def _machine(instance: _Instance) -> ListedMachine:
     )
 
 
-def _status(instance: _Instance) -> MachineStatus:
+def _parse_status(instance: _Instance) -> MachineStatus:
     if {instance.cur_state, instance.intended_status, instance.next_state or "stopped"} == {"stopped"}:
         return MachineStatus.STOPPED
     status = STATUSES.get(instance.actual_status or "", MachineStatus.UNKNOWN)
     message = (instance.status_msg or "").lower()
-    gives_up = status is MachineStatus.STARTING and any(it in message for it in GIVES_UP)
+    gives_up = status is MachineStatus.STARTING and any(it in message for it in FATAL_MESSAGES)
     return MachineStatus.FAILED if gives_up else status
 
 
-def _checked(reply: Reply) -> Reply:
+def _require_ok(response: ApiResponse) -> ApiResponse:
     """An answer to a question; ProviderError if it is a refusal."""
-    if reply.status != 200:
-        raise _error(reply, _result(reply))
-    return reply
+    if response.status != 200:
+        raise _classify_error(response, _parse_order_response(response))
+    return response
 
 
-def _result(reply: Reply) -> _Result:
+def _parse_order_response(response: ApiResponse) -> _OrderResponse:
     try:
-        return _Result.model_validate_json(reply.content)
+        return _OrderResponse.model_validate_json(response.content)
     except ValidationError:
-        return _Result()
+        return _OrderResponse()
 
 
-def _error(reply: Reply, result: _Result) -> ProviderError:
+def _classify_error(response: ApiResponse, result: _OrderResponse) -> ProviderError:
     """The error for an answer that is not the expected one; it says whether a machine may have been made."""
-    text = f"{NAME} responded with status {reply.status}: {one_line(result.error_text) or reply.text}"
-    if reply.status in {401, 402, 403} or any(it in result.error_text for it in CLOSED_CODES):
+    text = f"{NAME} responded with status {response.status}: {one_line(result.error_text) or response.excerpt}"
+    if response.status in {401, 402, 403} or any(it in result.error_text for it in CLOSED_CODES):
         return AccountBlockedError(text)
     if "no_such_ask" in result.error_text:
         return OfferGoneError(text)
-    is_refusal = reply.status in REFUSALS or (reply.status == 200 and result.success is False)
+    is_refusal = response.status in REFUSALS or (response.status == 200 and result.success is False)
     return OrderRefusedError(text) if is_refusal else ProviderError(text)

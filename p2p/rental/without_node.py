@@ -18,7 +18,7 @@ from p2p.rental.renter import Renter
 from ringrift_core.errors import InvariantError, RingriftError, StorageError
 
 
-class NoCluster:
+class OfflineCluster:
     """The cluster of a node that does not run; a `RentingCluster`."""
 
     def may_rent(self) -> bool:
@@ -40,11 +40,11 @@ class NoCluster:
     async def resume(self, node: str) -> None:
         """Do nothing."""
 
-    async def forget(self, node: str) -> None:
+    async def remove_node(self, node: str) -> None:
         """Do nothing: the cluster forgets it when it runs again."""
 
 
-async def give_plan(file: LedgerFile, plan: RentalPlan) -> None:
+async def store_plan(file: LedgerFile, plan: RentalPlan) -> None:
     """Make the node use another plan when it starts, even after all machines were to be destroyed."""
     ledger = None
     with suppress(StorageError):  # the node says what is wrong with it
@@ -55,7 +55,7 @@ async def give_plan(file: LedgerFile, plan: RentalPlan) -> None:
         )
 
 
-async def end_all(
+async def destroy_all_machines(
     file: LedgerFile, settings: RentalSettings, keys: Mapping[str, SecretToken], show: Callable[[Ledger], None]
 ) -> None:
     """Return when no machine is left. RingriftError if this folder does not say which belong to its cluster."""
@@ -76,13 +76,13 @@ async def end_all(
         grant = RenterRoleGrant(ledger.node, ledger.grant, before=-1)  # another node may have rented since
         ledger = take_over_ledger(ledger, grant, settings.plan, clock(), settings.lag_seconds)
         ledger = ledger.model_copy(update={"end_all_at": clock()})
-        renter = Renter(settings, providers, NoCluster(), no_order, file.write, clock, ledger)
+        renter = Renter(settings, providers, OfflineCluster(), reject_order, file.write, clock, ledger)
         while not is_all_destroyed(renter.ledger, providers, settings.proof_seconds):
             await renter.manage_machines()
             show(renter.ledger)
             await asyncio.sleep(settings.proof_seconds / 2)
 
 
-def no_order(request: MachineRequest, name: str, token: str) -> MachineOrder:
+def reject_order(request: MachineRequest, name: str, token: str) -> MachineOrder:
     """Nothing is rented."""
     raise InvariantError(f"{name} is rented while all end ({request.label}, {len(token)})")

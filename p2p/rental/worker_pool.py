@@ -8,7 +8,7 @@ from typing import TypeVar
 Item = TypeVar("Item")
 
 
-async def for_each(
+async def run_concurrently(
     items: Sequence[Item], action: Callable[[Item], Awaitable[None]], workers: int, limit_s: float = math.inf
 ) -> None:
     """Run `action` on the items in order; those whose turn has not come after `limit_s` are skipped."""

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from config.hosts_file import SshHost
-from p2p.rental.own_package import archive_of
+from p2p.rental.own_package import build_archive
 from p2p.rollout.remote import run_as_root
 
 PARTS = (
@@ -42,7 +42,7 @@ class Release:
         """The release that a checkout of the source makes; equal sources make equal archives."""
         paths = (path for part in PARTS for path in sorted([checkout / part, *(checkout / part).rglob("*")]))
         files = (path for path in paths if path.is_file() and not {OWN, ".env", "__pycache__"} & {*path.parts})
-        return Release(archive_of({str(path.relative_to(checkout)): path for path in files}), programs)
+        return Release(build_archive({str(path.relative_to(checkout)): path for path in files}), programs)
 
     @property
     def id(self) -> str:

@@ -24,11 +24,11 @@ from managers.rental.provider import (
 from managers.rental.traffic import TrafficPrice
 from p2p.net.credentials import SecretToken
 from p2p.rental import own_machine
-from p2p.rental.order import machine_order
-from p2p.rental.provider_calls import ProviderCalls
+from p2p.rental.order import build_machine_order
+from p2p.rental.provider_calls import ProviderClient
 from p2p.rental.renter import Renter
-from p2p.rental.runpod import Runpod
-from p2p.rental.vast import Vast
+from p2p.rental.runpod import RunpodProvider
+from p2p.rental.vast import VastProvider
 from tests.clouds.market import MODERN, Fault, Habits, Host, Market
 from tests.clouds.provider_server import KEY, ProviderServer, own_key
 from tests.clouds.runpod_server import RunpodServer
@@ -36,7 +36,7 @@ from tests.clouds.vast_server import VastServer
 
 SERVERS = {"vast": VastServer, "runpod": RunpodServer}
 PAUSES_S = {"vast": 4.5, "runpod": 1.0}  # which the real ones want
-ORDER = machine_order("rr-0123-abcd", "rr1.token", "http://127.0.0.1/source.tar.gz")
+ORDER = build_machine_order("rr-0123-abcd", "rr1.token", "http://127.0.0.1/source.tar.gz")
 WISH = OfferSearch(gpu="RTX 4090")
 
 
@@ -60,9 +60,9 @@ class Cloud:
             time = {"monotonic": lambda: self.now, "sleep": self.pass_time}
             async with (
                 self.server,
-                ProviderCalls(self.name, self.server.url, SecretToken(KEY, "test"), **time) as calls,
+                ProviderClient(self.name, self.server.url, SecretToken(KEY, "test"), **time) as calls,
             ):
-                await work(Vast(calls) if self.name == "vast" else Runpod(calls, lambda: self.now))
+                await work(VastProvider(calls) if self.name == "vast" else RunpodProvider(calls, lambda: self.now))
 
         asyncio.run(run())
 
@@ -197,9 +197,11 @@ def test_a_stopped_machine_still_costs_money(cloud: Cloud):
 
 def test_a_wrong_key_says_that_a_person_must_act(cloud: Cloud):
     async def work(_: Provider) -> None:
-        async with ProviderCalls(cloud.name, cloud.server.url, SecretToken("another-key-0123456789", "test")) as calls:
+        async with ProviderClient(cloud.name, cloud.server.url, SecretToken("another-key-0123456789", "test")) as calls:
             with pytest.raises(AccountBlockedError):
-                await (Vast(calls) if cloud.name == "vast" else Runpod(calls, lambda: cloud.now)).list_machines()
+                await (
+                    VastProvider(calls) if cloud.name == "vast" else RunpodProvider(calls, lambda: cloud.now)
+                ).list_machines()
 
     cloud.use(work)
 
@@ -251,12 +253,12 @@ def test_a_machine_can_end_itself_with_its_own_key(cloud: Cloud):
             key: own_key(machine.machine_id),
             own_machine.URL: cloud.server.url,
         }
-        assert await asyncio.to_thread(own_machine.end, environment) == ""
+        assert await asyncio.to_thread(own_machine.self_destruct, environment) == ""
         assert cloud.market.computing() == []
         assert len(cloud.market.existing()) == (cloud.name == "runpod")
-        assert "no API key" in own_machine.end({key: "x"})
+        assert "no API key" in own_machine.self_destruct({key: "x"})
         environment[key] = "wrong"
-        assert "status 40" in await asyncio.to_thread(own_machine.end, environment)
+        assert "status 40" in await asyncio.to_thread(own_machine.self_destruct, environment)
 
     cloud.use(work)
 
@@ -296,7 +298,7 @@ def test_ten_offers_near_the_price_cap_cause_no_loop(dearer: float, rented: int,
             lambda _ledger: asyncio.sleep(0), lambda: cloud.now, ledger,
         )  # fmt: skip
         for _ in range(20):
-            await renter.check()
+            await renter.scale_up()
             await renter.manage_machines()
             await cloud.pass_time(settings.check_seconds)
 

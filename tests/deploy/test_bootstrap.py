@@ -19,7 +19,7 @@ from managers.rental.provider import MachineOrder, OfferSearch
 from p2p.net.credentials import SecretToken
 from p2p.rental import own_machine
 from p2p.rental.accounts import open_account
-from p2p.rental.order import machine_order
+from p2p.rental.order import build_machine_order
 from tests.clouds.container import Container
 from tests.clouds.market import Habits, Host, Market
 from tests.clouds.provider_server import KEY, ProviderServer, own_key
@@ -119,7 +119,7 @@ def use(provider: str, folder: Path, order: MachineOrder, work: Callable[[Contai
 def test_a_node_is_installed_and_joins_once_and_runs_again_after_each_end_and_start(
     provider, tmp_path: Path, source: str
 ):
-    order = machine_order("rr-1", "good-token", source, options=["--port", "8771"])
+    order = build_machine_order("rr-1", "good-token", source, options=["--port", "8771"])
     home, data = tmp_path / "machine/volume/ringrift", "/workspace/ringrift/data"
     node = f"--data-dir {data} --host 0.0.0.0 --admin-token-file /workspace/ringrift/admin.token --spot --port 8771"
 
@@ -154,9 +154,11 @@ def test_a_machine_on_which_no_node_runs_is_ended(provider, tmp_path: Path, sour
         container.start("198.51.100.7", 33526)
         wait_until(lambda: not market.computing(), container.log.read_text, limit_s=WAIT_S)
 
-    use(provider, tmp_path / "token", machine_order("rr-1", "bad-token", source, lost_minutes=0), work)
-    use(provider, tmp_path / "source", machine_order("rr-1", "good-token", f"{source}.none", lost_minutes=0), work)
-    changed = machine_order("rr-1", "good-token", f"{source}#sha256={'0' * 64}", lost_minutes=0)
+    use(provider, tmp_path / "token", build_machine_order("rr-1", "bad-token", source, lost_minutes=0), work)
+    use(
+        provider, tmp_path / "source", build_machine_order("rr-1", "good-token", f"{source}.none", lost_minutes=0), work
+    )
+    changed = build_machine_order("rr-1", "good-token", f"{source}#sha256={'0' * 64}", lost_minutes=0)
     use(provider, tmp_path / "digest", changed, work)
 
 

@@ -10,7 +10,7 @@ import zipfile
 import pytest
 
 from config.version import COMMIT_FILE, VERSION, read_commit
-from p2p.rental.own_package import own_package
+from p2p.rental.own_package import build_source_package
 from tests.tidy import PACKAGES, ROOT
 
 
@@ -79,7 +79,7 @@ def test_the_wheel_has_the_typed_python_api(wheel):
 
 
 def test_a_rented_machine_knows_the_commit_of_its_owner(tmp_path):
-    (tmp_path / "source.tar.gz").write_bytes(own_package().archive)
+    (tmp_path / "source.tar.gz").write_bytes(build_source_package().archive)
     run(tmp_path, "tar", "-xzf", "source.tar.gz")
     assert read_commit(build(tmp_path, "wheel")) == run(ROOT, "git", "rev-parse", "HEAD")
 

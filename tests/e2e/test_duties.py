@@ -309,7 +309,7 @@ async def rental(harness):
     renting = harness.node.renting
     provider = renting._providers["vast"] = Provider(renting.ledger.machine_name("guest.1000000a"))
     harness.break_method("rental", provider, "destroy", ProviderError)
-    await renting.obey(BudgetRequest(end_all=True))
+    await renting.set_budget(BudgetRequest(end_all=True))
     await harness.check("rental", work=renting._manage_machines)
 
 

@@ -195,7 +195,7 @@ class Fleet:
         self._known = set()
         self.renter = renter = Renter(settings, {account.name: account}, self, order, keep, now, ledger)
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._repeat(settings.check_seconds, renter.check))
+            tasks.create_task(self._repeat(settings.check_seconds, renter.scale_up))
             tasks.create_task(self._repeat(POLL_S, renter.manage_machines))
             tasks.create_task(self._repeat(POLL_S, renter.drain))
             tasks.create_task(self._repeat(COPIED_S, self._copy))

@@ -28,7 +28,7 @@ def test_a_seed_replays_everything():
     assert one.renter.ledger == other.renter.ledger
 
 
-SEND, MANAGE = Renter._send, Renter.manage_machines
+SEND, MANAGE = Renter._send_order, Renter.manage_machines
 
 
 async def repeat(it: Renter, choice, order) -> str:
@@ -64,10 +64,10 @@ async def drain_first(it: Renter) -> None:
 
 
 BUGS = {  # what is replaced, by what, and the seed from which on it is looked for, so that it is soon found
-    "an order without an answer is repeated": (Renter, "_send", repeat, 5),
+    "an order without an answer is repeated": (Renter, "_send_order", repeat, 5),
     "an unreadable list is taken for an empty one": (renter, "unlisted", take_for_empty, 4),
     "a deletion is believed at once": (idle_detection, "is_confirmed_gone", believe, 0),
-    "orders are sent before they are stored": (Renter, "_send", send_first, 15),
+    "orders are sent before they are stored": (Renter, "_send_order", send_first, 15),
     "nothing ends while a machine drains": (Renter, "manage_machines", drain_first, 5),
 }
 

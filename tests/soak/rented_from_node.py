@@ -15,7 +15,7 @@ from pathlib import Path
 from time import monotonic
 
 from config.environment import process_environment
-from p2p.rental.own_package import own_package
+from p2p.rental.own_package import build_source_package
 from tests.clouds.container import Container
 from tests.clouds.market import Host
 from tests.ports import free_ports
@@ -44,7 +44,7 @@ class Provider(RentedMachines):
 def install(folder: Path) -> None:
     """Install this RingRift without its dependencies into a folder, and have the owner's node run from there."""
     archive = folder / "ringrift.tar.gz"
-    archive.write_bytes(own_package().archive)
+    archive.write_bytes(build_source_package().archive)
     subprocess.run(
         [sys.executable, "-m", "pip", "install", "-qI", "--no-deps", f"--prefix={folder}", archive], check=True
     )

@@ -88,7 +88,7 @@ def test_a_node_that_takes_over_the_renting_continues_the_spending(tmp_path):
 
     def sync(name, renter, dollars):
         ledger = Ledger(cluster="0" * 8, node=name, past_dollars=dollars)
-        renting = SimpleNamespace(other=renter, can_rent=True, ledger=ledger)
+        renting = SimpleNamespace(remote_renter=renter, can_rent=True, ledger=ledger)
         node = StandIn(cluster, name, folder=NodeFolder(tmp_path / name))
         cluster.later(60)
         asyncio.run(SpendingSync(node, renting, SimpleNamespace(request=serve)).sync())

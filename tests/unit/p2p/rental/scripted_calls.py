@@ -4,22 +4,22 @@ import json
 from collections import deque
 from typing import Any
 
-from p2p.rental.provider_calls import Endpoint, Reply
+from p2p.rental.provider_calls import ApiResponse, ProviderEndpoint
 
 
 class ScriptedCalls:
     """Answers each call with the next reply for its endpoint, and remembers what was asked."""
 
-    def __init__(self, *answers: tuple[Endpoint, int, Any]) -> None:
+    def __init__(self, *answers: tuple[ProviderEndpoint, int, Any]) -> None:
         """`answers`: endpoint, status, and content as JSON or bytes."""
         self._responses = deque(answers)
-        self.asked: list[tuple[Endpoint, tuple[str, ...], Any]] = []  # with the ids, and the query or the body
+        self.asked: list[tuple[ProviderEndpoint, tuple[str, ...], Any]] = []  # with the ids, and the query or the body
 
-    async def request(self, endpoint: Endpoint, *ids: str, query: Any = None, body: Any = None) -> Reply:
+    async def request(self, endpoint: ProviderEndpoint, *ids: str, query: Any = None, body: Any = None) -> ApiResponse:
         self.asked.append((endpoint, ids, dict(query) if body is None and query is not None else body))
         expected, status, content = self._responses.popleft()
         assert expected == endpoint
-        return Reply(status, content if isinstance(content, bytes) else json.dumps(content).encode())
+        return ApiResponse(status, content if isinstance(content, bytes) else json.dumps(content).encode())
 
     def body(self) -> Any:
         """The last body or query."""

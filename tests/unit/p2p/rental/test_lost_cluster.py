@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from managers.cluster.observation import GossipObservation
-from p2p.rental.lost_cluster import POLL_S, LostCluster, lost_cluster_services
+from p2p.rental.lost_cluster import POLL_S, OrphanWatchdog, orphan_watchdog_services
 from tests.commanded import Commanded
 
 VAST = {"CONTAINER_ID": "7", "CONTAINER_API_KEY": "key", "RENTAL_LOST_MINUTES": "30"}
@@ -26,7 +26,7 @@ class Machine:
         cluster.join(OWNERS)
         cluster.join(RENTED)
         node = SimpleNamespace(state=cluster.state, membership=SimpleNamespace(gossip=self), consensus=self)
-        self.guard = LostCluster(VAST, node, self.hand_over, lambda: self.now, self.end)
+        self.guard = OrphanWatchdog(VAST, node, self.hand_over, lambda: self.now, self.end)
 
     def observations(self):
         return {node: GossipObservation(1, is_alive=node in self.heard) for node in (OWNERS, RENTED)}
@@ -87,7 +87,7 @@ def test_an_end_that_fails_is_tried_again():
 @pytest.mark.parametrize("missing", VAST)
 def test_other_machines_have_no_such_guard(missing):
     def services(environment):
-        return [it.name for it in lost_cluster_services(environment, None, Machine().hand_over)]
+        return [it.name for it in orphan_watchdog_services(environment, None, Machine().hand_over)]
 
     assert services(VAST) == ["LOST_CLUSTER"]
     assert services({name: it for name, it in VAST.items() if name != missing}) == []

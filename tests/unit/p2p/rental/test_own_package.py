@@ -16,5 +16,5 @@ def test_the_package_has_what_an_installation_needs_and_no_settings_of_the_user(
         (tmp_path / name).touch()
     shutil.copy(ROOT / "pyproject.toml", tmp_path)
     monkeypatch.setattr(own_package, "ROOT", tmp_path)
-    with tarfile.open(fileobj=io.BytesIO(own_package.own_package().archive)) as archive:
+    with tarfile.open(fileobj=io.BytesIO(own_package.build_source_package().archive)) as archive:
         assert set(archive.getnames()) == needed | {"pyproject.toml"}

@@ -1,4 +1,4 @@
-"""ProviderCalls before a server on loopback, on the test's own time."""
+"""ProviderClient before a server on loopback, on the test's own time."""
 
 import asyncio
 import logging
@@ -10,11 +10,11 @@ from aiohttp.test_utils import TestServer
 from managers.rental.provider import OrderRefusedError, ProviderError
 from p2p.net.credentials import SecretToken
 from p2p.rental import provider_calls
-from p2p.rental.provider_calls import Endpoint, ProviderCalls
+from p2p.rental.provider_calls import ProviderClient, ProviderEndpoint
 
 KEY = "secret-key-0123456789"
-LIST = Endpoint("GET", "/machines/{}/", 3.0, is_idempotent=True)
-RENT = Endpoint("PUT", "/asks/{}/", 3.0, limit_s=0.3)
+LIST = ProviderEndpoint("GET", "/machines/{}/", 3.0, is_idempotent=True)
+RENT = ProviderEndpoint("PUT", "/asks/{}/", 3.0, limit_s=0.3)
 
 
 class Provider:
@@ -44,7 +44,7 @@ class Provider:
             app.router.add_route("*", "/{path:.*}", self.answer)
             async with TestServer(app) as server:
                 url = f"http://127.0.0.1:{server.port}/v2/"
-                calls = ProviderCalls(
+                calls = ProviderClient(
                     "cloud", url, SecretToken(KEY, "test"), monotonic=lambda: self.now, sleep=self.sleep, **options
                 )
                 async with calls:
@@ -142,7 +142,7 @@ def test_the_key_is_in_no_message_answer_or_log(caplog):
     assert KEY not in caplog.text
 
     async def nowhere():
-        async with ProviderCalls(
+        async with ProviderClient(
             "cloud", "http://127.0.0.1:1", SecretToken(KEY, "test"), sleep=provider.sleep
         ) as calls:
             await calls.request(RENT, "1")
@@ -154,7 +154,7 @@ def test_the_key_is_in_no_message_answer_or_log(caplog):
 def test_an_account_wide_limit_spaces_the_calls_of_different_endpoints():
     async def work(calls):
         await calls.request(LIST, "a")
-        await calls.request(Endpoint("DELETE", "/machines/{}/", 3.0), "a")
+        await calls.request(ProviderEndpoint("DELETE", "/machines/{}/", 3.0), "a")
 
     provider = Provider(status(200))
     provider.use(work, spacing_s=1.0)

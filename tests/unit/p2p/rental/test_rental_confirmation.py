@@ -8,7 +8,7 @@ from managers.cluster.reliance import MemberReliability
 from managers.rental.ledger import Ledger, Rental, RentalPhase
 from managers.runtime.live_settings import LiveSettings
 from managers.state.members import RENTER
-from p2p.rental.rental_confirmation import confirm_rentals
+from p2p.rental.rental_confirmation import confirm_rented_guests
 from tests.lone_node import StandIn
 from tests.unit.managers.state.test_identity import FINALIZE, INVITED_BY_0_2, RENTED, SESSION, start_cluster
 
@@ -22,7 +22,7 @@ def test_a_guest_that_is_not_in_the_ledger_is_barred_and_after_finalization_invi
 
     def confirm(name="owner", **changes):
         node = StandIn(cluster, name, settings=Settings(), membership=SimpleNamespace(reliability=reliance))
-        asyncio.run(confirm_rentals(node, ledger.model_copy(update=changes), ["vast"]))
+        asyncio.run(confirm_rented_guests(node, ledger.model_copy(update=changes), ["vast"]))
         return set(filter(cluster.state.is_rented, cluster.state.members))
 
     confirm()

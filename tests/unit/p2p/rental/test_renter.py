@@ -15,10 +15,10 @@ from managers.rental.traffic import EXPECTED_GB_PER_HOUR, GB, INSTALL_GB, READIN
 from managers.runtime.every import every
 from p2p.net.node_calls import CallError
 from p2p.rental.forecast import build_forecast
-from p2p.rental.renter import POLL_S, Renter, fetch_choices
+from p2p.rental.renter import POLL_S, Renter, fetch_offers
 from p2p.rental.renting import STEP_S
 from p2p.rental.traffic_poller import TrafficPoller
-from p2p.rental.without_node import NoCluster
+from p2p.rental.without_node import OfflineCluster
 from ringrift_core.errors import StorageError
 from tests.clouds.account import RateLimitedAccount
 from tests.clouds.market import HOUR, Host, Market, Start
@@ -27,7 +27,7 @@ from tests.virtual_time import run_virtual
 CENT = TrafficPrice(download=0.01, upload=0.01)
 
 
-class Fleet(NoCluster):
+class Fleet(OfflineCluster):
     """A cluster whose nodes play and use traffic as soon as their machines run."""
 
     def __init__(self, machines: int, budget: float) -> None:
@@ -77,7 +77,10 @@ class Fleet(NoCluster):
     async def running(self):
         renter = self.renter
         services = [(POLL_S, action) for action in (self._transfer, renter.manage_machines, renter.drain)]
-        services += [(self.settings.check_seconds, renter.check), (READING_S, lambda: self._poller.poll(renter.ledger))]
+        services += [
+            (self.settings.check_seconds, renter.scale_up),
+            (READING_S, lambda: self._poller.poll(renter.ledger)),
+        ]
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(every(*service, timeout_s=STEP_S)) for service in services]
             yield self
@@ -99,7 +102,7 @@ class Fleet(NoCluster):
 def test_a_hundred_machines_come_and_go_quickly_and_cost_what_was_forecast():
     async def run():
         async with Fleet(100, budget=65).running() as fleet:
-            forecast = build_forecast(fleet.settings, 1, await fetch_choices(fleet.account, fleet.settings.machines[0]))
+            forecast = build_forecast(fleet.settings, 1, await fetch_offers(fleet.account, fleet.settings.machines[0]))
             assert await fleet.until(lambda: fleet.count(RentalPhase.JOINED) >= 90) < 20
             await fleet.until(lambda: fleet.count(RentalPhase.DRAINING))
             assert await fleet.until(lambda: not fleet.market.existing()) < 3
@@ -196,11 +199,11 @@ def test_a_fault_that_keeps_a_budget_unspent_is_reported_if_it_lasts(fault, budg
             "invitation": patch.object(fleet, "invite", side_effect=StorageError(fault)),
         }[fault]:
             for _ in range(2):
-                await fleet.renter.check()
+                await fleet.renter.scale_up()
                 reported.append([condition.detail.endswith(fault) for condition in fleet.renter.conditions()])
                 await asyncio.sleep(60)
         assert reported == [[], [True] if budget else []]
-        await fleet.renter.check()
+        await fleet.renter.scale_up()
         assert not list(fleet.renter.conditions())
 
     run_virtual(run())

@@ -16,11 +16,11 @@ from managers.state.members import RENTER
 from p2p.net.credentials import SecretToken
 from p2p.net.node_calls import CallError
 from p2p.rental.ledger_file import LedgerFile
-from p2p.rental.own_cluster import OwnCluster
-from p2p.rental.own_package import Package
-from p2p.rental.reachability import is_reached
-from p2p.rental.renting import Renting
-from p2p.rental.without_node import give_plan
+from p2p.rental.own_cluster import LiveClusterAdapter
+from p2p.rental.own_package import SourcePackage
+from p2p.rental.reachability import is_reachable
+from p2p.rental.renting import RentalService
+from p2p.rental.without_node import store_plan
 from tests.commanded import Commanded
 from tests.lone_node import StandIn
 
@@ -36,14 +36,14 @@ class Nodes:
     def __init__(self, folder, names: str) -> None:
         self.cluster = Commanded()
         self.folder = folder
-        self.running: dict[str, Renting] = {}
+        self.running: dict[str, RentalService] = {}
         for name in names:
             self.cluster.join(name)
 
-    async def start(self, name: str, session: int = 1) -> Renting:
+    async def start(self, name: str, session: int = 1) -> RentalService:
         folder = SimpleNamespace(rental=self.folder / f"{name}.json")
         node = StandIn(self.cluster, name, session, settings=Settings(rental=RENTAL), folder=folder)
-        self.running[name] = renting = Renting(node, None, KEYS, self)
+        self.running[name] = renting = RentalService(node, None, KEYS, self)
         await renting.__aenter__()
         return renting
 
@@ -62,13 +62,13 @@ def test_one_node_rents_and_the_next_one_goes_on_with_a_copy_of_its_ledger(tmp_p
         a, b = await nodes.start("a"), await nodes.start("b")
         await a.maintain_role()
         assert a.renter is None  # there is nothing to rent
-        await a.obey(BudgetRequest(budget_dollars=7.0))
+        await a.set_budget(BudgetRequest(budget_dollars=7.0))
         assert a.renter.ledger.trusted_from == nodes.cluster.now
         await b.maintain_role()
-        assert (b.other, b.renter, b.ledger.plan.budget_dollars) == ("a", None, 7.0)
+        assert (b.remote_renter, b.renter, b.ledger.plan.budget_dollars) == ("a", None, 7.0)
         await nodes.stop("a")
         nodes.cluster.now += LEASE_S + 1
-        await b.obey(BudgetRequest())
+        await b.set_budget(BudgetRequest())
         assert nodes.cluster.state.roles[RENTER].node == "b"
         assert b.renter.ledger.plan.budget_dollars == 7.0
         assert b.renter.ledger.trusted_from == nodes.cluster.now + 300  # its copy may lack the latest machines
@@ -81,16 +81,16 @@ def test_a_node_that_returns_does_not_trust_its_old_ledger(tmp_path):
     async def run():
         nodes = Nodes(tmp_path, "ab")
         a = await nodes.start("a")
-        await a.obey(BudgetRequest(budget_dollars=7.0))
+        await a.set_budget(BudgetRequest(budget_dollars=7.0))
         await nodes.stop("a")
         nodes.cluster.now += LEASE_S + 1
         b = await nodes.start("b")
-        await b.obey(BudgetRequest(budget_dollars=8.0))
+        await b.set_budget(BudgetRequest(budget_dollars=8.0))
         assert b.renter.ledger.trusted_from == nodes.cluster.now + 300  # it has never seen that of a
         await nodes.stop("b")
         nodes.cluster.now += LEASE_S + 1
         a = await nodes.start("a")
-        await a.obey(BudgetRequest())
+        await a.set_budget(BudgetRequest())
         assert a.renter.ledger.trusted_from == nodes.cluster.now + 300
         await nodes.stop("a")
 
@@ -101,7 +101,7 @@ def test_a_node_that_slept_past_its_lease_continues_without_waiting_for_lists(tm
     async def run():
         nodes = Nodes(tmp_path, "a")
         a = await nodes.start("a")
-        await a.obey(BudgetRequest(machines=(MachineRequest(provider="vast"),)))
+        await a.set_budget(BudgetRequest(machines=(MachineRequest(provider="vast"),)))
         nodes.cluster.now += 3 * LEASE_S
         await a.maintain_role()
         assert a.ledger.trusted_from < nodes.cluster.now == nodes.cluster.state.roles[RENTER].until - LEASE_S
@@ -119,7 +119,7 @@ def test_a_damaged_ledger_ends_everything(tmp_path):
         assert a.renter.ledger.end_all_at
         assert a.renter.ledger.plan.budget_dollars == 0
         assert [condition.reason for condition in a.conditions()] == ["LedgerUnreadable"]
-        await a.obey(BudgetRequest(budget_dollars=7.0))
+        await a.set_budget(BudgetRequest(budget_dollars=7.0))
         assert not list(a.conditions())
         await nodes.stop("a")
 
@@ -130,12 +130,12 @@ def test_a_new_plan_ends_an_earlier_end(tmp_path):
     async def run():
         nodes = Nodes(tmp_path, "a")
         a = await nodes.start("a")
-        await a.obey(BudgetRequest(end_all=True))
+        await a.set_budget(BudgetRequest(end_all=True))
         await nodes.stop("a")
         a = await nodes.start("a", session=2)
         assert a.ledger.end_all_at
         await nodes.stop("a")
-        await give_plan(LedgerFile(tmp_path / "a.json"), RentalPlan(budget_dollars=9.0))
+        await store_plan(LedgerFile(tmp_path / "a.json"), RentalPlan(budget_dollars=9.0))
         a = await nodes.start("a", session=3)
         assert (a.ledger.end_all_at, a.ledger.plan.budget_dollars) == (0, 9.0)
         await nodes.stop("a")
@@ -147,7 +147,7 @@ def test_the_ledger_is_on_the_disk_when_an_order_is_answered(tmp_path):
     async def run():
         nodes = Nodes(tmp_path, "a")
         a = await nodes.start("a")
-        await a.obey(BudgetRequest(budget_dollars=7.0))
+        await a.set_budget(BudgetRequest(budget_dollars=7.0))
         assert Ledger.model_validate_json((tmp_path / "a.json").read_bytes()) == a.ledger
         await nodes.stop("a")
 
@@ -170,8 +170,8 @@ def test_the_ledger_is_on_the_disk_when_an_order_is_answered(tmp_path):
     ],
 )
 def test_rented_machines_get_only_addresses_that_they_may_reach(address: str, reached: bool):
-    assert is_reached(address, [RentalSettings().vast_url]) == reached
-    assert is_reached(address, [RENTAL.vast_url]) == (reached or address.startswith("127."))
+    assert is_reachable(address, [RentalSettings().vast_url]) == reached
+    assert is_reachable(address, [RENTAL.vast_url]) == (reached or address.startswith("127."))
 
 
 @pytest.mark.parametrize(
@@ -190,7 +190,7 @@ def test_nothing_is_rented_that_could_not_join(voter: str, own: str, settings: d
     cluster.do(Join(node="v", session=1, cores=1, addresses=(voter,), raft_address="v:1"))
     cluster.do(SetVoters(voters=("v",)))
     node = StandIn(cluster, settings=Settings(**settings))
-    view = OwnCluster(node, None, [RentalSettings().vast_url], Package(b"", "0" * 64)).view()
+    view = LiveClusterAdapter(node, None, [RentalSettings().vast_url], SourcePackage(b"", "0" * 64)).view()
     assert view.join_problem.partition(":")[0] == obstacle.partition(":")[0]
 
 

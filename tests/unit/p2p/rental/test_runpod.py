@@ -15,7 +15,7 @@ from managers.rental.provider import (
     OrderRefusedError,
     ProviderError,
 )
-from p2p.rental.runpod import CHANGE, DESTROY, MACHINE, MACHINES, OFFERS, RENT, Runpod
+from p2p.rental.runpod import CHANGE, DESTROY, MACHINE, MACHINES, OFFERS, RENT, RunpodProvider
 from tests.unit.p2p.rental.scripted_calls import ScriptedCalls
 
 GPU = "NVIDIA GeForce RTX 4090"
@@ -44,7 +44,7 @@ SHOWN = {**POD, "runtime": {"uptime": 5, "ports": DOORS}}
 
 def runpod(*answers):
     calls = ScriptedCalls(*answers)
-    return Runpod(calls, lambda: 1_800_000_000.0), calls
+    return RunpodProvider(calls, lambda: 1_800_000_000.0), calls
 
 
 def listed(*answers):

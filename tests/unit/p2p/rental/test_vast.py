@@ -15,7 +15,7 @@ from managers.rental.provider import (
     OrderRefusedError,
     ProviderError,
 )
-from p2p.rental.vast import DESTROY, MACHINES, OFFERS, RENT, Vast
+from p2p.rental.vast import DESTROY, MACHINES, OFFERS, RENT, VastProvider
 from tests.unit.p2p.rental.scripted_calls import ScriptedCalls
 
 OFFER = MachineOffer("vast", "7", "RTX 4090", 1, 16, spot=False, dollars_per_hour=0.4, host="31")
@@ -45,12 +45,12 @@ def page(*rows, token=None, total=None):
 
 def listed(*answers):
     calls = ScriptedCalls(*((MACHINES, 200, it) for it in answers))
-    return asyncio.run(Vast(calls).list_machines()), calls
+    return asyncio.run(VastProvider(calls).list_machines()), calls
 
 
 def rent(*answers, offer=OFFER, order=ORDER):
     calls = ScriptedCalls(*answers)
-    return asyncio.run(Vast(calls).rent(offer, order)), calls
+    return asyncio.run(VastProvider(calls).rent(offer, order)), calls
 
 
 def test_a_running_machine_has_its_price_and_its_outer_address():
@@ -115,7 +115,7 @@ def test_an_unreadable_list_is_no_empty_list(content):
 def test_errors_of_the_list_are_errors(status, content, error):
     calls = ScriptedCalls((MACHINES, status, content))
     with pytest.raises(error) as found:
-        asyncio.run(Vast(calls).list_machines())
+        asyncio.run(VastProvider(calls).list_machines())
     assert type(found.value) is error
 
 
@@ -177,7 +177,7 @@ def test_a_start_script_that_is_too_long_is_not_sent():
 
 def test_destroying_what_is_gone_is_no_error():
     def destroy(status, content):
-        asyncio.run(Vast(ScriptedCalls((DESTROY, status, content))).destroy("5"))
+        asyncio.run(VastProvider(ScriptedCalls((DESTROY, status, content))).destroy("5"))
 
     destroy(200, {"success": True})
     destroy(404, {"success": False, "error": "no_such_instance"})
@@ -208,7 +208,7 @@ def test_offers_are_sorted_and_spot_offers_have_a_bid():
     def offers(**wish):
         calls = ScriptedCalls((OFFERS, 200, {"offers": rows}))
         return asyncio.run(
-            Vast(calls).search_offers(OfferSearch(gpu="RTX_4090", dollars_per_hour_max=0.6, **wish))
+            VastProvider(calls).search_offers(OfferSearch(gpu="RTX_4090", dollars_per_hour_max=0.6, **wish))
         ), calls.body()
 
     found, body = offers()
