@@ -19,7 +19,7 @@ from config.addresses import NODE_PORT
 from config.environment import ConfigError, process_environment, read_secret
 from config.hosts_file import read_hosts
 from p2p.rollout.release import Release, SshMachine
-from p2p.rollout.rollout import go_back, roll_out
+from p2p.rollout.rollout import roll_back_all, roll_out
 
 CHECKOUT = Path(__file__).resolve().parent.parent
 TOKENS = ("RINGRIFT_CLUSTER_AUTH_TOKEN", "RINGRIFT_ADMIN_TOKEN")
@@ -46,10 +46,10 @@ def main() -> int:
     if missing := set(options.only) - hosts.keys():
         parser.exit(2, f"{options.hosts} has no machine {', '.join(sorted(missing))} with the status ready\n")
     secrets = {name: value for name in TOKENS if (value := read_secret(name, process_environment())) is not None}
-    release = Release.of(CHECKOUT, options.programs)
+    release = Release.from_checkout(CHECKOUT, options.programs)
     machines = [SshMachine(host, release, secrets) for host in hosts.values()]
     if options.back:
-        done = go_back(machines, print)
+        done = roll_back_all(machines, print)
     else:
         done = roll_out(machines, lambda name: f"{hosts[name].peer_address}:{NODE_PORT}", options.group, print)
     return 0 if asyncio.run(done) else 1

@@ -38,7 +38,7 @@ class Release:
     programs: str | None = None  # a folder on the machines that has this version already
 
     @staticmethod
-    def of(checkout: Path, programs: str | None = None) -> "Release":
+    def from_checkout(checkout: Path, programs: str | None = None) -> "Release":
         """The release that a checkout of the source makes; equal sources make equal archives."""
         paths = (path for part in PARTS for path in sorted([checkout / part, *(checkout / part).rglob("*")]))
         files = (path for path in paths if path.is_file() and not {OWN, ".env", "__pycache__"} & {*path.parts})
@@ -68,25 +68,25 @@ class SshMachine:
         folder = f"{RELEASES}/{self.release.id}"
         if await run_as_root(self.host, f"[ -d {folder}/source ] && echo there || :") != "there":
             await run_as_root(self.host, UNPACK.format(folder=folder), self.release.archive)
-        output = await self._do("install", limit_s=INSTALL_S)
+        output = await self._run_release_script("install", limit_s=INSTALL_S)
         for line in output.splitlines():
             if line.startswith("warning: "):  # of the installer, such as about a GPU that PyTorch cannot use
                 logger.warning("%s: %s", self.name, line)
         return "no node yet" in output
 
-    async def leader(self) -> str:
+    async def query_leader(self) -> str:
         """The name of the leader, as the node there knows it; "" if none runs."""
-        return await self._do("leader")
+        return await self._run_release_script("leader")
 
     async def start(self, coordinator: str) -> None:
         """Run the release, and wait until its node is well; a new node joins at `coordinator`, or founds a cluster."""
-        await self._do("start", self.name, coordinator, limit_s=START_S)
+        await self._run_release_script("start", self.name, coordinator, limit_s=START_S)
 
-    async def go_back(self) -> None:
+    async def roll_back(self) -> None:
         """Run what ran before `start`."""
-        await self._do("back", limit_s=START_S)
+        await self._run_release_script("back", limit_s=START_S)
 
-    async def _do(self, *args: str, limit_s: int = 60) -> str:
+    async def _run_release_script(self, *args: str, limit_s: int = 60) -> str:
         values = {**self.secrets, "RINGRIFT_PROGRAMS": self.release.programs or f"{RELEASES}/{self.release.id}"}
         lines = [f"export {name}={shlex.quote(value)}" for name, value in values.items()]
         script = shlex.join(["sh", f"{RELEASES}/{self.release.id}/source/deploy/release.sh", *args])

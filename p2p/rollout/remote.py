@@ -16,19 +16,19 @@ LINES_MAX = 5  # of the output of a failed command
 AS_ROOT = 'run="timeout -k {grace} {limit} sh -c"; [ "$(id -u)" = 0 ] || run="sudo -n $run"; exec $run {command}'
 
 
-class RemoteError(RingriftError):
+class SshCommandError(RingriftError):
     """A machine cannot be reached, or a command failed there."""
 
 
 async def run_as_root(host: SshHost, command: str, content: bytes = b"", limit_s: int = 300) -> str:
-    """Run a shell command with `content` as its input and return its output; RemoteError if it fails.
+    """Run a shell command with `content` as its input and return its output; SshCommandError if it fails.
 
     Others on the machine can read the command, but not the input. It is killed there after `limit_s`, because closing
     the connection does not stop it.
     """
     is_locked = _has_passphrase(host)
     if is_locked and "SSH_AUTH_SOCK" not in process_environment():
-        raise RemoteError(f"{host.name}: {_unlock(host)}")
+        raise SshCommandError(f"{host.name}: {_passphrase_advice(host)}")
     options = {
         "port": host.ssh_port,
         "username": host.ssh_user,
@@ -45,22 +45,22 @@ async def run_as_root(host: SshHost, command: str, content: bytes = b"", limit_s
         ) as connection:
             done = await connection.run(whole, input=content, encoding=None, stderr=asyncssh.STDOUT)
     except (OSError, asyncssh.Error) as error:
-        raise RemoteError(f"{host.name}: {reason_of(error, host)}") from None
+        raise SshCommandError(f"{host.name}: {explain_connection_error(error, host)}") from None
     assert isinstance(done.stdout, bytes)
     output = done.stdout.decode(errors="replace").strip()
     if done.exit_status != 0:
         latest = "; ".join(output.splitlines()[-LINES_MAX:]) or f"a command ended with {done.returncode}"
-        raise RemoteError(f"{host.name}: {latest}")
+        raise SshCommandError(f"{host.name}: {latest}")
     return output
 
 
-def reason_of(error: Exception, host: SshHost) -> str:
+def explain_connection_error(error: Exception, host: SshHost) -> str:
     """What to do about a connection that failed."""
     match error:
         case asyncssh.HostKeyNotVerifiable():
             return f"its host key is unknown or has changed; check with `ssh {host.ssh_host}`"
         case asyncssh.PermissionDenied() if _has_passphrase(host):
-            return _unlock(host)
+            return _passphrase_advice(host)
         case asyncssh.PermissionDenied():
             return "it accepts none of your keys; check ssh_user and ssh_key in the hosts file"
         case TimeoutError():
@@ -69,16 +69,16 @@ def reason_of(error: Exception, host: SshHost) -> str:
 
 
 def _has_passphrase(host: SshHost) -> bool:
-    """Whether the machine's key is encrypted; RemoteError if it cannot be read for another reason."""
+    """Whether the machine's key is encrypted; SshCommandError if it cannot be read for another reason."""
     try:
         if host.key_file is not None:
             asyncssh.read_private_key(host.key_file)
     except (OSError, asyncssh.KeyImportError) as error:
         if isinstance(error, OSError) or "passphrase" not in str(error).lower():
-            raise RemoteError(f"{host.name}: the key {host.key_file} cannot be read: {error}") from None
+            raise SshCommandError(f"{host.name}: the key {host.key_file} cannot be read: {error}") from None
         return True
     return False
 
 
-def _unlock(host: SshHost) -> str:
+def _passphrase_advice(host: SshHost) -> str:
     return f"its key has a passphrase; start ssh-agent if none is running, then run: ssh-add {host.key_file}"

@@ -24,13 +24,13 @@ class RolloutTarget(Protocol):
     async def install(self) -> bool:
         """Install the release alongside the running one; True if the machine has no node yet."""
 
-    async def leader(self) -> str:
+    async def query_leader(self) -> str:
         """The name of the leader, "" if no node is running there."""
 
     async def start(self, coordinator: str) -> None:
         """Run the release, and wait until its node is well."""
 
-    async def go_back(self) -> None:
+    async def roll_back(self) -> None:
         """Run what ran before."""
 
 
@@ -44,58 +44,60 @@ async def roll_out(machines: Sequence[RolloutTarget], address_of: Callable[[str]
     `address_of` gives the address at which other nodes reach a machine, by its name.
     """
     show(f"installing on {len(machines)} machines, alongside the running release")
-    is_new, faults = await _on_each(machines, lambda machine: machine.install())
+    is_new, faults = await _run_on_machines(machines, lambda machine: machine.install())
     if faults:
         show("\n".join([*faults, "nothing was changed; fix these machines, or change their status in the hosts file"]))
         return False
     old = [machine for machine in machines if not is_new[machine.name]]
-    leader = await old[0].leader() if old else ""
+    leader = await old[0].query_leader() if old else ""
     coordinator = address_of(old[0].name) if old else ""
-    begun: list[RolloutTarget] = []
-    for part in parts_of([*old, *(machine for machine in machines if is_new[machine.name])], leader, group):
-        show(f"starting it on {', '.join(machine.name for machine in part)}")
-        begun += part
-        _, faults = await _on_each(part, partial(_start, coordinator=coordinator))
+    started: list[RolloutTarget] = []
+    for batch in plan_restart_batches(
+        [*old, *(machine for machine in machines if is_new[machine.name])], leader, group
+    ):
+        show(f"starting it on {', '.join(machine.name for machine in batch)}")
+        started += batch
+        _, faults = await _run_on_machines(batch, partial(_start_release, coordinator=coordinator))
         if faults:
             show("\n".join(faults))
-            await go_back(begun, show)
+            await roll_back_all(started, show)
             return False
-        coordinator = coordinator or address_of(part[0].name)
+        coordinator = coordinator or address_of(batch[0].name)
     show(f"all {len(machines)} machines are running this release")
     return True
 
 
-async def go_back(machines: Sequence[RolloutTarget], show: Show) -> bool:
+async def roll_back_all(machines: Sequence[RolloutTarget], show: Show) -> bool:
     """Run on all machines what ran before; False if this failed somewhere."""
     show(f"rolling back on {', '.join(machine.name for machine in machines)}")
-    _, faults = await _on_each(machines, lambda machine: machine.go_back())
+    _, faults = await _run_on_machines(machines, lambda machine: machine.roll_back())
     show("\n".join(faults) or "the rolled-back machines are running the previous release again")
     return not faults
 
 
-def parts_of(machines: Sequence[RolloutTarget], leader: str, group: int) -> list[Sequence[RolloutTarget]]:
+def plan_restart_batches(machines: Sequence[RolloutTarget], leader: str, group: int) -> list[Sequence[RolloutTarget]]:
     """The machines in the order in which they are restarted: one, groups, and the leader alone at the end."""
     others = [machine for machine in machines if machine.name != leader]
     groups = [others[at : at + group] for at in range(1, len(others), group)]
-    return [part for part in (others[:1], *groups, [it for it in machines if it.name == leader]) if part]
+    return [batch for batch in (others[:1], *groups, [it for it in machines if it.name == leader]) if batch]
 
 
-async def _start(machine: RolloutTarget, coordinator: str) -> None:
+async def _start_release(machine: RolloutTarget, coordinator: str) -> None:
     await machine.start(coordinator)
 
 
-async def _on_each(
+async def _run_on_machines(
     machines: Sequence[RolloutTarget], act: Callable[[RolloutTarget], Awaitable[Done]]
 ) -> tuple[dict[str, Done], list[str]]:
     """The results by name, and what went wrong."""
     results, faults, slots = dict[str, Done](), list[str](), asyncio.Semaphore(LOGINS_MAX)
 
-    async def one(machine: RolloutTarget) -> None:
+    async def run_step(machine: RolloutTarget) -> None:
         async with slots:
             try:
                 results[machine.name] = await act(machine)
             except RingriftError as error:
                 faults.append(str(error))
 
-    await asyncio.gather(*map(one, machines))
+    await asyncio.gather(*map(run_step, machines))
     return results, faults

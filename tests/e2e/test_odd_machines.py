@@ -15,7 +15,7 @@ from config.hosts_file import SshHost
 from p2p.doctor.machine_probe import probe_disk
 from p2p.net.node_key import load_or_create_key
 from p2p.net.node_socket import make_socket_path
-from p2p.rollout.remote import RemoteError, run_as_root
+from p2p.rollout.remote import SshCommandError, run_as_root
 from ringrift_core.errors import StorageError
 from tests.mesh_cluster import WAIT_S, Cluster, agreed
 from tests.ports import free_ports
@@ -65,10 +65,10 @@ def test_a_key_with_a_passphrase_needs_an_agent(tmp_path: Path, monkeypatch):
     monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)
     asyncssh.generate_private_key("ssh-ed25519").write_private_key(tmp_path / "key", "pkcs8-pem", "a passphrase")
     host = SshHost(name="a", ssh_host="127.0.0.1", ssh_port=free_ports(1)[0], ssh_key=str(tmp_path / "key"))
-    with pytest.raises(RemoteError, match=f"has a passphrase.*ssh-add {tmp_path}/key"):
+    with pytest.raises(SshCommandError, match=f"has a passphrase.*ssh-add {tmp_path}/key"):
         asyncio.run(run_as_root(host, "true"))
     (tmp_path / "key").write_text("no key")
-    with pytest.raises(RemoteError, match="cannot be read"):
+    with pytest.raises(SshCommandError, match="cannot be read"):
         asyncio.run(run_as_root(host, "true"))
 
 

@@ -84,6 +84,6 @@ def test_the_first_of_new_machines_founds_a_cluster_which_the_others_join():
 
 def test_a_release_leaves_out_the_tokens_of_compose(tmp_path):
     (tmp_path / "deploy/compose").mkdir(parents=True)
-    release = Release.of(tmp_path)
+    release = Release.from_checkout(tmp_path)
     (tmp_path / "deploy/compose/.env").write_text("RINGRIFT_ADMIN_TOKEN=secret")
-    assert Release.of(tmp_path) == release
+    assert Release.from_checkout(tmp_path) == release
