@@ -1,4 +1,4 @@
-"""ServeAccess: the certificate and tokens of a server, kept up to date with their files."""
+"""ServeCredentials: the certificate and tokens of a server, kept up to date with their files."""
 
 import ssl
 from collections.abc import Iterator, Mapping
@@ -11,19 +11,19 @@ from p2p.net.expiry import check_certificate_expiry
 from p2p.net.reloader import SecretReloader
 from p2p.net.tls import create_server_context
 from p2p.net.tls_files import ReloadingTlsContexts
-from p2p.serve.callers import Tokens
+from p2p.serve.callers import CallerTokens
 from p2p.serve.door import ServeRequestGuard
 from p2p.serve.options import ServeOptions
 
 
-class ServeAccess:
+class ServeCredentials:
     """The constructor reads the files and raises ConfigError; `reloader` reads them again while it runs."""
 
     def __init__(self, options: ServeOptions, environment: Mapping[str, str]) -> None:
         self.reloader = SecretReloader()
         self.credentials = Credentials()  # for the followed cluster
-        uses_tls = options.tls is not None or any(url.scheme == "https" for url in options.nodes)
-        self._files = files = ReloadingTlsContexts(self.reloader, options.tls, _load_server) if uses_tls else None
+        uses_tls = options.tls is not None or any(url.scheme == "https" for url in options.node_urls)
+        self._files = files = ReloadingTlsContexts(self.reloader, options.tls, _load_server_tls) if uses_tls else None
         self.tls = files.server if files and options.tls else None
         self.trust = files.client if files else None
         path = options.cluster_token_file
@@ -32,14 +32,14 @@ class ServeAccess:
             tokens = load_cluster_tokens("--cluster-token-file", path, environment)
             self.credentials.replace(Credentials(cluster=next(iter(tokens), None)))
 
-        if options.nodes:
+        if options.node_urls:
             self.reloader.watch_files("cluster token file", [] if path is None else [path], load)
 
-    def watch_callers(self, path: Path, guard: ServeRequestGuard) -> None:
+    def watch_token_file(self, path: Path, guard: ServeRequestGuard) -> None:
         """Admit the callers that a file lists, now and whenever it changes."""
 
         def load() -> None:
-            guard.tokens = Tokens(path)
+            guard.tokens = CallerTokens(path)
 
         self.reloader.watch_files("token file", [path], load)
 
@@ -50,7 +50,7 @@ class ServeAccess:
             yield from check_certificate_expiry(self._files.chain, now)
 
 
-def _load_server(cert: Path, key: Path) -> ssl.SSLContext:
+def _load_server_tls(cert: Path, key: Path) -> ssl.SSLContext:
     try:
         return create_server_context(cert, key)
     except ConfigError as error:

@@ -21,7 +21,7 @@ CALLERS_MAX = 10_000  # whose rate is remembered, the latest
 BURST_S = 2.0  # a caller may burst this many seconds' worth of requests
 
 
-class Tokens:
+class CallerTokens:
     """The names of callers by their tokens. Only digests are kept and compared."""
 
     def __init__(self, path: Path) -> None:
@@ -42,15 +42,15 @@ class Tokens:
                     f"{path}:{number}: expected a name, a space and a token of {CHARS_MIN} to {CHARS_MAX} letters, "
                     "digits and -._~+/="
                 )
-            if self._names.setdefault(_digest(token), found[1]) != found[1]:
+            if self._names.setdefault(_hash_token(token), found[1]) != found[1]:
                 raise ConfigError(f"{path}:{number}: another caller has the same token; give each caller its own")
 
-    def name_of(self, token: str) -> str | None:
+    def find_caller(self, token: str) -> str | None:
         """The caller that a token belongs to; None for an unknown token."""
-        return self._names.get(_digest(token))
+        return self._names.get(_hash_token(token))
 
 
-class CallerLimits:
+class CallerRateLimiter:
     """Limits the open requests and the rate of each caller."""
 
     def __init__(self, open_max: int, per_s: float | None) -> None:
@@ -61,14 +61,14 @@ class CallerLimits:
         self._buckets: OrderedDict[str, RateLimitBucket] = OrderedDict()  # the latest caller last
 
     @contextmanager
-    def admitted(self, caller: str, now: float) -> Iterator[None]:
+    def admit_request(self, caller: str, now: float) -> Iterator[None]:
         """Count a request as open during the block; RequestError with status 429 if the caller is over a limit."""
         if self._open[caller] >= self._open_max:
-            raise _too_many(
+            raise _rate_limit_error(
                 f"you have reached the limit of {self._open_max} concurrent requests; wait for them to finish"
             )
-        if self._per_s is not None and not self._bucket(caller, self._per_s, now).try_acquire(now):
-            raise _too_many(f"rate limit exceeded: you may send {self._per_s:g} requests per second")
+        if self._per_s is not None and not self._get_rate_bucket(caller, self._per_s, now).try_acquire(now):
+            raise _rate_limit_error(f"rate limit exceeded: you may send {self._per_s:g} requests per second")
         self._open[caller] += 1
         try:
             yield
@@ -77,7 +77,7 @@ class CallerLimits:
             if not self._open[caller]:
                 del self._open[caller]
 
-    def _bucket(self, caller: str, per_s: float, now: float) -> RateLimitBucket:
+    def _get_rate_bucket(self, caller: str, per_s: float, now: float) -> RateLimitBucket:
         burst = max(1.0, BURST_S * per_s)
         bucket = self._buckets.setdefault(caller, RateLimitBucket(burst, per_s, burst, now))
         self._buckets.move_to_end(caller)
@@ -86,9 +86,9 @@ class CallerLimits:
         return bucket
 
 
-def _too_many(message: str) -> RequestError:
+def _rate_limit_error(message: str) -> RequestError:
     return RequestError(message, 429, code="too_many_requests")
 
 
-def _digest(token: str) -> bytes:
+def _hash_token(token: str) -> bytes:
     return hashlib.sha256(token.encode()).digest()

@@ -1,4 +1,4 @@
-"""ChampionFolder: the champions that are playing, and their copies in the cache folder.
+"""ChampionCache: the champions that are playing, and their copies in the cache folder.
 
 A net is accepted only after a worker has loaded it, and no champion is ever dropped. So a server always restarts with
 its last good champions, whatever has happened to their source.
@@ -31,14 +31,14 @@ SAVE_RETRY_S = 30.0
 logger = logging.getLogger(__name__)
 
 
-class Origin(BaseModel):
+class CachedClusterId(BaseModel):
     """The file `origin.json`: the cluster that the copies come from."""
 
     version: Literal[1] = 1
     cluster_id: str
 
 
-class ChampionFolder:
+class ChampionCache:
     """Call `restore` once a worker has started, and `save` after changes."""
 
     is_stale = False  # a server reports that in /health
@@ -92,7 +92,7 @@ class ChampionFolder:
     async def restore(self) -> None:
         """Load the copies that an earlier run has saved."""
         for game in map(str, CONFIG_KEYS):
-            path = self._copy_path(game)
+            path = self._cached_net_path(game)
             try:
                 if await asyncio.to_thread(path.exists):
                     await self.install(file := await asyncio.to_thread(read_champion, game, path))
@@ -102,7 +102,7 @@ class ChampionFolder:
         try:
             if await asyncio.to_thread(self._origin_path.exists):
                 content = await asyncio.to_thread(read_bounded, self._origin_path, ORIGIN_BYTES_MAX)
-                self.cluster_id = Origin.model_validate_json(content).cluster_id
+                self.cluster_id = CachedClusterId.model_validate_json(content).cluster_id
         except (OSError, StorageError, ValidationError):
             logger.warning("%s cannot be read, so a change of cluster is not detected at this start", self._origin_path)
 
@@ -112,17 +112,17 @@ class ChampionFolder:
             return
         files = {}
         if self.cluster_id is not None:
-            files[self._origin_path] = Origin(cluster_id=self.cluster_id).model_dump_json().encode()
-        files |= {self._copy_path(game): champion.file.content for game, champion in self._champions.items()}
+            files[self._origin_path] = CachedClusterId(cluster_id=self.cluster_id).model_dump_json().encode()
+        files |= {self._cached_net_path(game): champion.file.content for game, champion in self._champions.items()}
         try:
-            await asyncio.to_thread(self._write, files)
+            await asyncio.to_thread(self._write_changed_files, files)
         except (OSError, StorageError) as error:
             self._errors[""] = f"The champions cannot be saved for the next start: {error}."
             self._save_after = time.monotonic() + SAVE_RETRY_S
         else:
             self._errors.pop("", None)
 
-    def _write(self, files: Mapping[Path, bytes]) -> None:
+    def _write_changed_files(self, files: Mapping[Path, bytes]) -> None:
         for path, content in files.items():
             if self._saved.get(path) != content or not path.exists():
                 make_folder(self.path)
@@ -130,7 +130,7 @@ class ChampionFolder:
                 sync_folder(self.path)
                 self._saved[path] = content
 
-    def _copy_path(self, game: str) -> Path:
+    def _cached_net_path(self, game: str) -> Path:
         return ModelFiles(self.path).canonical(ConfigKey.parse(game))
 
 

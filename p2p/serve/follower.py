@@ -12,8 +12,8 @@ from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutyRegistry, DutySpec
 from managers.state.ports import BusyError
 from p2p.net.errors import RequestError
-from p2p.serve.champion_folder import ChampionFolder
-from p2p.serve.sources import FollowError, Listing, Source
+from p2p.serve.champion_folder import ChampionCache
+from p2p.serve.sources import ChampionListing, ChampionUpdateError, ChampionUpstream
 from ringrift_core.errors import StorageError
 
 FOLLOWING = DutySpec(
@@ -28,14 +28,14 @@ RETRY_S = 300.0  # before a refused net is fetched again; the cause may have bee
 logger = logging.getLogger(__name__)
 
 
-class LoadError(FollowError):
+class ChampionLoadError(ChampionUpdateError):
     """A champion has arrived but cannot be loaded, so another source would not help."""
 
 
 class ChampionUpdater:
     """Call `refresh` regularly."""
 
-    def __init__(self, sources: Sequence[Source], champions: ChampionFolder, duties: DutyRegistry) -> None:
+    def __init__(self, sources: Sequence[ChampionUpstream], champions: ChampionCache, duties: DutyRegistry) -> None:
         self._sources = list(sources)
         self._champions = champions
         self._duty = duties.register(FOLLOWING, DEADLINE_S)
@@ -44,11 +44,11 @@ class ChampionUpdater:
 
     async def refresh(self) -> None:
         """Load the champions that have changed. A source that fails is tried last from then on."""
-        failures: list[tuple[str, FollowError]] = []
+        failures: list[tuple[str, ChampionUpdateError]] = []
         for source in tuple(self._sources):
-            errors = await self._update(source)
+            errors = await self._update_from_source(source)
             failures = [*failures, *((source.name, error) for error in errors)] if errors else []
-            if all(isinstance(error, LoadError) for error in errors):
+            if all(isinstance(error, ChampionLoadError) for error in errors):
                 break
             self._sources.append(self._sources.pop(0))
         problem = ""
@@ -66,37 +66,39 @@ class ChampionUpdater:
             logger.warning("%s", problem or "the champions are up to date again")
         self.problem = problem
 
-    async def _update(self, source: Source) -> list[FollowError]:
+    async def _update_from_source(self, source: ChampionUpstream) -> list[ChampionUpdateError]:
         """Update each game from a source, and return what has failed."""
         champions, errors = self._champions, []
         try:
             listing = await source.list_champions()
             self._require_same_cluster(listing)
-        except FollowError as error:
+        except ChampionUpdateError as error:
             return [error]
         if listing.is_stale:
             remedy = "Run `ringrift-p2p doctor` on that node, or list more nodes in --follow."
-            errors.append(FollowError("it is cut off from its cluster, so its champions may be out of date", remedy))
+            errors.append(
+                ChampionUpdateError("it is cut off from its cluster, so its champions may be out of date", remedy)
+            )
         elif missing := sorted(champions.digests.keys() - listing.digests.keys()):
             remedy = f"Restore the missing champion. To play without it, {self._reset_advice}"
-            errors.append(FollowError(f"it no longer has a champion of {', '.join(missing)}", remedy))
+            errors.append(ChampionUpdateError(f"it no longer has a champion of {', '.join(missing)}", remedy))
         elif listing.cluster_id:
             champions.cluster_id = listing.cluster_id
         for game, sha256 in listing.digests.items():
             current = champions.digests.get(game)
             if current is None or (current != sha256 and not listing.is_stale):
                 try:
-                    await self._replace(source, game, sha256)
-                except FollowError as error:
+                    await self._replace_champion(source, game, sha256)
+                except ChampionUpdateError as error:
                     errors.append(error)
         ratings = {**champions.ratings, **listing.ratings}
         champions.ratings = {sha256: ratings[sha256] for sha256 in champions.digests.values() if sha256 in ratings}
         return errors
 
-    def _require_same_cluster(self, listing: Listing) -> None:
+    def _require_same_cluster(self, listing: ChampionListing) -> None:
         ours, theirs = self._champions.cluster_id, listing.cluster_id
         if ours and theirs and ours != theirs and not self._champions.digests.items() <= listing.digests.items():
-            raise FollowError(
+            raise ChampionUpdateError(
                 f"it now belongs to another cluster ({theirs!a}, not {ours!a}) that lacks this server's champions",
                 f"Restore the cluster from its backup. To follow the new cluster instead, {self._reset_advice}",
             )
@@ -105,7 +107,7 @@ class ChampionUpdater:
     def _reset_advice(self) -> str:
         return f"delete {self._champions.path} and restart the server."
 
-    async def _replace(self, source: Source, game: str, sha256: str) -> None:
+    async def _replace_champion(self, source: ChampionUpstream, game: str, sha256: str) -> None:
         refused, retry_at, cause = self._refused.get(game, (None, 0.0, ""))
         if refused != sha256 or time.monotonic() >= retry_at:
             file = await source.fetch(game, sha256)
@@ -113,7 +115,7 @@ class ChampionUpdater:
                 await self._champions.install(file)
             except (BusyError, StorageError) as error:
                 remedy = "Check the load and the memory of this server."
-                raise LoadError(f"no worker has loaded the new champion of {game}: {error}", remedy) from error
+                raise ChampionLoadError(f"no worker has loaded the new champion of {game}: {error}", remedy) from error
             except RequestError as error:
                 cause = str(error)
                 self._refused[game] = file.sha256, time.monotonic() + RETRY_S, cause
@@ -122,4 +124,4 @@ class ChampionUpdater:
                     self._duty.record_progress()
                 await self._champions.save()
                 return
-        raise LoadError(f"cannot use the new champion of {game}: {cause}", "Replace that net, or roll it back.")
+        raise ChampionLoadError(f"cannot use the new champion of {game}: {cause}", "Replace that net, or roll it back.")

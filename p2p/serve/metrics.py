@@ -49,7 +49,7 @@ class ServeMetrics(Collector):
         )
         self._registry.register(self)
 
-    def count(self, route: str, status: int, caller: str, seconds: float) -> None:
+    def record_request(self, route: str, status: int, caller: str, seconds: float) -> None:
         """Count a request; `caller` is the name of its token, or "", so that there are few labels."""
         self._requests.labels(route, status, caller).inc()
         if status == 200:
@@ -59,7 +59,7 @@ class ServeMetrics(Collector):
         """Count a position that the web game has to play itself."""
         self._null_moves.inc()
 
-    def text(self) -> bytes:
+    def render(self) -> bytes:
         """All metrics in the text format."""
         return generate_latest(self._registry)
 

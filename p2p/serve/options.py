@@ -53,24 +53,24 @@ class ServeOptions:
                     f"--allow-origin {format_value(origin)} is not a website origin; use a form such as "
                     "https://example.org"
                 )
-        if self.follow and not self.nodes and (len(self.follow) > 1 or not self._has_folder_or_copies()):
+        if self.follow and not self.node_urls and (len(self.follow) > 1 or not self._has_folder_or_cache()):
             raise ConfigError(
                 f"--follow {format_value(self.follow[0])}: use one existing folder, or URLs such as http://gpu-1:8770"
             )
 
     @property
-    def nodes(self) -> list[URL]:
+    def node_urls(self) -> list[URL]:
         """The nodes to follow; none if a folder is followed, or nothing."""
-        return [_node_url(it) for it in self.follow] if any("://" in it for it in self.follow) else []
+        return [_parse_node_url(it) for it in self.follow] if any("://" in it for it in self.follow) else []
 
     @property
     def cache_folder(self) -> Path:
         """The folder with the copies of the last good champions; each value of `--follow` has its own."""
-        sources = list(map(str, self.nodes)) or [str(Path(folder).absolute()) for folder in self.follow]
+        sources = list(map(str, self.node_urls)) or [str(Path(folder).absolute()) for folder in self.follow]
         name = hashlib.sha256(os.fsencode(" ".join(sorted(sources)))).hexdigest()[:16]
         return cache_dir() / "champions" / name
 
-    def _has_folder_or_copies(self) -> bool:
+    def _has_folder_or_cache(self) -> bool:
         return any(map(os.path.isdir, (Path(self.follow[0]), self.cache_folder)))
 
 
@@ -85,7 +85,7 @@ def parse_networks(values: Iterable[str]) -> tuple[str, ...]:
     return tuple(networks)
 
 
-def _node_url(text: str) -> URL:
+def _parse_node_url(text: str) -> URL:
     wrong = ConfigError(f"--follow {format_value(text)} is not the URL of a node, such as http://gpu-1:8770")
     try:
         url = URL(text)

@@ -18,7 +18,7 @@ logger = logging.getLogger(__name__)
 
 
 @asynccontextmanager
-async def serve_probes(handlers: Handlers, host: str, port: int | None) -> AsyncIterator[None]:
+async def serve_health_probes(handlers: Handlers, host: str, port: int | None) -> AsyncIterator[None]:
     """Serve plain HTTP until the block ends, unless `port` is None.
 
     A port in use is only a warning: the image sets the option, and several containers may share the host's network.

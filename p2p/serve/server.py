@@ -43,14 +43,14 @@ from p2p.net.tls import is_loopback_host
 from p2p.node.stop import handle_sighup
 from p2p.node.systemd import SystemdNotifier
 from p2p.notify.notifier import NotificationSender, build_notify_service
-from p2p.serve.access import ServeAccess
-from p2p.serve.champion_folder import ChampionFolder
+from p2p.serve.access import ServeCredentials
+from p2p.serve.champion_folder import ChampionCache
 from p2p.serve.door import ServeRequestGuard
 from p2p.serve.follower import FOLLOWING, ChampionUpdater
 from p2p.serve.metrics import ServeMetrics
 from p2p.serve.options import ServeOptions
-from p2p.serve.probe_port import serve_probes
-from p2p.serve.sources import DOWNLOAD_S, FolderSource, NodeSource, Source
+from p2p.serve.probe_port import serve_health_probes
+from p2p.serve.sources import DOWNLOAD_S, ChampionUpstream, FolderSource, NodeSource
 from p2p.serve.web_game_api import WebGameApi
 from ringrift_core.errors import StorageError
 from ringrift_core.serving.records import MS_MAX
@@ -97,22 +97,24 @@ class MoveServer:
         self._workers = MoveWorkerPool(options.workers, device=options.device)
         self._clock = time.time  # noqa: TID251 - the composition root
         self._conditions = ConditionRegistry(self._clock)
-        self._conditions.add_listener(_log_transition)
+        self._conditions.add_listener(_log_condition_change)
         self._duties = DutyRegistry(self._conditions, self._clock)
-        self._champions = ChampionFolder(options.cache_folder, self._workers)
+        self._champions = ChampionCache(options.cache_folder, self._workers)
         self._conditions.add_source(self._champions.conditions)
-        self.access = ServeAccess(options, environment)
+        self.access = ServeCredentials(options, environment)
         self._conditions.add_source(lambda: self.access.conditions(self._clock()))
         sources = _build_sources(options, self.access)
         self._updater = ChampionUpdater(sources, self._champions, self._duties) if sources else None
-        self._metrics = ServeMetrics(self._workers, self._champions, self._problems, self._conditions, self._duties)
+        self._metrics = ServeMetrics(
+            self._workers, self._champions, self._list_problems, self._conditions, self._duties
+        )
         self._notifiers = _build_notifiers(options, environment, self._conditions, self._clock)
         self._web_game = WebGameApi(self._workers, self._champions, self._metrics, self._clock)
         self._guard = ServeRequestGuard(
             ROUTES, [route.split()[1] for route in self._web_game.handlers], options, self._metrics
         )
         if options.tokens is not None:
-            self.access.watch_callers(options.tokens, self._guard)
+            self.access.watch_token_file(options.tokens, self._guard)
         self._tls = self.access.tls
         self._openapi = openapi_json(ROUTES, "RingRift moves")
         self._has_started = False
@@ -130,16 +132,19 @@ class MoveServer:
                     raise StorageError("the workers failed to start; see the errors above")
                 await asyncio.sleep(POLL_S)
             await self._load_champions()
-            async with Supervisor(self._refreshers(), np.random.default_rng()), self._listening() as url:
+            async with (
+                Supervisor(self._background_services(), np.random.default_rng()),
+                self._accept_connections() as url,
+            ):
                 self._has_started = True
                 yield url
 
     @asynccontextmanager
-    async def _listening(self) -> AsyncIterator[str]:
-        listener, refusals = await self._listener(), RefusalLog(time.monotonic)
-        most = min(2 * PENDING_MAX * self._workers.count, _most_files() - SPARE_FILES)
-        limits = ConnectionLimits(total=most, per_site=min(most, 2 * self._options.open_max))
-        runner = create_limited_runner(self._app(), limits, refusals)
+    async def _accept_connections(self) -> AsyncIterator[str]:
+        listener, refusals = await self._bind_socket(), RefusalLog(time.monotonic)
+        limit = min(2 * PENDING_MAX * self._workers.count, _raise_open_file_limit() - SPARE_FILES)
+        limits = ConnectionLimits(total=limit, per_site=min(limit, 2 * self._options.open_max))
+        runner = create_limited_runner(self._build_app(), limits, refusals)
         await runner.setup()
         host, port = self._options.host, listener.getsockname()[1]
         try:
@@ -153,7 +158,7 @@ class MoveServer:
         finally:
             await runner.cleanup()
 
-    async def _listener(self) -> socket.socket:
+    async def _bind_socket(self) -> socket.socket:
         host, port = self._options.host, self._options.port
         try:
             listener = await bind_tcp_socket(host, port)
@@ -164,13 +169,13 @@ class MoveServer:
         listener.listen(BACKLOG)
         return listener
 
-    def _app(self) -> web.Application:
+    def _build_app(self) -> web.Application:
         handlers = {
             **move_handlers(self._workers, self._champions),
             **self.probes,
-            "GET /health": self._health,
-            "GET /metrics": self._metrics_text,
-            "GET /openapi.json": self._description,
+            "GET /health": self._handle_health,
+            "GET /metrics": self._handle_metrics,
+            "GET /openapi.json": self._handle_openapi,
         }
         app = web.Application(middlewares=[self._guard.middleware], client_max_size=GAME_BYTES_MAX)
         app.add_routes(web.route(it.method, it.pattern, handlers[f"{it.method} {it.pattern}"]) for it in ROUTES)
@@ -181,13 +186,13 @@ class MoveServer:
 
     # ---- routes that nodes answer differently ----
 
-    async def _health(self, _request: web.Request) -> web.Response:
+    async def _handle_health(self, _request: web.Request) -> web.Response:
         workers = len(self._workers.pids)
         health = ServeHealth(
             healthy=workers > 0,
             status="healthy" if workers else "unhealthy",
             workers=workers,
-            problems=self._problems(),
+            problems=self._list_problems(),
             conditions=self._conditions.active,
             duties=self._duties.statuses,
         )
@@ -200,13 +205,13 @@ class MoveServer:
             return "shutting down"
         return "" if self._workers.pids else "no worker is running"
 
-    async def _metrics_text(self, _request: web.Request) -> web.Response:
-        return web.Response(body=self._metrics.text(), headers={"Content-Type": METRICS_TYPE})
+    async def _handle_metrics(self, _request: web.Request) -> web.Response:
+        return web.Response(body=self._metrics.render(), headers={"Content-Type": METRICS_TYPE})
 
-    async def _description(self, _request: web.Request) -> web.Response:
+    async def _handle_openapi(self, _request: web.Request) -> web.Response:
         return raw_json_response(self._openapi)
 
-    def _problems(self) -> list[str]:
+    def _list_problems(self) -> list[str]:
         """The conditions as text. A failure to follow is listed at once, before its duty is overdue."""
         following = "" if self._updater is None else self._updater.problem
         conditions = (
@@ -218,9 +223,11 @@ class MoveServer:
 
     # ---- keeping up to date ----
 
-    def _refreshers(self) -> list[Service]:
+    def _background_services(self) -> list[Service]:
         async def follow(_beat: Beat) -> None:
-            await every(FOLLOW_S if self._options.nodes else FILES_S, self._follow, timeout_s=REFRESH_TIMEOUT_S)
+            await every(
+                FOLLOW_S if self._options.node_urls else FILES_S, self._refresh_champions, timeout_s=REFRESH_TIMEOUT_S
+            )
 
         return [Service(name="FOLLOW", run=follow), self._conditions.service, *self._notifiers]
 
@@ -237,7 +244,7 @@ class MoveServer:
         if not self._champions.digests:
             logger.warning("no champion from %s yet; using the expert until there is one", self._options.follow[0])
 
-    async def _follow(self) -> None:
+    async def _refresh_champions(self) -> None:
         if self._updater is not None:
             await self._updater.refresh()
 
@@ -256,7 +263,7 @@ async def serve(options: ServeOptions, environment: Mapping[str, str]) -> None:
         handle_sighup(server.access.reloader.request_reload, stop.set),
         suppress(asyncio.CancelledError),  # a signal before the server is ready
     ):
-        async with serve_probes(server.probes, options.host, options.probe_port), server.serving() as url:
+        async with serve_health_probes(server.probes, options.host, options.probe_port), server.serving() as url:
             for number in SIGNALS:
                 loop.add_signal_handler(number, stop.set)
             logger.info("serving moves at %s", url)
@@ -268,9 +275,9 @@ async def serve(options: ServeOptions, environment: Mapping[str, str]) -> None:
             logger.info("finishing in-flight requests, then stopping")
 
 
-def _build_sources(options: ServeOptions, access: ServeAccess) -> list[Source]:
-    if options.nodes:
-        return [NodeSource(url, access.credentials, access.trust) for url in options.nodes]
+def _build_sources(options: ServeOptions, access: ServeCredentials) -> list[ChampionUpstream]:
+    if options.node_urls:
+        return [NodeSource(url, access.credentials, access.trust) for url in options.node_urls]
     return [FolderSource(Path(folder)) for folder in options.follow]
 
 
@@ -289,7 +296,7 @@ def _build_notifiers(
     return [build_notify_service(receivers, sender, conditions, clock)]
 
 
-def _log_transition(transition: ConditionChange) -> None:
+def _log_condition_change(transition: ConditionChange) -> None:
     condition = transition.condition
     if transition.is_active:
         logger.warning("%s: %s", condition.type, condition.summary)
@@ -297,7 +304,7 @@ def _log_transition(transition: ConditionChange) -> None:
         logger.info("%s is resolved", condition.type)
 
 
-def _most_files() -> int:
+def _raise_open_file_limit() -> int:
     """Raise the limit of open files as far as this process may, and return it."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     with suppress(OSError, ValueError):

@@ -40,7 +40,7 @@ CHECK_FOLDER = "Restore the folder, and check that this user can read it."
 Stamp = tuple[int, int, int]  # of a file; it changes whenever the file does
 
 
-class FollowError(StorageError):
+class ChampionUpdateError(StorageError):
     """The champions cannot be brought up to date."""
 
     def __init__(self, message: str, remedy: str = "") -> None:
@@ -49,7 +49,7 @@ class FollowError(StorageError):
 
 
 @dataclass(frozen=True, slots=True)
-class Listing:
+class ChampionListing:
     """The current champions of a source."""
 
     cluster_id: str | None  # None: a plain folder, or a node of 0.3.0
@@ -58,12 +58,12 @@ class Listing:
     is_stale: bool = False  # the node is cut off from its cluster
 
 
-class Source(Protocol):
-    """Provides champions. Both methods raise FollowError."""
+class ChampionUpstream(Protocol):
+    """Provides champions. Both methods raise ChampionUpdateError."""
 
     name: str
 
-    async def list_champions(self) -> Listing:
+    async def list_champions(self) -> ChampionListing:
         """The current champions."""
 
     async def fetch(self, game: str, sha256: str) -> ChampionFile:
@@ -80,16 +80,18 @@ class NodeSource:
         self._credentials = credentials or Credentials()
         self._tls = (trust or create_client_context()) if url.scheme == "https" else None
 
-    async def list_champions(self) -> Listing:
+    async def list_champions(self) -> ChampionListing:
         """The champions in the node's state."""
         try:
-            response = ServedPlayersResponse.model_validate_json(await self._get("/players", LIST_S, PLAYERS_BYTES_MAX))
+            response = ServedPlayersResponse.model_validate_json(
+                await self._http_get("/players", LIST_S, PLAYERS_BYTES_MAX)
+            )
         except ValidationError:
-            raise FollowError("it did not respond like a RingRift node", "Check the URL in --follow.") from None
+            raise ChampionUpdateError("it did not respond like a RingRift node", "Check the URL in --follow.") from None
         if response.rules != RULES_DIGEST:
-            raise FollowError("it runs another version of the game rules", "Use the same version of RingRift.")
+            raise ChampionUpdateError("it runs another version of the game rules", "Use the same version of RingRift.")
         players = {game: response.games[game].champion for game in map(str, CONFIG_KEYS) if game in response.games}
-        return Listing(
+        return ChampionListing(
             response.cluster_id,
             {game: player.sha256 for game, player in players.items() if player and player.sha256},
             {player.sha256: player.elo for player in players.values() if player and player.sha256},
@@ -98,12 +100,12 @@ class NodeSource:
 
     async def fetch(self, game: str, sha256: str) -> ChampionFile:
         """Download a champion and verify its digest."""
-        content = await self._get(f"/champions/{sha256}", DOWNLOAD_S, SIZE_MAX)
+        content = await self._http_get(f"/champions/{sha256}", DOWNLOAD_S, SIZE_MAX)
         if (await asyncio.to_thread(hashlib.sha256, content)).hexdigest() != sha256:
-            raise FollowError(f"the file it sent does not match the digest {sha256[:12]}")
+            raise ChampionUpdateError(f"the file it sent does not match the digest {sha256[:12]}")
         return ChampionFile(game, sha256, content)
 
-    async def _get(self, path: str, timeout_s: float, bytes_max: int) -> bytes:
+    async def _http_get(self, path: str, timeout_s: float, bytes_max: int) -> bytes:
         limits = aiohttp.ClientTimeout(total=timeout_s, sock_connect=STALL_S, sock_read=STALL_S)
         token = self._credentials.cluster
         headers = {} if token is None else {"Authorization": f"Bearer {token.reveal()}"}
@@ -114,14 +116,14 @@ class NodeSource:
                 )
         except (aiohttp.ClientError, OSError, ValueError) as error:
             waited_s = STALL_S if isinstance(error, aiohttp.ServerTimeoutError) else timeout_s
-            raise FollowError(f"it {describe_request_error(error, waited_s)}") from error
+            raise ChampionUpdateError(f"it {describe_request_error(error, waited_s)}") from error
         if (status := response.status) in {401, 403}:
-            raise FollowError(
+            raise ChampionUpdateError(
                 f"it {'refused the token' if headers else 'requires a token'} (status {status})",
                 f"Put the cluster's token in --cluster-token-file, or set {CLUSTER_VARIABLE} and restart the server.",
             )
         if status != 200:
-            raise FollowError(f"it responded to GET {path[:24]} with status {status}{HINTS.get(status, '')}")
+            raise ChampionUpdateError(f"it responded to GET {path[:24]} with status {status}{HINTS.get(status, '')}")
         return response.content
 
 
@@ -133,38 +135,38 @@ class FolderSource:
         self._folder = NodeFolder(folder)
         self._files: dict[str, tuple[Path, Stamp, str]] = {}  # by game, with the digest
 
-    async def list_champions(self) -> Listing:
+    async def list_champions(self) -> ChampionListing:
         """The files in the folder; only those that have changed are read."""
         try:
             return await asyncio.to_thread(self._scan)
         except OSError as error:
-            raise FollowError(f"the folder cannot be read ({error.strerror})", CHECK_FOLDER) from error
+            raise ChampionUpdateError(f"the folder cannot be read ({error.strerror})", CHECK_FOLDER) from error
         except StorageError as error:
-            raise FollowError(str(error), CHECK_FOLDER) from error
+            raise ChampionUpdateError(str(error), CHECK_FOLDER) from error
 
     async def fetch(self, game: str, sha256: str) -> ChampionFile:  # noqa: ARG002 - a newer file is just as good
         """Read the file of a game."""
         try:
             return await asyncio.to_thread(read_champion, game, self._files[game][0])
         except StorageError as error:
-            raise FollowError(str(error), "Replace the file with a net that this user can read.") from error
+            raise ChampionUpdateError(str(error), "Replace the file with a net that this user can read.") from error
 
-    def _scan(self) -> Listing:
+    def _scan(self) -> ChampionListing:
         if not self._folder.root.is_dir():
             raise StorageError("the folder does not exist")
-        paths = {str(key): path for key in CONFIG_KEYS if (path := self._find_file(key)) is not None}
-        self._files = {game: self._identify(game, path) for game, path in paths.items()}
+        paths = {str(key): path for key in CONFIG_KEYS if (path := self._find_champion_file(key)) is not None}
+        self._files = {game: self._hash_if_changed(game, path) for game, path in paths.items()}
         path = self._folder.started_settings  # a server may have access to the nets alone
         started = load_last_start(path) if os.access(path, os.R_OK) else None
         digests = {game: sha256 for game, (_, _, sha256) in self._files.items()}
-        return Listing(None if started is None else started.cluster_id, digests)
+        return ChampionListing(None if started is None else started.cluster_id, digests)
 
-    def _find_file(self, key: ConfigKey) -> Path | None:
+    def _find_champion_file(self, key: ConfigKey) -> Path | None:
         plain = ModelFiles(self._folder.root).canonical(key)
         paths = (plain, plain.with_suffix(".safetensors"), ModelFiles(self._folder.models).canonical(key))
         return next((path for path in paths if path.exists()), None)
 
-    def _identify(self, game: str, path: Path) -> tuple[Path, Stamp, str]:
+    def _hash_if_changed(self, game: str, path: Path) -> tuple[Path, Stamp, str]:
         status, previous = path.stat(), self._files.get(game)
         stamp = status.st_ino, status.st_size, status.st_ctime_ns
         if previous is not None and previous[1] == stamp and previous[2]:

@@ -55,67 +55,71 @@ class WebGameApi:
         self._uploads_bytes = 0
         self._warnings = RateLimitBucket(WARNINGS_BURST, WARNINGS_PER_S, WARNINGS_BURST, time.monotonic())
         self.handlers: Handlers = {
-            "POST /ai/move": self._move,
+            "POST /ai/move": self._handle_move,
             "POST /ai/evaluate_position": self._evaluate_position,
             "POST /ai/evaluate": self._evaluate_seat,
             "POST /rules/evaluate_move": self._validate_move,
-            "GET /internal/ladder/health": self._ladder,
-            **{f"POST /ai/choice/{name}": partial(self._choice, name) for name in responses.CHOICE_SCORES},
+            "GET /internal/ladder/health": self._handle_ladder_health,
+            **{f"POST /ai/choice/{name}": partial(self._handle_choice, name) for name in responses.CHOICE_SCORES},
         }
 
-    async def _move(self, request: web.Request) -> web.Response:
+    async def _handle_move(self, request: web.Request) -> web.Response:
         """An unplayable position gets a null move: five errors in a row would stop the requests of all games."""
-        start, body = time.monotonic(), await self._read(request, messages.MoveRequest)
+        start, body = time.monotonic(), await self._parse_body(request, messages.MoveRequest)
         tier, champion, detail = LADDER[body.difficulty], None, None
         try:
             champion = await self._find_champion(tier, body.game_state)
             task = ChooseMove(champion.file.sha256 if champion else None, start + tier.think_time_ms / 1000, body)
-            result = await self._run(request, task, body.game_state, champion)
+            result = await self._run_on_worker(request, task, body.game_state, champion)
         except RulesError as error:
             result, detail = WebTaskResult(), str(error)
             self._metrics.count_null_move()
             if self._warnings.try_acquire(time.monotonic()):
                 logger.warning("no move for game %r, so the game plays a random one: %r", body.game_state.id, detail)
         response = responses.build_move_response(body, result, champion and champion.player, time.monotonic() - start)
-        return _respond(response | {"detail": detail})
+        return _json_response(response | {"detail": detail})
 
     async def _evaluate_position(self, request: web.Request) -> web.Response:
-        state = (await self._read(request, messages.PositionRequest)).game_state
+        state = (await self._parse_body(request, messages.PositionRequest)).game_state
         result, champion = await self._evaluate(request, state)
-        return _respond(responses.build_position_response(state, result, champion and champion.player, self._now()))
+        return _json_response(
+            responses.build_position_response(state, result, champion and champion.player, self._now_iso())
+        )
 
     async def _evaluate_seat(self, request: web.Request) -> web.Response:
-        body = await self._read(request, messages.SeatRequest)
+        body = await self._parse_body(request, messages.SeatRequest)
         result, _ = await self._evaluate(request, body.game_state)
-        return _respond(responses.build_score_response(body, result))
+        return _json_response(responses.build_score_response(body, result))
 
     async def _validate_move(self, request: web.Request) -> web.Response:
-        body = await self._read(request, messages.ValidationRequest)
-        result = await self._run(request, ValidateMove(body), body.game_state, None)
-        return _respond(responses.build_validation_response(result))
+        body = await self._parse_body(request, messages.ValidationRequest)
+        result = await self._run_on_worker(request, ValidateMove(body), body.game_state, None)
+        return _json_response(responses.build_validation_response(result))
 
-    async def _choice(self, name: str, request: web.Request) -> web.Response:
-        body = await self._read(request, messages.ChoiceRequest, GAME_BYTES_MAX)
-        return _respond(responses.build_choice_response(name, body))
+    async def _handle_choice(self, name: str, request: web.Request) -> web.Response:
+        body = await self._parse_body(request, messages.ChoiceRequest, GAME_BYTES_MAX)
+        return _json_response(responses.build_choice_response(name, body))
 
-    async def _ladder(self, request: web.Request) -> web.Response:
+    async def _handle_ladder_health(self, request: web.Request) -> web.Response:
         filters = {name: value for name, value in request.query.items() if value}
         try:
             query = msgspec.convert(filters, messages.LadderQuery, strict=False)
         except msgspec.ValidationError as error:
             raise RequestError("the query is invalid", details=(str(error),)) from None
-        return _respond(responses.build_ladder_response(query, self._champions.describe_champion, self._now()))
+        return _json_response(
+            responses.build_ladder_response(query, self._champions.describe_champion, self._now_iso())
+        )
 
     async def _evaluate(self, request: web.Request, state: GameState) -> tuple[WebTaskResult, LoadedChampion | None]:
         champion = await self._find_champion(EVALUATION, state)
         deadline = time.monotonic() + EVALUATION.think_time_ms / 1000
         task = EvaluatePosition(champion.file.sha256 if champion else None, deadline, state)
-        return await self._run(request, task, state, champion), champion
+        return await self._run_on_worker(request, task, state, champion), champion
 
     async def _find_champion(self, tier: Tier, state: GameState) -> LoadedChampion | None:
         return await self._champions.load_champion(str(state.key)) if tier.uses_champion else None
 
-    async def _run(
+    async def _run_on_worker(
         self, request: web.Request, task: WebTask, state: GameState, champion: LoadedChampion | None
     ) -> WebTaskResult:
         """The result from a worker; RulesError if it cannot handle the position."""
@@ -126,7 +130,7 @@ class WebGameApi:
             raise InvalidArgumentError(msgspec.json.decode(response.content)["message"])
         return msgspec.json.decode(unwrap_worker_response(response), type=WebTaskResult)
 
-    async def _read(self, request: web.Request, schema: type[Body], bytes_max: int = BODY_BYTES_MAX) -> Body:
+    async def _parse_body(self, request: web.Request, schema: type[Body], bytes_max: int = BODY_BYTES_MAX) -> Body:
         size = bytes_max if request.content_length is None else request.content_length
         if size > bytes_max:
             raise RequestError(f"the request body exceeds the limit of {bytes_max / (1 << 20):g} MiB", 413)
@@ -147,16 +151,16 @@ class WebGameApi:
         finally:
             self._uploads_bytes -= reserved
 
-    def _now(self) -> str:
+    def _now_iso(self) -> str:
         return datetime.fromtimestamp(self._clock(), UTC).isoformat(timespec="milliseconds")
 
 
-def reject_unsupported(path: str) -> None:
+def reject_unsupported_route(path: str) -> None:
     """RequestError with status 501 for a route of the game's original service that this server does not offer."""
     for prefix, message in UNSUPPORTED.items():
         if f"{path}/".startswith(f"{prefix}/"):
             raise RequestError(message, 501, code="not_implemented")
 
 
-def _respond(response: responses.Response) -> web.Response:
+def _json_response(response: responses.Response) -> web.Response:
     return raw_json_response(msgspec.json.encode(response))

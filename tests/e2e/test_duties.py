@@ -32,9 +32,9 @@ from p2p.exchange.shard_reader import ShardReaderProcess
 from p2p.node.node_server import NodeServer
 from p2p.node.orchestrator import open_node
 from p2p.node.screen import NullDisplay
-from p2p.serve.champion_folder import ChampionFolder
+from p2p.serve.champion_folder import ChampionCache
 from p2p.serve.follower import ChampionUpdater
-from p2p.serve.sources import FollowError, NodeSource
+from p2p.serve.sources import ChampionUpdateError, NodeSource
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.selfplay.manifest import PARTS_MAX
 from ringrift_core.selfplay.reader import handle_request
@@ -211,8 +211,8 @@ async def backup(harness):
 
 async def following(harness):
     source = NodeSource(harness.http._base_url, None)
-    follower = ChampionUpdater([source], ChampionFolder(harness.folder / "serve", Workers()), harness.local.duties)
-    harness.break_method("following", source, "list_champions", FollowError)
+    follower = ChampionUpdater([source], ChampionCache(harness.folder / "serve", Workers()), harness.local.duties)
+    harness.break_method("following", source, "list_champions", ChampionUpdateError)
     await harness.check("following", work=follower.refresh)
 
 

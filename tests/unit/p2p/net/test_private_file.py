@@ -15,7 +15,7 @@ from p2p.net.credentials import load_credentials
 from p2p.net.node_key import load_or_create_key
 from p2p.net.node_socket import ensure_private_folder
 from p2p.net.private_file import create_private_file, is_exposed_to_others
-from p2p.serve.callers import Tokens
+from p2p.serve.callers import CallerTokens
 from tests.certificates import mount_secret
 
 TOKEN = "example-token-0123456789"
@@ -46,7 +46,7 @@ def test_read_only_secrets_may_be_group_readable(tmp_path):
     mount_secret(tmp_path, {"admin": TOKEN, "cluster": TOKEN.upper(), "callers": f"game {TOKEN}"})
     node = NodeSettings(admin_token_file=tmp_path / "admin", cluster_token_file=tmp_path / "cluster")
     assert load_credentials(node, {}).secret_texts() == (TOKEN, TOKEN.upper())
-    assert Tokens(tmp_path / "callers").name_of(TOKEN) == "game"
+    assert CallerTokens(tmp_path / "callers").find_caller(TOKEN) == "game"
     assert not any(token.readable_by_others for token in probe_tokens(Settings(node=node), {}))
 
 

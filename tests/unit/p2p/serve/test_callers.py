@@ -6,7 +6,7 @@ import pytest
 
 from config.environment import ConfigError
 from p2p.net.errors import RequestError
-from p2p.serve.callers import CallerLimits, Tokens
+from p2p.serve.callers import CallerRateLimiter, CallerTokens
 from p2p.serve.options import ServeOptions, parse_networks
 
 A, B = "a-token-of-a-test-0001", "b-token-of-a-test-0002"
@@ -16,17 +16,17 @@ OPTIONS = {
 }  # fmt: skip
 
 
-def tokens(folder: Path, text: str, encoding: str = "utf-8", mode: int = 0o600) -> Tokens:
+def tokens(folder: Path, text: str, encoding: str = "utf-8", mode: int = 0o600) -> CallerTokens:
     path = folder / "tokens"
     path.write_text(text, encoding)
     path.chmod(mode)
-    return Tokens(path)
+    return CallerTokens(path)
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_tokens_are_read_as_editors_save_them(tmp_path: Path, encoding: str):
     found = tokens(tmp_path, f'# callers\r\n\r\n  site\t{A}  # the website\r\nbot\u00a0"{B}"', encoding)
-    assert [found.name_of(it) for it in (A, B, A[:-1], "")] == ["site", "bot", None, None]
+    assert [found.find_caller(it) for it in (A, B, A[:-1], "")] == ["site", "bot", None, None]
 
 
 @pytest.mark.parametrize(
@@ -49,23 +49,23 @@ def test_tokens_that_others_can_read_are_refused(tmp_path: Path):
         tokens(tmp_path, f"a {A}", mode=0o644)
 
 
-def is_admitted(limits: CallerLimits, caller: str, now: float = 0.0) -> bool:
+def is_admitted(limits: CallerRateLimiter, caller: str, now: float = 0.0) -> bool:
     try:
-        with limits.admitted(caller, now):
+        with limits.admit_request(caller, now):
             return True
     except RequestError as error:
         return error.status != 429
 
 
 def test_open_requests_are_limited_for_each_caller():
-    limits = CallerLimits(2, None)
-    with limits.admitted("a", 0), limits.admitted("a", 0):
+    limits = CallerRateLimiter(2, None)
+    with limits.admit_request("a", 0), limits.admit_request("a", 0):
         assert [is_admitted(limits, it) for it in "ab"] == [False, True]
     assert is_admitted(limits, "a")
 
 
 def test_the_rate_is_limited_for_each_caller():
-    limits = CallerLimits(2, 1.0)
+    limits = CallerRateLimiter(2, 1.0)
     assert [is_admitted(limits, it) for it in "aaab"] == [True, True, False, True]
     assert [is_admitted(limits, "a", 1.0) for _ in range(2)] == [True, False]
 

@@ -21,9 +21,9 @@ from p2p.api import node_champions
 from p2p.net.credentials import Credentials, SecretToken
 from p2p.node.settings_sync import LastStartSettings
 from p2p.serve import champion_folder, sources
-from p2p.serve.champion_folder import ChampionFolder
+from p2p.serve.champion_folder import ChampionCache
 from p2p.serve.follower import DEADLINE_S, ChampionUpdater
-from p2p.serve.sources import FolderSource, NodeSource, Source
+from p2p.serve.sources import ChampionUpstream, FolderSource, NodeSource
 from ringrift_core.commands.net import new_net
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
@@ -49,10 +49,10 @@ class Workers:
 class Server:
     """The parts of a server that follow a source, with a clock of their own."""
 
-    def __init__(self, source: Source, cache: Path) -> None:
+    def __init__(self, source: ChampionUpstream, cache: Path) -> None:
         self.now = 0.0
         self.conditions = ConditionRegistry(lambda: self.now)
-        self.champions = ChampionFolder(cache, Workers())
+        self.champions = ChampionCache(cache, Workers())
         self.conditions.add_source(self.champions.conditions)
         self.create_non_voter = ChampionUpdater(
             [source], self.champions, DutyRegistry(self.conditions, lambda: self.now)
@@ -109,7 +109,7 @@ def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path:
                 LocalConsensus, "state", property(lambda _: cluster.state.model_copy(update={"cluster_id": "c1"}))
             )
             await node.server.moves.wait_until_ready()
-            champions = ChampionFolder(tmp_path / "copies", node.server.moves)
+            champions = ChampionCache(tmp_path / "copies", node.server.moves)
             urls = [URL(f"http://127.0.0.1:{free_ports(1)[0]}"), URL(node.url)]
             follower = ChampionUpdater(
                 [NodeSource(url, None) for url in urls], champions, DutyRegistry(ConditionRegistry(float), float)

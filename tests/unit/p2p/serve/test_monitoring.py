@@ -35,10 +35,10 @@ def test_a_stalled_duty_is_reported_everywhere(tmp_path: Path, monkeypatch: pyte
         monkeypatch.setattr(module, name, 0.1)
 
     async def run() -> dict:
-        async with Supervisor(server._refreshers(), np.random.default_rng(0)), asyncio.timeout(120):
+        async with Supervisor(server._background_services(), np.random.default_rng(0)), asyncio.timeout(120):
             while not receiver.texts:  # noqa: ASYNC110 - another thread receives it
                 await asyncio.sleep(0.05)
-        return json.loads((await server._health(None)).text)
+        return json.loads((await server._handle_health(None)).text)
 
     with receiving() as receiver:
         server = build_server(tmp_path, receiver.url)
@@ -48,7 +48,7 @@ def test_a_stalled_duty_is_reported_everywhere(tmp_path: Path, monkeypatch: pyte
     for text in (problem, condition["message"], receiver.texts[0], caplog.text):
         assert "the folder does not exist" in text
         assert SECRET not in text
-    assert b'ringrift_conditions{severity="warning",type="FollowingStalled"} 1.0' in server._metrics.text()
+    assert b'ringrift_conditions{severity="warning",type="FollowingStalled"} 1.0' in server._metrics.render()
 
 
 def test_an_invalid_webhook_is_refused_without_showing_it(tmp_path: Path):

@@ -7,7 +7,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import make_mocked_request
 
-from p2p.serve.callers import Tokens
+from p2p.serve.callers import CallerTokens
 from p2p.serve.door import ServeRequestGuard
 from p2p.serve.options import ServeOptions
 from tests.unit.p2p.serve.test_callers import OPTIONS
@@ -43,5 +43,5 @@ def test_only_direct_callers_from_the_network_need_no_token(tmp_path, address, h
     assert asyncio.run(call()) == without_tokens
     (tmp_path / "tokens").touch(0o600)
     (tmp_path / "tokens").write_text(f"bot {TOKEN}\n")
-    door.tokens = Tokens(tmp_path / "tokens")
+    door.tokens = CallerTokens(tmp_path / "tokens")
     assert asyncio.run(call()) == with_tokens
