@@ -25,11 +25,11 @@ class Cluster:
     def __init__(self, url: str | None = None, *, data_dir: str | Path | None = None, token: str | None = None) -> None:
         environment = {**process_environment(), **({TOKEN: token} if token else {})}
         self._node = choose_node(url, None if data_dir is None else Path(data_dir).expanduser(), environment)
-        self.experiments = ExperimentClient(self._send)
+        self.experiments = ExperimentClient(self._send_request)
 
     def status(self) -> NodeStatus:
         """The nodes, jobs and champions (docs/formats/status.md)."""
-        return parse_json(NodeStatus, self._send("GET", "/status", None))
+        return parse_json(NodeStatus, self._send_request("GET", "/status", None))
 
     def export_games(self, game: str) -> Path:
         """Collect the replay window from all machines in a folder on this node, and return that folder.
@@ -49,5 +49,5 @@ class Cluster:
             warnings.warn("; ".join(export.problems), stacklevel=2)
         return Path(export.output_path)
 
-    def _send(self, method: str, path: str, body: Mapping[str, object] | None) -> bytes:
+    def _send_request(self, method: str, path: str, body: Mapping[str, object] | None) -> bytes:
         return call_node(self._node, path, method, body)
