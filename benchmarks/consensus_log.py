@@ -24,7 +24,7 @@ from managers.log.local_consensus import LocalConsensus, LogSettings
 from managers.log.log_files import DiskFolder
 from ringrift_core.capacity import usable_cores
 from ringrift_core.commands.bench_engine import cpu_name
-from ringrift_core.storage import sync_file
+from ringrift_core.storage import fsync_file
 
 BODY_BYTES = 200  # a command
 PROPOSERS = (1, 64)
@@ -74,7 +74,7 @@ def bare_per_s(folder: Path) -> float:
     count, started = 0, perf_counter()
     while perf_counter() - started < RUN_S:
         os.write(handle, content)
-        sync_file(handle)
+        fsync_file(handle)
         count += 1
     took = perf_counter() - started
     os.close(handle)

@@ -77,7 +77,7 @@ class ShardMaker:
             stems = (hashlib.sha256(f"{number} {part}".encode()).hexdigest()[:STEM_DIGITS] for part in range(merged))
             samples = (len(game.policy_counts) for game in games)
             parts = tuple(ShardPart(stem, 1, count, 0) for stem, count in zip(stems, samples, strict=True))
-        manifest = Manifest(BlobRef.of(content), head, RULES_DIGEST, counts, parts)
+        manifest = Manifest(BlobRef.from_bytes(content), head, RULES_DIGEST, counts, parts)
         path = self._folder / manifest.stem
         path.with_suffix(ARRAYS).write_bytes(content)
         path.with_suffix(MANIFEST).write_bytes(manifest.to_json())

@@ -31,7 +31,7 @@ from ringrift_core.serving.web_game.ladder import LADDER
 from ringrift_core.serving.web_game.messages import Caller
 from ringrift_core.serving.web_game.player import TierPlayer
 from ringrift_core.serving.web_game.positions import reset_rounds
-from ringrift_core.storage import write_whole
+from ringrift_core.storage import write_atomic
 
 BATCH_GAMES = 100
 STEP = 2
@@ -99,7 +99,7 @@ def measure_pair(
         if name not in stored:
             stored[name] = run_concurrently([play_game(key, upper, lower, caller, number) for number in numbers])
             if results:
-                write_whole(results, json.dumps(stored).encode())
+                write_atomic(results, json.dumps(stored).encode())
         outcomes += [Outcome(*outcome) for outcome in stored[name]]
     return {
         "game": str(key),

@@ -19,7 +19,7 @@ from ringrift_core.nn.net import Inputs, Net
 from ringrift_core.players.names import EXPERT, expert_net
 from ringrift_core.search.evaluator import Positions
 from ringrift_core.selfplay.samples import Samples
-from ringrift_core.typed_text import keyword
+from ringrift_core.typed_text import normalize_keyword
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +32,7 @@ class Prediction:
 
 def new_net(game: str, size: str = "nano") -> Net:
     """A net with random weights; `size` is a name or BLOCKSxCHANNELS."""
-    return Net(ConfigKey.parse_typed(game), keyword(size), NET_VERSION)
+    return Net(ConfigKey.parse_typed(game), normalize_keyword(size), NET_VERSION)
 
 
 def load_net(path: str | Path, game: str | None = None) -> Net:

@@ -19,7 +19,7 @@ class BlobRef:
     chunks: str  # SHA-256 over the 32-byte digests of the chunks of 1 MiB, in order
 
     @staticmethod
-    def of(content: bytes) -> "BlobRef":
+    def from_bytes(content: bytes) -> "BlobRef":
         """Compute the reference of some bytes."""
         chunks = hashlib.sha256()
         for start in range(0, len(content), CHUNK_BYTES):
@@ -27,7 +27,7 @@ class BlobRef:
         return BlobRef(hashlib.sha256(content).hexdigest(), len(content), chunks.hexdigest())
 
 
-def chunk_digests(path: Path, chunk_bytes: int = CHUNK_BYTES) -> tuple[BlobRef, tuple[str, ...]]:
+def hash_file_chunks(path: Path, chunk_bytes: int = CHUNK_BYTES) -> tuple[BlobRef, tuple[str, ...]]:
     """Compute the reference of a file and the digests (hex) of its chunks, reading one chunk at a time.
 
     `BlobRef.chunks` is as defined only for chunks of the ordinary size. StorageError when the file cannot be read.

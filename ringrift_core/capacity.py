@@ -13,14 +13,14 @@ from threading import Lock
 
 import psutil
 
-from ringrift_core.cgroups import SLASH, groups_around
+from ringrift_core.cgroups import FS_ROOT, read_cgroups
 
-BUSY = ("user", "nice", "system", "irq", "softirq", "steal")  # kinds of CPU time in which a CPU is busy
-CPU_LEAST_S = 0.1  # shortest time between two samples; the system counts in hundredths of a second
+BUSY_CPU_TIMES = ("user", "nice", "system", "irq", "softirq", "steal")  # kinds of CPU time in which a CPU is busy
+SAMPLE_INTERVAL_MIN_S = 0.1  # shortest time between two samples; the system counts in hundredths of a second
 
 
 @dataclass(frozen=True, slots=True)
-class Memory:
+class UsableMemory:
     """Memory that this process may use."""
 
     total_bytes: int
@@ -28,14 +28,14 @@ class Memory:
     limited: bool = False  # a control group allows less than the machine has
 
 
-def usable_cores(root: Path = SLASH) -> int:
+def usable_cores(root: Path = FS_ROOT) -> int:
     """The number of cores for computing: whole ones only, so 2 where the quota is 2.5, and at least 1.
 
     The fraction is left to the node itself. One more busy process would use up the quota before its period ends, and
     the kernel then suspends all processes, including the one that sends heartbeats, until the next period begins.
     """
-    groups = groups_around(root)
-    limits = [limit for group in groups for limit in (group.cpus, group.cores) if limit is not None]
+    groups = read_cgroups(root)
+    limits = [limit for group in groups for limit in (group.cpus, group.quota_cores) if limit is not None]
     return max(1, int(min([len(_allowed_cpus()), *limits])))
 
 
@@ -44,23 +44,23 @@ def machine_cores() -> int:
     return os.cpu_count() or 1  # noqa: TID251 - the one place
 
 
-def usable_memory(root: Path = SLASH) -> Memory:
+def usable_memory(root: Path = FS_ROOT) -> UsableMemory:
     """Total and free memory: each is the smallest value among the machine and the control groups of this process."""
     machine = psutil.virtual_memory()  # noqa: TID251 - the one place
     total, free = machine.total, machine.available
-    for group in groups_around(root):
+    for group in read_cgroups(root):
         if group.memory_bytes is not None:
             total = min(total, group.memory_bytes)
             free = min(free, max(0, group.memory_bytes - group.memory_used_bytes))
-    return Memory(total, free, limited=total < machine.total)
+    return UsableMemory(total, free, limited=total < machine.total)
 
 
-def memory_kills(root: Path = SLASH) -> int:
+def oom_kill_count(root: Path = FS_ROOT) -> int:
     """How many processes the kernel has ended because memory ran out; 0 on systems that do not count them.
 
     Only those in the control group of this process count, or all of the machine where no group counts them.
     """
-    counted = next((it.memory_kills for it in groups_around(root) if it.memory_kills is not None), None)
+    counted = next((it.oom_kills for it in read_cgroups(root) if it.oom_kills is not None), None)
     if counted is not None:
         return counted
     try:
@@ -76,39 +76,41 @@ class CpuMeter:
     Keeps its sample itself, so calls may come from any thread; psutil.cpu_percent keeps one for each thread.
     """
 
-    def __init__(self, clock: Callable[[], float] = time.monotonic, root: Path = SLASH) -> None:
+    def __init__(self, clock: Callable[[], float] = time.monotonic, root: Path = FS_ROOT) -> None:
         self._clock = clock
         self._root = root
         self._lock = Lock()
         self._sample: tuple[float, float] | None = None  # time, and the CPU seconds used by then
         self._percent = 0.0
 
-    def percent(self) -> float:
+    def busy_percent(self) -> float:
         """Share of the usable CPU time that was used since the last call, 0 to 100; 0 for the first call."""
         with self._lock:
-            now, (used_s, cores) = self._clock(), self._used()
+            now, (used_s, cores) = self._clock(), self._read_cpu_usage()
             if self._sample is not None:
                 passed_s = now - self._sample[0]
-                if passed_s < CPU_LEAST_S:
+                if passed_s < SAMPLE_INTERVAL_MIN_S:
                     return self._percent
                 self._percent = min(100.0, max(0.0, 100 * (used_s - self._sample[1]) / (passed_s * cores)))
             self._sample = (now, used_s)
             return self._percent
 
-    def _used(self) -> tuple[float, float]:
+    def _read_cpu_usage(self) -> tuple[float, float]:
         """CPU seconds used so far, and the number of cores they are spread over.
 
         Both are those of the group with the tightest quota; without a quota, those of the allowed CPUs.
         """
-        cpus, groups = _allowed_cpus(), groups_around(self._root)
-        quota = min((it.cores for it in groups if it.cores), default=float("inf"))
-        limited_first = sorted(groups, key=lambda it: it.cores != quota)  # version 1 may count in another hierarchy
+        cpus, groups = _allowed_cpus(), read_cgroups(self._root)
+        quota = min((it.quota_cores for it in groups if it.quota_cores), default=float("inf"))
+        limited_first = sorted(
+            groups, key=lambda it: it.quota_cores != quota
+        )  # version 1 may count in another hierarchy
         used_s = next((it.cpu_used_s for it in limited_first if it.cpu_used_s is not None), None)
         if quota < len(cpus) and used_s is not None:
             return used_s, quota
         times = psutil.cpu_times(percpu=True)
         mine = [it for number, it in enumerate(times) if number in cpus] or times
-        return sum(getattr(it, kind, 0.0) for it in mine for kind in BUSY), len(mine)
+        return sum(getattr(it, kind, 0.0) for it in mine for kind in BUSY_CPU_TIMES), len(mine)
 
 
 def _allowed_cpus() -> set[int]:

@@ -4,7 +4,7 @@ Containers, systemd units and batch systems limit processes by groups. Groups ar
 applies to all groups below it. So every group is read, from the one of this process up to the root that it can see.
 The two versions name their files differently and one machine may use both, so each folder is searched for both.
 
-`folders_of` and `group_of` are pure; `groups_around` reads the files.
+`cgroup_folders` and `parse_cgroup` are pure; `read_cgroups` reads the files.
 """
 
 import os
@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path, PurePosixPath
 
-SLASH = Path("/")
+FS_ROOT = Path("/")
 CONTROLLERS = frozenset({"cpu", "cpuacct", "cpuset", "memory"})
 FILES = (
     "cpu.max", "cpu.stat", "cpuset.cpus.effective", "memory.max", "memory.current", "memory.stat",
@@ -27,7 +27,7 @@ RECLAIMABLE = {  # fields of memory.stat for memory that the kernel can reclaim,
 
 
 @dataclass(frozen=True, slots=True)
-class Mount:
+class CgroupMount:
     """A mounted hierarchy of groups."""
 
     folder: str
@@ -36,35 +36,37 @@ class Mount:
 
 
 # Searched in addition: sandboxes may provide these folders without listing a mount of type cgroup.
-USUAL = (
-    Mount("/sys/fs/cgroup"),
-    *(Mount(f"/sys/fs/cgroup/{name}", "/", frozenset({name})) for name in ("cpu", "cpuset", "memory")),
+DEFAULT_MOUNTS = (
+    CgroupMount("/sys/fs/cgroup"),
+    *(CgroupMount(f"/sys/fs/cgroup/{name}", "/", frozenset({name})) for name in ("cpu", "cpuset", "memory")),
 )
 
 
 @dataclass(frozen=True, slots=True)
-class Group:
+class CgroupStats:
     """Limits and usage of one group; None: no limit, or not known."""
 
-    cores: float | None = None  # quota in CPU seconds per second
+    quota_cores: float | None = None  # quota in CPU seconds per second
     cpus: int | None = None  # number of CPUs that its processes may run on
     cpu_used_s: float | None = None  # since the group was made
-    cpu_stopped_s: float | None = None  # the same for the time in which its quota stopped processes that could run
+    cpu_throttled_s: float | None = None  # the same for the time in which its quota stopped processes that could run
     memory_bytes: int | None = None
     memory_used_bytes: int = 0  # without memory that the kernel can reclaim
-    memory_kills: int | None = None  # processes that the kernel has ended because memory ran out
+    oom_kills: int | None = None  # processes that the kernel has ended because memory ran out
 
 
-def groups_around(root: Path = SLASH) -> list[Group]:
+def read_cgroups(root: Path = FS_ROOT) -> list[CgroupStats]:
     """The group of this process and all groups above it, in each hierarchy; empty on systems without groups."""
-    top = "" if root == SLASH else str(root)
-    folders = folders_of(_text(f"{top}/proc/self/mountinfo"), _text(f"{top}/proc/self/cgroup"))
-    found = (_files(f"{top}{folder}") for folder in folders)
-    return [group_of(files) for files in found if files]
+    top = "" if root == FS_ROOT else str(root)
+    folders = cgroup_folders(
+        _read_kernel_file(f"{top}/proc/self/mountinfo"), _read_kernel_file(f"{top}/proc/self/cgroup")
+    )
+    found = (_read_cgroup_files(f"{top}{folder}") for folder in folders)
+    return [parse_cgroup(files) for files in found if files]
 
 
 @lru_cache(maxsize=4)  # a node asks every second, and moves between groups seldom
-def folders_of(mountinfo: str, cgroup: str) -> tuple[str, ...]:
+def cgroup_folders(mountinfo: str, cgroup: str) -> tuple[str, ...]:
     """Folders of a process's groups, from the contents of /proc/PID/mountinfo and /proc/PID/cgroup."""
     paths = dict[str, str]()  # by controller; "" stands for version 2
     for line in cgroup.splitlines():
@@ -72,99 +74,99 @@ def folders_of(mountinfo: str, cgroup: str) -> tuple[str, ...]:
             case [_, controllers, path]:
                 paths |= dict.fromkeys(controllers.split(","), path)
     folders = dict[str, None]()
-    for mount in (*_mounts(mountinfo), *USUAL):
+    for mount in (*_parse_mounts(mountinfo), *DEFAULT_MOUNTS):
         own = next((paths[name] for name in mount.controllers or {""} if name in paths), "/")
-        below = _below(own, mount.top)
+        below = _path_below_mount(own, mount.top)
         folders |= dict.fromkeys("/".join((mount.folder, *below[:depth])) for depth in range(len(below), -1, -1))
     return tuple(folders)
 
 
-def group_of(found: Mapping[str, str]) -> Group:
+def parse_cgroup(found: Mapping[str, str]) -> CgroupStats:
     """Build a Group from the contents of its files, by file name; any of them may be missing."""
     files = {**dict.fromkeys(FILES, ""), **found}
     quota, period = [*files["cpu.max"].split(), "", ""][:2]
-    quota_us = _number(quota) or _number(files["cpu.cfs_quota_us"])
-    period_us = _number(period) or _number(files["cpu.cfs_period_us"])
-    usage = _table(files["cpu.stat"])
-    used_us, used_ns = usage.get("usage_usec"), _number(files["cpuacct.usage"])
+    quota_us = _parse_count(quota) or _parse_count(files["cpu.cfs_quota_us"])
+    period_us = _parse_count(period) or _parse_count(files["cpu.cfs_period_us"])
+    usage = _parse_counters(files["cpu.stat"])
+    used_us, used_ns = usage.get("usage_usec"), _parse_count(files["cpuacct.usage"])
     stopped_us, stopped_ns = usage.get("throttled_usec"), usage.get("throttled_time")
-    memory = _table(files["memory.stat"])
+    memory = _parse_counters(files["memory.stat"])
     limits = [
-        _number(files["memory.max"]),
-        _number(files["memory.limit_in_bytes"]),
+        _parse_count(files["memory.max"]),
+        _parse_count(files["memory.limit_in_bytes"]),
         memory.get("hierarchical_memory_limit"),  # version 1: covers groups above that a container cannot see
     ]
     used = (
         current - sum(memory.get(kind, 0) for kind in kinds)
         for name, kinds in RECLAIMABLE.items()
-        if (current := _number(files[name])) is not None
+        if (current := _parse_count(files[name])) is not None
     )
-    return Group(
-        cores=quota_us / period_us if quota_us and period_us else None,
-        cpus=_cpus(files["cpuset.cpus.effective"] or files["cpuset.effective_cpus"]),
-        cpu_used_s=_seconds(used_us, used_ns),
-        cpu_stopped_s=_seconds(stopped_us, stopped_ns),
+    return CgroupStats(
+        quota_cores=quota_us / period_us if quota_us and period_us else None,
+        cpus=_count_cpus(files["cpuset.cpus.effective"] or files["cpuset.effective_cpus"]),
+        cpu_used_s=_to_seconds(used_us, used_ns),
+        cpu_throttled_s=_to_seconds(stopped_us, stopped_ns),
         memory_bytes=min((it for it in limits if it is not None), default=None),
         memory_used_bytes=max(0, next(used, 0)),
-        memory_kills=_table(files["memory.events"] or files["memory.oom_control"]).get("oom_kill"),
+        oom_kills=_parse_counters(files["memory.events"] or files["memory.oom_control"]).get("oom_kill"),
     )
 
 
-def _mounts(mountinfo: str) -> Iterator[Mount]:
+def _parse_mounts(mountinfo: str) -> Iterator[CgroupMount]:
     for line in mountinfo.splitlines():
         mount_part, _, kind = line.partition(" - ")
         match mount_part.split(), kind.split():
             case [_, _, _, top, folder, *_], ["cgroup2", *_]:
-                yield Mount(folder, top)
+                yield CgroupMount(folder, top)
             case [_, _, _, top, folder, *_], ["cgroup", _, options] if wanted := CONTROLLERS & {*options.split(",")}:
-                yield Mount(folder, top, wanted)
+                yield CgroupMount(folder, top, wanted)
 
 
-def _below(path: str, top: str) -> tuple[str, ...]:
+def _path_below_mount(path: str, top: str) -> tuple[str, ...]:
     """The names of the groups from a mount down to a group; empty where the group is not below the mount."""
     group = PurePosixPath(path)
     return group.relative_to(top).parts if group.is_relative_to(top) and ".." not in group.parts else ()
 
 
-def _cpus(text: str) -> int | None:
+def _count_cpus(text: str) -> int | None:
     """The number of CPUs in a list such as 0-3,8; None when the text is not such a list."""
     count = 0
     for part in text.strip().split(","):
         first, _, last = part.partition("-")
-        low, high = _number(first), _number(last or first)
+        low, high = _parse_count(first), _parse_count(last or first)
         if low is None or high is None:
             return None
         count += high - low + 1
     return count
 
 
-def _table(text: str) -> dict[str, int]:
+def _parse_counters(text: str) -> dict[str, int]:
     rows = (line.split() for line in text.splitlines())
     return {row[0]: int(row[1]) for row in rows if len(row) == 2 and row[1].isdecimal()}
 
 
-def _seconds(microseconds: int | None, nanoseconds: int | None) -> float | None:
+def _to_seconds(microseconds: int | None, nanoseconds: int | None) -> float | None:
     """A time that version 2 gives in microseconds and version 1 in nanoseconds."""
     if microseconds is not None:
         return microseconds / 1e6
     return None if nanoseconds is None else nanoseconds / 1e9
 
 
-def _number(text: str) -> int | None:
+def _parse_count(text: str) -> int | None:
     """A count; None for `max`, -1 and an empty text, which all mean no limit."""
     text = text.strip()
     return int(text) if text.isdecimal() else None
 
 
-def _files(folder: str) -> dict[str, str]:
+def _read_cgroup_files(folder: str) -> dict[str, str]:
     """The contents of those FILES that exist in a folder, by name."""
     try:
-        return {name: _text(f"{folder}/{name}") for name in {*os.listdir(folder)}.intersection(FILES)}
+        return {name: _read_kernel_file(f"{folder}/{name}") for name in {*os.listdir(folder)}.intersection(FILES)}
     except OSError:
         return {}
 
 
-def _text(path: str) -> str:
+def _read_kernel_file(path: str) -> str:
     """The content of a file that the kernel makes; without a file object, because a node reads many every second."""
     try:
         file = os.open(path, os.O_RDONLY)

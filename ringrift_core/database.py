@@ -14,11 +14,11 @@ from pathlib import Path
 from urllib.parse import quote
 
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import TEMPORARY, exists, make_folder
+from ringrift_core.storage import TEMP_PREFIX, exists, make_folder
 
-BUSY_S = 30.0  # how long a writer waits for another one, which may copy a large net under the lock for seconds
+BUSY_TIMEOUT_S = 30.0  # how long a writer waits for another one, which may copy a large net under the lock for seconds
 ADVICE = {
-    "SQLITE_BUSY": f"another process has kept it locked for {BUSY_S:.0f} s: try again",
+    "SQLITE_BUSY": f"another process has kept it locked for {BUSY_TIMEOUT_S:.0f} s: try again",
     "SQLITE_FULL": "the disk is full: free some space",
     "SQLITE_READONLY": "make the file and its folder writable by this user",
     "SQLITE_CANTOPEN": "make the folder writable by this user",
@@ -35,15 +35,15 @@ class DatabaseFormat:
     application_id: int  # distinguishes it from the files of other programs
     version: int
     tables: str  # SQL that creates the tables
-    damaged: str  # advice for the user when a file is damaged
+    damage_advice: str  # advice for the user when a file is damaged
 
     @property
-    def schema(self) -> str:
+    def schema_sql(self) -> str:
         """SQL that sets up a new file."""
         return f"{self.tables}PRAGMA application_id = {self.application_id};\nPRAGMA user_version = {self.version};\n"
 
 
-def connect(target: str | Path, busy_s: float = BUSY_S) -> sqlite3.Connection:
+def connect(target: str | Path, busy_s: float = BUSY_TIMEOUT_S) -> sqlite3.Connection:
     """Open a SQLite file, by path or URI, so that committed transactions survive a power cut.
 
     Each statement outside of BEGIN and COMMIT is its own transaction. sqlite3.Error when the file cannot be used.
@@ -52,7 +52,7 @@ def connect(target: str | Path, busy_s: float = BUSY_S) -> sqlite3.Connection:
     connection = sqlite3.connect(target, uri=uri, timeout=busy_s, isolation_level=None)  # noqa: TID251 - the one place
     try:
         connection.execute("PRAGMA synchronous = FULL")
-        connection.execute("PRAGMA fullfsync = ON")  # as in `sync_file`; only macOS has an effect
+        connection.execute("PRAGMA fullfsync = ON")  # as in `fsync_file`; only macOS has an effect
         connection.execute("PRAGMA checkpoint_fullfsync = ON")
     except BaseException:
         connection.close()
@@ -60,7 +60,7 @@ def connect(target: str | Path, busy_s: float = BUSY_S) -> sqlite3.Connection:
     return connection
 
 
-class Database:
+class SqliteDatabase:
     """Read and write transactions on one file; there is nothing to close."""
 
     def __init__(self, path: Path, file_format: DatabaseFormat) -> None:
@@ -68,24 +68,24 @@ class Database:
         self._format = file_format
 
     @contextmanager
-    def read(self) -> Iterator[sqlite3.Connection]:
+    def read_transaction(self) -> Iterator[sqlite3.Connection]:
         """Open a consistent view, empty if the file does not exist yet; StorageError when it is damaged."""
-        with self._errors():
+        with self._translate_errors():
             if exists(self.path):
                 opened = self._open()
             else:
                 opened = connect(":memory:")
-                opened.executescript(self._format.schema)
+                opened.executescript(self._format.schema_sql)
             with closing(opened) as connection:
                 connection.execute("BEGIN")
                 yield connection
 
     @contextmanager
-    def write(self) -> Iterator[sqlite3.Connection]:
+    def write_transaction(self) -> Iterator[sqlite3.Connection]:
         """Run the block as one exclusive transaction, rolled back when it raises. Creates a missing file."""
         if not self.path.exists():
-            self._create()
-        with self._errors(), closing(self._open()) as connection:
+            self._create_atomically()
+        with self._translate_errors(), closing(self._open()) as connection:
             connection.execute("BEGIN IMMEDIATE")
             try:
                 yield connection
@@ -97,29 +97,29 @@ class Database:
 
     def _open(self) -> sqlite3.Connection:
         if self.path.stat().st_size == 0:
-            raise StorageError(f"{self.path} is damaged (the file is empty); {self._format.damaged}")
+            raise StorageError(f"{self.path} is damaged (the file is empty); {self._format.damage_advice}")
         uri = f"file:{quote(str(self.path))}?mode=rw"
         connection = connect(uri)
         try:
-            self._refuse_foreign(connection)
+            self._check_app_and_version(connection)
             connection.execute("PRAGMA foreign_keys = ON")
         except BaseException:
             connection.close()
             raise
         return connection
 
-    def _refuse_foreign(self, connection: sqlite3.Connection) -> None:
+    def _check_app_and_version(self, connection: sqlite3.Connection) -> None:
         (owner,) = connection.execute("PRAGMA application_id").fetchone()
         (version,) = connection.execute("PRAGMA user_version").fetchone()
         if owner != self._format.application_id:
-            raise StorageError(f"{self.path} belongs to another program; {self._format.damaged}")
+            raise StorageError(f"{self.path} belongs to another program; {self._format.damage_advice}")
         if version != self._format.version:
             raise StorageError(
                 f"{self.path} has format version {version}, but this program reads version {self._format.version}: "
                 "use the program that wrote it"
             )
 
-    def _create(self) -> None:
+    def _create_atomically(self) -> None:
         """Create the file under a temporary name and link it into place, so that no process sees it unfinished.
 
         When several processes create it at once, the first one wins.
@@ -130,25 +130,25 @@ class Database:
                 f"{self.path} is missing, but its -wal file exists; restore the database, or move the -wal and "
                 "-shm files elsewhere too"
             )
-        aside = self.path.with_name(f"{TEMPORARY}{self.path.name}-{secrets.token_hex(4)}")
+        temporary = self.path.with_name(f"{TEMP_PREFIX}{self.path.name}-{secrets.token_hex(4)}")
         try:
-            with self._errors():
-                with closing(connect(aside)) as connection:
+            with self._translate_errors():
+                with closing(connect(temporary)) as connection:
                     connection.execute("PRAGMA journal_mode = WAL")
-                    connection.executescript(self._format.schema)
+                    connection.executescript(self._format.schema_sql)
                 with suppress(FileExistsError):
-                    os.link(aside, self.path)
+                    os.link(temporary, self.path)
         finally:
-            for part in (aside, Path(f"{aside}-wal"), Path(f"{aside}-shm")):
+            for part in (temporary, Path(f"{temporary}-wal"), Path(f"{temporary}-shm")):
                 with suppress(OSError):
                     part.unlink(missing_ok=True)
 
-    def _errors(self) -> AbstractContextManager[None]:
-        return storage_errors(self.path, self._format.name, self._format.damaged)
+    def _translate_errors(self) -> AbstractContextManager[None]:
+        return translate_sqlite_errors(self.path, self._format.name, self._format.damage_advice)
 
 
 @contextmanager
-def storage_errors(path: Path, name: str, damaged: str) -> Iterator[None]:
+def translate_sqlite_errors(path: Path, name: str, damaged: str) -> Iterator[None]:
     """Turn errors of SQLite and the disk into StorageErrors with advice; `name` and `damaged` as in a Form."""
     try:
         yield

@@ -1,6 +1,6 @@
 """Turns warnings about a slower way of computing into job reports, so that the job's node can raise a condition.
 
-Library code only logs: `logger.warning(..., extra=Fallback.COMPILE.extra)`.
+Library code only logs: `logger.warning(..., extra=ComputeFallback.COMPILE.extra)`.
 """
 
 import logging
@@ -12,7 +12,7 @@ from enum import StrEnum
 FALLBACK_EVENT = "fallback"
 
 
-class Fallback(StrEnum):
+class ComputeFallback(StrEnum):
     """What a job has given up."""
 
     COMPILE = "Uncompiled"
@@ -21,8 +21,8 @@ class Fallback(StrEnum):
     PRIORITY = "NoGpuPriority"
 
     @property
-    def extra(self) -> dict[str, str]:
-        """The `extra` argument of the warning."""
+    def log_extra(self) -> dict[str, str]:
+        """The `log_extra` argument of the warning."""
         return {FALLBACK_EVENT: self.value}
 
 

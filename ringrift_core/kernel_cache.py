@@ -50,8 +50,8 @@ REPLAY = (
 SEARCH = ("mark_wins", "solve_turns", "collect_leaves", "feed_leaves", "read_results")
 """About half of the remaining work; the second process compiles these entries, and the first one all others."""
 GC_THRESHOLD = 100_000  # allocations between garbage collections; at Python's 700 they slow the compiler down
-LOWEST = 19  # niceness: the lowest priority
-CHECK_S = 0.5  # between two checks of a waiting process
+NICE_LOWEST = 19  # niceness: the lowest priority
+POLL_S = 0.5  # between two checks of a waiting process
 FOLDERS_KEPT = 4  # compiled versions that stay on disk, the newest first
 LOCK = "compiling"
 READY = "ready"  # folder with an empty file for each entry that is compiled
@@ -75,7 +75,7 @@ def never_stop() -> bool:
     return False
 
 
-def folders() -> list[Path]:
+def cache_folders() -> list[Path]:
     """The cache folders of all kernel folders."""
     return sorted({kernel_folder.cache_folder(entry.folder) for entry in jit.ENTRIES.values()})
 
@@ -87,7 +87,7 @@ def can_cache() -> bool:
 
 def cache_warning() -> str:
     """A message for the user when kernels are not kept in the usual folder, or not at all; else empty."""
-    used, usual = folders()[0].parents[1], cache_dir() / "kernels"
+    used, usual = cache_folders()[0].parents[1], cache_dir() / "kernels"
     if not jit.COMPILED:
         return ""
     if not can_cache():
@@ -103,10 +103,10 @@ def cache_warning() -> str:
 
 def is_compiled(part: KernelSet) -> bool:
     """True when all kernels of a part are in the cache."""
-    return all((folder / part).exists() or (folder / KernelSet.ALL).exists() for folder in folders())
+    return all((folder / part).exists() or (folder / KernelSet.ALL).exists() for folder in cache_folders())
 
 
-def groups_of(part: KernelSet) -> Sequence[Sequence[str]]:
+def compile_groups(part: KernelSet) -> Sequence[Sequence[str]]:
     """The entries of a part, one group for each process, in the order in which they are needed."""
     if part is not KernelSet.ALL:
         return FIRST_GAMES if part is KernelSet.FIRST else REPLAY
@@ -118,21 +118,21 @@ def groups_of(part: KernelSet) -> Sequence[Sequence[str]]:
     return [[name for name, owner in owners.items() if owner == process] for process in range(len(FIRST_GAMES))]
 
 
-def progress(part: KernelSet) -> tuple[int, int]:
+def compile_progress(part: KernelSet) -> tuple[int, int]:
     """How many entries of a part any process has compiled so far, and how many the part has."""
-    names, ready = [name for group in groups_of(part) for name in group], folders()[0] / READY
+    names, ready = [name for group in compile_groups(part) for name in group], cache_folders()[0] / READY
     return sum(os.path.exists(ready / name) for name in names), len(names)
 
 
-def ensure_compiled(part: KernelSet, write: Write, beat: ShouldStop = never_stop) -> None:
+def ensure_compiled(part: KernelSet, write: Write, should_stop: ShouldStop = never_stop) -> None:
     """Compile a part, or wait until another process that has already begun has compiled it.
 
-    Returns at once where no folder can keep kernels: then each process compiles what it uses. `beat` is called
+    Returns at once where no folder can keep kernels: then each process compiles what it uses. `should_stop` is called
     regularly; when it returns True a wait ends. InvariantError when compiling fails.
     """
     if text := cache_warning():
         write(text)
-    compile_under_lock(part, lambda: compile_part(part, write, beat), beat)
+    compile_under_lock(part, lambda: compile_kernel_set(part, write, should_stop), should_stop)
 
 
 def warmup(write: Write) -> None:
@@ -141,12 +141,12 @@ def warmup(write: Write) -> None:
         write("NUMBA_DISABLE_JIT is set: kernels run uncompiled, so nothing is compiled")
         return
     if not can_cache():
-        raise StorageError(f"cannot cache compiled kernels in {folders()[0]}; choose another RINGRIFT_CACHE_DIR")
-    for folder in folders():
+        raise StorageError(f"cannot cache compiled kernels in {cache_folders()[0]}; choose another RINGRIFT_CACHE_DIR")
+    for folder in cache_folders():
         with suppress(OSError):  # a read-only folder stays as it is
             (folder / KernelSet.ALL).unlink(missing_ok=True)
     if is_compiled(KernelSet.ALL):
-        write(f"kernels: all are cached in {folders()[0].parents[1]}, which is read-only")
+        write(f"kernels: all are cached in {cache_folders()[0].parents[1]}, which is read-only")
     ensure_compiled(KernelSet.ALL, write)
 
 
@@ -157,36 +157,36 @@ def compile_everything(write: Write) -> None:
         if is_compiled(KernelSet.FIRST) and is_compiled(KernelSet.REPLAY):
             for worker in psutil.Process().children():
                 with suppress(psutil.Error):
-                    worker.nice(LOWEST)
+                    worker.nice(NICE_LOWEST)
         return False
 
     ensure_compiled(KernelSet.ALL, write, yield_to_jobs)
 
 
-def compile_under_lock(part: KernelSet, work: Callable[[], None], beat: ShouldStop) -> None:
+def compile_under_lock(part: KernelSet, work: Callable[[], None], should_stop: ShouldStop) -> None:
     """Call `work`, which compiles a part, while holding the lock; or wait until another process has compiled it."""
-    while can_cache() and not is_compiled(part) and not beat():
-        with compiling() as ours:
+    while can_cache() and not is_compiled(part) and not should_stop():
+        with compile_lock() as ours:
             if ours:
                 if not is_compiled(part):
                     work()
                 return  # even if the disk has kept no kernel: then each process compiles what it uses
-        time.sleep(CHECK_S)
+        time.sleep(POLL_S)
 
 
 @contextmanager
-def compiling() -> Iterator[bool]:
+def compile_lock() -> Iterator[bool]:
     """Try to take the compile lock for the block; yields whether this process may compile.
 
     Where no disk supports locks every process may.
     """
     with ExitStack() as stack:
-        yield take_compile_lock(stack)
+        yield try_compile_lock(stack)
 
 
-def take_compile_lock(stack: ExitStack) -> bool:
+def try_compile_lock(stack: ExitStack) -> bool:
     """Lock the cache folder, or the spare one where that disk has no locks; False when another process has the lock."""
-    for get_folder in (lambda: folders()[0].parents[1], fallback_cache_dir):
+    for get_folder in (lambda: cache_folders()[0].parents[1], fallback_cache_dir):
         try:
             if (folder := get_folder()) is not None:
                 fcntl.flock(stack.enter_context((folder / LOCK).open("a")), fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -198,17 +198,19 @@ def take_compile_lock(stack: ExitStack) -> bool:
     return True
 
 
-def compile_part(part: KernelSet, write: Write, beat: ShouldStop) -> None:
+def compile_kernel_set(part: KernelSet, write: Write, should_stop: ShouldStop) -> None:
     """Compile a part and mark it as compiled."""
-    started, groups = time.perf_counter(), groups_of(part)
+    started, groups = time.perf_counter(), compile_groups(part)
     count = sum(len(group) for group in groups)
-    write(f"kernels: compiling {count} into {folders()[0].parents[1]}, only once on this machine (1 to 4 minutes)")
-    if in_processes(groups, write, beat):
+    write(
+        f"kernels: compiling {count} into {cache_folders()[0].parents[1]}, only once on this machine (1 to 4 minutes)"
+    )
+    if compile_in_processes(groups, write, should_stop):
         mark_compiled(part)
         write(f"kernels: {count} ready after {time.perf_counter() - started:.1f} s")
 
 
-def in_processes(groups: Sequence[Sequence[str]], write: Write, beat: ShouldStop) -> bool:
+def compile_in_processes(groups: Sequence[Sequence[str]], write: Write, should_stop: ShouldStop) -> bool:
     """Compile each group in its own process; True when the disk keeps them all. InvariantError when one fails."""
     command = [sys.executable, "-P", "-m", __spec__.name]
     count, reader, writer = sum(len(group) for group in groups), *os.pipe()
@@ -219,35 +221,35 @@ def in_processes(groups: Sequence[Sequence[str]], write: Write, beat: ShouldStop
         for done, line in enumerate(lines, start=1):
             if not line.endswith(f"{CACHE_HIT_TEXT}\n"):
                 write(f"kernels: {done} of {count}, {line.rstrip()}")
-            mark_early_parts()
-            beat()
+            mark_finished_sets()
+            should_stop()
     for worker in workers:
         if worker.returncode not in {0, EXIT_NOT_CACHED}:
             raise InvariantError(f"a compiling process ended with exit code {worker.returncode}; see above")
     return all(worker.returncode == 0 for worker in workers)
 
 
-def mark_early_parts() -> None:
+def mark_finished_sets() -> None:
     """Release the processes that wait only for a part whose entries are all ready."""
     for part in (KernelSet.FIRST, KernelSet.REPLAY):
-        ready, count = progress(part)
+        ready, count = compile_progress(part)
         if ready == count and not is_compiled(part):
             mark_compiled(part)
 
 
 def mark_compiled(part: KernelSet) -> None:
     """Mark a part as compiled, and remove the folders of old versions."""
-    for folder in folders():
+    for folder in cache_folders():
         with suppress(OSError):  # read-only, or full
             (folder / part).touch()
             os.utime(folder)
             remove_old_folders(folder.parent)
 
 
-def mark_ready(name: str) -> None:
+def mark_entry_ready(name: str) -> None:
     """Note for `progress` that an entry is compiled."""
     with suppress(OSError):  # read-only, or full
-        ready = folders()[0] / READY
+        ready = cache_folders()[0] / READY
         ready.mkdir(exist_ok=True)
         (ready / name).touch()
 
@@ -269,9 +271,9 @@ def compile_entries(names: Sequence[str]) -> bool:
         entry.compiled.compile(entry.arguments)
         problem = entry.files.error if entry.files is not None else "no writable folder"
         if not problem:
-            mark_ready(name)
+            mark_entry_ready(name)
         was_cached = bool(entry.compiled.stats.cache_hits)
-        say(f"{name} {CACHE_HIT_TEXT if was_cached else f'in {time.perf_counter() - started:.1f} s'}")
+        print_progress(f"{name} {CACHE_HIT_TEXT if was_cached else f'in {time.perf_counter() - started:.1f} s'}")
         problems.add(problem)
     for problem in problems - {""}:
         text = f"kernels: not cached, so every process has to recompile them: {problem}"
@@ -279,7 +281,7 @@ def compile_entries(names: Sequence[str]) -> bool:
     return problems <= {""}
 
 
-def say(line: str) -> None:
+def print_progress(line: str) -> None:
     """Print a line for the process that has started this one."""
     print(line, flush=True)  # noqa: T201
 
@@ -290,4 +292,4 @@ if __name__ == "__main__":
         gc.set_threshold(GC_THRESHOLD)
         sys.exit(0 if compile_entries(names) else EXIT_NOT_CACHED)
     else:
-        compile_everything(say)
+        compile_everything(print_progress)

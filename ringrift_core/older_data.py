@@ -31,21 +31,21 @@ ADVICE = {
 NET_KEYS = re.compile(rb"board_type|architecture_version|accumulator\.weight")  # `model_state_dict` alone is common
 
 
-def describe_older_data(path: Path, kind: str) -> str:
+def describe_original_data(path: Path, kind: str) -> str:
     """The message for a file of one of the kinds above."""
     return f"{path}: this is {kind} of the original AI service, which RingRift cannot use; {ADVICE[kind]}"
 
 
-def refuse_older_data(paths: Iterable[Path]) -> None:
+def reject_original_data(paths: Iterable[Path]) -> None:
     """StorageError if one of these files, or a file in one of these folders, is from the original service."""
     for path in paths:
         files = (file for file in path.glob("*") if file.name.endswith(SUFFIXES)) if path.is_dir() else [path]
         for file in sorted(islice(files, FILES_MAX)):
-            if (kind := identify_older_data(file)) is not None:
-                raise StorageError(describe_older_data(file, kind))
+            if (kind := identify_original_data(file)) is not None:
+                raise StorageError(describe_original_data(file, kind))
 
 
-def identify_older_data(path: Path) -> str | None:
+def identify_original_data(path: Path) -> str | None:
     """The kind of a file of the original service; None for other files, and for those that cannot be read."""
     with suppress(OSError, EOFError, ValueError, NotImplementedError, zlib.error, zipfile.BadZipFile):
         if not path.is_file():  # reading a pipe would consume it
@@ -56,20 +56,20 @@ def identify_older_data(path: Path) -> str | None:
             return DATABASE if b"game_moves" in start or _has_schema_in_wal(path) else None
         if start.startswith(b"{"):
             keys = re.findall(r'"(\w+)"\s*:', start.partition(b"\n")[0].decode(errors="replace"))
-            return GAMES if is_older_game(dict.fromkeys(keys)) else None
-        if is_older_checkpoint(start):
+            return GAMES if is_original_game(dict.fromkeys(keys)) else None
+        if is_original_checkpoint(start):
             return CHECKPOINT
         with zipfile.ZipFile(path) as archive:
             return SAMPLES if {"features.npy", "values.npy"} <= set(archive.namelist()) else None
     return None
 
 
-def is_older_game(record: Mapping[str, object]) -> bool:
+def is_original_game(record: Mapping[str, object]) -> bool:
     """Whether a JSON object is a game of the original service."""
     return "bd" not in record and "board_type" in record and ("moves" in record or "game_id" in record)
 
 
-def is_older_checkpoint(content: bytes) -> bool:
+def is_original_checkpoint(content: bytes) -> bool:
     """Whether a file that starts with these bytes is a checkpoint of the original service."""
     start = content[:START_BYTES]
     if not start.startswith((b"PK", b"\x80")) or b"ringrift.checkpoint/" in start:

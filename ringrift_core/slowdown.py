@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
-from ringrift_core.cgroups import SLASH, groups_around
+from ringrift_core.cgroups import FS_ROOT, read_cgroups
 
 MEASURE_S = 30.0  # over which a share is measured: a quota works in periods of 0.1 s, heat comes and goes
 # Milliseconds in which the whole processor was slowed by heat; only Linux on Intel processors counts them
@@ -14,7 +14,7 @@ HEAT_FILE = "sys/devices/system/cpu/cpu0/thermal_throttle/package_throttle_total
 
 
 @dataclass(frozen=True, slots=True)
-class Slowdown:
+class CpuThrottling:
     """What has slowed the processor down recently; None: not known yet, or the system does not report it."""
 
     quota_cores: float | None = None  # CPU seconds per second that the tightest quota allows
@@ -22,10 +22,10 @@ class Slowdown:
     hot_share: float | None = None  # of the time: how long the processor was slowed by heat
 
 
-NOTHING = Slowdown()
+NO_THROTTLING = CpuThrottling()
 
 
-class _Sample(NamedTuple):
+class _CounterSample(NamedTuple):
     """Counters at a time; they only grow."""
 
     at: float
@@ -34,32 +34,34 @@ class _Sample(NamedTuple):
     hot_s: float | None
 
 
-class SlowdownMeter:
+class ThrottlingMeter:
     """Measures over periods of MEASURE_S; for one thread at a time, since it reads files."""
 
-    def __init__(self, clock: Callable[[], float] = time.monotonic, root: Path = SLASH) -> None:
+    def __init__(self, clock: Callable[[], float] = time.monotonic, root: Path = FS_ROOT) -> None:
         self._clock = clock
         self._root = root
-        self._sample: _Sample | None = None
-        self._found = NOTHING
+        self._sample: _CounterSample | None = None
+        self._latest = NO_THROTTLING
 
-    def measure(self) -> Slowdown:
+    def measure(self) -> CpuThrottling:
         """The result of the latest whole period."""
         now, before = self._clock(), self._sample
         if before is not None and now - before.at < MEASURE_S:
-            return self._found
-        limited = [group for group in groups_around(self._root) if group.cores]
-        tightest = min(limited, key=lambda it: it.cores or 0.0, default=None)
+            return self._latest
+        limited = [group for group in read_cgroups(self._root) if group.quota_cores]
+        tightest = min(limited, key=lambda it: it.quota_cores or 0.0, default=None)
         used_s = None if tightest is None else tightest.cpu_used_s
-        stopped_s = None if tightest is None else tightest.cpu_stopped_s
-        self._sample = _Sample(now, used_s, stopped_s, _hot_s(self._root / HEAT_FILE))
+        stopped_s = None if tightest is None else tightest.cpu_throttled_s
+        self._sample = _CounterSample(now, used_s, stopped_s, _read_heat_throttled_s(self._root / HEAT_FILE))
         if before is not None:
-            quota = None if tightest is None else tightest.cores
-            self._found = Slowdown(quota, _stopped_share(before, self._sample), _hot_share(before, self._sample))
-        return self._found
+            quota = None if tightest is None else tightest.quota_cores
+            self._latest = CpuThrottling(
+                quota, _quota_throttled_share(before, self._sample), _heat_throttled_share(before, self._sample)
+            )
+        return self._latest
 
 
-def _stopped_share(before: _Sample, now: _Sample) -> float | None:
+def _quota_throttled_share(before: _CounterSample, now: _CounterSample) -> float | None:
     if before.stopped_s is None or now.stopped_s is None:
         return None
     stopped_s = max(0.0, now.stopped_s - before.stopped_s)
@@ -69,13 +71,13 @@ def _stopped_share(before: _Sample, now: _Sample) -> float | None:
     return stopped_s / (stopped_s + ran_s) if stopped_s else 0.0
 
 
-def _hot_share(before: _Sample, now: _Sample) -> float | None:
+def _heat_throttled_share(before: _CounterSample, now: _CounterSample) -> float | None:
     if before.hot_s is None or now.hot_s is None:
         return None
     return min(1.0, max(0.0, now.hot_s - before.hot_s) / (now.at - before.at))
 
 
-def _hot_s(path: Path) -> float | None:
+def _read_heat_throttled_s(path: Path) -> float | None:
     try:
         return int(path.read_text(encoding="ascii")) / 1000
     except (OSError, ValueError):

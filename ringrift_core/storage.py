@@ -18,7 +18,7 @@ COPY_BYTES = 1 << 20  # read and written at a time
 # So much of a large file is flushed at a time: others that flush a few bytes, as the log of the consensus does before
 # each answer, then wait for one piece, not for the whole file.
 FLUSHED_BYTES = 1 << 22
-TEMPORARY = ".tmp-"  # prefix of the names of unfinished files
+TEMP_PREFIX = ".tmp-"  # prefix of the names of unfinished files
 ADVICE = {
     errno.ENOSPC: "the disk is full: free some space",
     errno.EDQUOT: "disk quota exceeded: free some space",
@@ -41,7 +41,7 @@ def is_read_error(error: BaseException | None) -> bool:
     return error is not None and (isinstance(error, UnreadableError) or is_read_error(error.__cause__))
 
 
-def sync_file(handle: int) -> None:
+def fsync_file(handle: int) -> None:
     """Wait until a file, or the list of files in a folder, is on the disk; OSError when the disk fails.
 
     On macOS fsync leaves the data in the drive's own cache, which a power cut erases; F_FULLFSYNC writes that out too.
@@ -62,55 +62,55 @@ def make_folder(folder: Path) -> None:
     try:
         folder.mkdir(parents=True, exist_ok=True)
     except OSError as error:
-        raise _storage_error(folder, error) from error
+        raise _write_error(folder, error) from error
 
 
-def prepare_folder(folder: Path) -> None:
+def make_writable_folder(folder: Path) -> None:
     """Make a folder and test that files can be created in it, so that a StorageError comes before long work."""
     make_folder(folder)
-    probe = folder / f"{TEMPORARY}probe-{secrets.token_hex(4)}"
+    probe = folder / f"{TEMP_PREFIX}probe-{secrets.token_hex(4)}"
     try:
         probe.touch(exist_ok=False)
         probe.unlink()
     except OSError as error:
-        raise _storage_error(folder, error) from error
+        raise _write_error(folder, error) from error
 
 
-def write_whole(path: Path, content: bytes) -> None:
+def write_atomic(path: Path, content: bytes) -> None:
     """Write a file atomically: under its own name it exists completely or not at all."""
-    temporary = path.with_name(f"{TEMPORARY}{path.name}-{secrets.token_hex(4)}")
+    temporary = path.with_name(f"{TEMP_PREFIX}{path.name}-{secrets.token_hex(4)}")
     try:
         with temporary.open("xb") as file:
             for start in range(0, max(1, len(content)), FLUSHED_BYTES):
                 file.write(memoryview(content)[start : start + FLUSHED_BYTES])
                 file.flush()
-                sync_file(file.fileno())
+                fsync_file(file.fileno())
         temporary.replace(path)
     except OSError as error:
         with suppress(OSError):
             temporary.unlink(missing_ok=True)
-        raise _storage_error(path, error) from error
+        raise _write_error(path, error) from error
 
 
-def move_whole(source: Path, path: Path) -> None:
+def move_atomic(source: Path, path: Path) -> None:
     """Move a finished file to its final name atomically, safe against a power cut; both paths on one file system."""
     try:
         with source.open("rb") as file:
-            sync_file(file.fileno())
+            fsync_file(file.fileno())
         source.replace(path)
     except OSError as error:
-        raise _storage_error(path, error) from error
-    sync_folder(path.parent)
+        raise _write_error(path, error) from error
+    fsync_folder(path.parent)
 
 
-def copy_whole(source: Path, path: Path) -> bool:
-    """Copy a file atomically; False if the source is missing. Call `sync_folder` after all copies into a folder."""
-    temporary = path.with_name(f"{TEMPORARY}{path.name}-{secrets.token_hex(4)}")
+def copy_atomic(source: Path, path: Path) -> bool:
+    """Copy a file atomically; False if the source is missing. Call `fsync_folder` after all copies into a folder."""
+    temporary = path.with_name(f"{TEMP_PREFIX}{path.name}-{secrets.token_hex(4)}")
     try:
         with source.open("rb") as content, temporary.open("xb") as file:
             shutil.copyfileobj(content, file, COPY_BYTES)
             file.flush()
-            sync_file(file.fileno())
+            fsync_file(file.fileno())
         temporary.replace(path)
     except FileNotFoundError:
         if exists(source):
@@ -119,29 +119,29 @@ def copy_whole(source: Path, path: Path) -> bool:
     except OSError as error:
         if error.filename == str(source):
             raise UnreadableError(f"{source}: cannot be read: {error.strerror}") from error
-        raise _storage_error(path, error) from error
+        raise _write_error(path, error) from error
     finally:
         with suppress(OSError):
             temporary.unlink(missing_ok=True)
     return True
 
 
-def sync_folder(folder: Path) -> None:
+def fsync_folder(folder: Path) -> None:
     """Write a folder's entries to the disk, so that new and renamed files survive a power cut."""
     try:
         handle = os.open(folder, os.O_RDONLY)
         try:
-            sync_file(handle)
+            fsync_file(handle)
         finally:
             os.close(handle)
     except OSError as error:
-        raise _storage_error(folder, error) from error
+        raise _write_error(folder, error) from error
 
 
-def discard_unfinished(folder: Path) -> None:
+def remove_temporary_files(folder: Path) -> None:
     """Remove the temporary files of killed writers; only for a folder that no other process writes to."""
     with suppress(OSError):
-        for path in folder.glob(f"{TEMPORARY}*"):
+        for path in folder.glob(f"{TEMP_PREFIX}*"):
             path.unlink(missing_ok=True)
 
 
@@ -201,6 +201,6 @@ def read_bounded(path: Path, size_max: int) -> bytes:
     return content
 
 
-def _storage_error(path: Path, error: OSError) -> StorageError:
+def _write_error(path: Path, error: OSError) -> StorageError:
     advice = ADVICE.get(error.errno or 0, "check the disk")
     return StorageError(f"{path}: cannot be written ({error.strerror}); {advice}")

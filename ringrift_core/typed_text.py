@@ -6,7 +6,7 @@ with one plain equivalent are replaced; the caller checks whether the result mea
 
 from unicodedata import normalize
 
-PLAIN = str.maketrans(
+ASCII_REPLACEMENTS = str.maketrans(
     {
         **dict.fromkeys("\u2010\u2011\u2012\u2013\u2014\u2212", "-"),  # hyphens, dashes, the minus sign
         **dict.fromkeys("\u200b\u200c\u200d\u2060\ufeff\u00ad", ""),  # characters without width
@@ -16,11 +16,13 @@ PLAIN = str.maketrans(
 )
 
 
-def plain_text(text: str) -> str:
+def normalize_text(text: str) -> str:
     """The text in plain characters, with single spaces between its words and none around them."""
-    return " ".join(normalize("NFKC", text).translate(PLAIN).split())  # NFKC also replaces full-width characters
+    return " ".join(
+        normalize("NFKC", text).translate(ASCII_REPLACEMENTS).split()
+    )  # NFKC also replaces full-width characters
 
 
-def keyword(text: str) -> str:
+def normalize_keyword(text: str) -> str:
     """A typed choice in the spelling of the list of choices: ` Nano` becomes `nano`."""
-    return plain_text(text).lower()
+    return normalize_text(text).lower()

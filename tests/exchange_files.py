@@ -22,7 +22,7 @@ from p2p.exchange.fetcher import FileFetcher
 from p2p.exchange.send_speed import UploadSpeedMeter
 from p2p.net.errors import Handler
 from p2p.net.node_calls import SignedClient
-from ringrift_core.blob import CHUNK_BYTES, BlobRef, chunk_digests
+from ringrift_core.blob import CHUNK_BYTES, BlobRef, hash_file_chunks
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.registry.admission import AdmittedNet
@@ -52,7 +52,7 @@ def put_shard(folder: Path, content: bytes, *, hour: float = 0, rows: int = 10, 
         host="here",
         created_at=NOON + timedelta(hours=hour),
     )
-    manifest = Manifest(BlobRef.of(content), head, RULES_DIGEST, Counts(2, 60, 40, rows))
+    manifest = Manifest(BlobRef.from_bytes(content), head, RULES_DIGEST, Counts(2, 60, 40, rows))
     folder.mkdir(parents=True, exist_ok=True)
     (folder / f"{manifest.stem}{ARRAYS}").write_bytes(content)
     (folder / f"{manifest.stem}{MANIFEST}").write_bytes(manifest.to_json())
@@ -112,7 +112,7 @@ class Holder:
             return self.catalogue.find_path(self.pretend.get(requested, requested))
 
         async def chunks(request: web.Request) -> web.StreamResponse:
-            blob, digests = chunk_digests(path_of(request))
+            blob, digests = hash_file_chunks(path_of(request))
             return web.json_response({"size_bytes": blob.size_bytes, "chunks": digests})
 
         async def blob(request: web.Request) -> web.StreamResponse:

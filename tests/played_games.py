@@ -106,4 +106,4 @@ def edited_manifest(path: Path, edit: Callable[[dict[str, Any]], object]) -> Pat
 def with_content(path: Path, content: bytes) -> Path:
     """Replace the arrays of a shard and let its manifest name the new content."""
     path.write_bytes(content)
-    return edited_manifest(path, lambda form: form.update(blob=asdict(BlobRef.of(content))))
+    return edited_manifest(path, lambda form: form.update(blob=asdict(BlobRef.from_bytes(content))))

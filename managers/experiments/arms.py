@@ -24,7 +24,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.arch import Arch
 from ringrift_core.players.levels import PREFIX, level_of
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERTS, NET_SIMS, parse_player, player_name
-from ringrift_core.typed_text import keyword
+from ringrift_core.typed_text import normalize_keyword
 
 # These limits pace the loop. A trial's nets have no descendants, and may learn from the games of a stopped cluster.
 UNLIMITED = {"training.passes": 1000.0, "training.max_age_hours": 0.0}
@@ -47,7 +47,7 @@ class PlannedArm:
 
 def find_net(learner: Learner, typed: str) -> NetRecord:
     """The net with a role, a name, a version such as v12, or a digest that starts with some digits."""
-    name, nets = keyword(typed), learner.nets.values()
+    name, nets = normalize_keyword(typed), learner.nets.values()
     roles = {"champion": learner.champion, "current": learner.player}
     if name in roles:
         if (net := learner.nets.get(roles[name] or "")) is None:
@@ -56,7 +56,7 @@ def find_net(learner: Learner, typed: str) -> NetRecord:
     if typed and (exact := find_named_net([learner], typed)):
         return exact
     is_digest = DIGEST_PREFIX.fullmatch(name) is not None
-    matches = [net for net in nets if net.name and keyword(net.name) == name] or [
+    matches = [net for net in nets if net.name and normalize_keyword(net.name) == name] or [
         net for net in nets if name == f"v{net.version}" or (is_digest and net.sha256.startswith(name))
     ]
     if not matches:
@@ -124,7 +124,7 @@ def plan_training_arms(
             f"there are no {game} games to train on yet; let `ringrift loop` or the cluster play some"
         )
     named = request.parent or (learner.player or NO_PARENT)
-    parent = None if keyword(named) == NO_PARENT else find_net(learner, named)
+    parent = None if normalize_keyword(named) == NO_PARENT else find_net(learner, named)
     base = _base_run_size(request, state, settings, game, parent)
     player, arms = TrialPlayer(search=_default_search(request)), list[PlannedArm]()
     for typed in ({}, *request.variants):

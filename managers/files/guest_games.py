@@ -15,7 +15,7 @@ from managers.state.learners import DataCount
 from managers.state.tokens import GUEST_NAME
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import STEM
-from ringrift_core.storage import exists, make_folder, write_whole
+from ringrift_core.storage import exists, make_folder, write_atomic
 
 SHARDS_MAX = 200_000  # that are remembered, the latest; a line has 100 bytes
 
@@ -87,7 +87,7 @@ class GuestShardLog:
         for line in content.splitlines(keepends=True):
             self._apply_line(line)
         if content != (kept := "".join(self._lines.values())):
-            write_whole(self._path, kept.encode())
+            write_atomic(self._path, kept.encode())
         self._is_loaded = True
 
     def _apply_line(self, line: str) -> None:

@@ -22,7 +22,7 @@ from ringrift_core.errors import RingriftError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net_size import cost_of
 from ringrift_core.registry import ModelRegistry
-from ringrift_core.storage import copy_whole
+from ringrift_core.storage import copy_atomic
 
 POLL_S = 60.0
 TRAINING_MAX_S = 86_400.0
@@ -108,7 +108,7 @@ class DistillationService:
             return
         outcome = parse_outcome(job, done)
         assert isinstance(outcome, TrainingOutcome), "a training ends with the outcome of one"
-        if not await asyncio.to_thread(copy_whole, self._folder.net(outcome.candidate), result):
+        if not await asyncio.to_thread(copy_atomic, self._folder.net(outcome.candidate), result):
             raise StorageError(f"the net {outcome.candidate[:16]} is not in the registry")
         logger.info("%s: %s is new", job.id, result)
 

@@ -5,14 +5,14 @@ from collections.abc import Callable, Mapping
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.state.ports import JobMessage
-from ringrift_core.fallback import FALLBACK_EVENT, Fallback
+from ringrift_core.fallback import FALLBACK_EVENT, ComputeFallback
 
 LINGER_S = 600.0  # after the job's last report: the next job probably falls back too, and must not raise a new alarm
 REMEDIES: Mapping[str, str] = {
-    Fallback.COMPILE: "install Triton, a C compiler and Python's headers, then check with `ringrift-p2p doctor --gpu`",
-    Fallback.PRECISION: "results stay correct; if this persists with later nets, lower the learning rate",
-    Fallback.BATCH: "stop other programs on the GPU, or lower jobs.gpu_slots_per_device",
-    Fallback.PRIORITY: "check the free space and the permissions of the data folder",
+    ComputeFallback.COMPILE: "install Triton, a C compiler and Python's headers, then check with `ringrift-p2p doctor --gpu`",
+    ComputeFallback.PRECISION: "results stay correct; if this persists with later nets, lower the learning rate",
+    ComputeFallback.BATCH: "stop other programs on the GPU, or lower jobs.gpu_slots_per_device",
+    ComputeFallback.PRIORITY: "check the free space and the permissions of the data folder",
 }
 
 
@@ -35,7 +35,7 @@ class GpuFallbackTracker:
             self._latest[kind] = Condition(
                 type=ConditionType.GPU_FALLBACK,
                 reason=kind,
-                severity=Severity.INFO if kind == Fallback.BATCH else Severity.WARNING,  # normal on a shared GPU
+                severity=Severity.INFO if kind == ComputeFallback.BATCH else Severity.WARNING,  # normal on a shared GPU
                 message=f"job {job} is not using its GPU at full speed",
                 detail=str(report.get("warning")),
                 remedy=REMEDIES[kind],

@@ -34,7 +34,7 @@ from managers.state.tasks import (
     TrialTask,
 )
 from ringrift_core.errors import InvariantError, StorageError
-from ringrift_core.storage import move_whole
+from ringrift_core.storage import move_atomic
 from ringrift_core.training.loss_curve import read_curve
 from ringrift_core.training.run_folder import CANDIDATE
 
@@ -48,7 +48,7 @@ async def build_completion(job: Job, done: Report, folder: NodeFolder) -> Comple
     """Collect what a job has left in its folder; InvariantError for a malformed report, StorageError for a lost net."""
     outcome, curve = parse_outcome(job, done), tuple[LossSample, ...]()
     if job.kind == "rival":
-        await asyncio.to_thread(move_whole, folder.run(job.id) / CANDIDATE, folder.rival(job.game))
+        await asyncio.to_thread(move_atomic, folder.run(job.id) / CANDIDATE, folder.rival(job.game))
     elif job.kind == "training" and "candidate" in done:
         # In a contest each net has its own folder.
         curve = await asyncio.to_thread(_read_loss_samples, Path(str(done["candidate"])).parent)

@@ -19,7 +19,7 @@ from managers.jobs.process_group import iter_marked_processes, wait_for_exit
 from managers.runtime.hardware import read_boot_id
 from managers.state.ports import LeftoverJob
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import read_bounded, write_whole
+from ringrift_core.storage import read_bounded, write_atomic
 
 RECORD_FILE = "job.json"
 SPEC_FILE = "spec.json"
@@ -48,7 +48,7 @@ class JobPidRecord(BaseModel):
 
 def write_pid_record(folder: Path, record: JobPidRecord) -> None:
     """Write the record into the folder of a job; StorageError when that is not possible."""
-    write_whole(folder / RECORD_FILE, record.model_dump_json().encode())
+    write_atomic(folder / RECORD_FILE, record.model_dump_json().encode())
 
 
 def remove_pid_record(folder: Path) -> None:

@@ -41,7 +41,7 @@ from managers.jobs.process_group import ProcessGroup, ProcessUsage, sample_job_u
 from managers.runtime.hardware import read_boot_id
 from managers.state.ports import ExitCause, LaunchError, LaunchRequest, LeftoverJob
 from ringrift_core.errors import InvariantError, PreconditionError, StorageError
-from ringrift_core.storage import make_folder, write_whole
+from ringrift_core.storage import make_folder, write_atomic
 
 JOB_COMMAND = (sys.executable, "-P", "-m", "ringrift_core.jobs")  # before the path of the spec
 SLURM_COMMAND = (sys.executable, "-P", "-m", "managers.jobs.slurm_job")  # the same job on another machine
@@ -189,7 +189,7 @@ class LocalLauncher:
                 )
         spec = request.folder / SPEC_FILE
         record = JobPidRecord(name=request.name, fence=request.fence, mark=mark, spec=str(spec), boot_id=read_boot_id())
-        write_whole(spec, request.spec)
+        write_atomic(spec, request.spec)
         write_pid_record(request.folder, record)
         prune_old_logs(self._log_folder, self._settings.logs_max)
         job_log.write(f"[fence {request.fence}]\n".encode())

@@ -12,7 +12,7 @@ from managers.state.jobs import JobTable
 from managers.state.line import Line
 from managers.state.record import Count, StateRecord, Time
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import TEMPORARY, exists, make_folder, read_bounded, write_whole
+from ringrift_core.storage import TEMP_PREFIX, exists, make_folder, read_bounded, write_atomic
 
 UPLOAD_BYTES_MAX = 48 << 10  # of a tail as JSON
 LINES_MAX = 200
@@ -72,7 +72,7 @@ class LogTailStore:
                 tail.failure is None and abs(tail.saved_at - stored.saved_at) < REWRITE_MIN_S
             ):
                 return
-            write_whole(self._path(key), tail.model_dump_json().encode())
+            write_atomic(self._path(key), tail.model_dump_json().encode())
 
     def load(self, job: str) -> list[LogTail]:
         """The tails of a job's latest attempts, the oldest first."""
@@ -100,7 +100,7 @@ class LogTailStore:
 
     def _list_keys(self) -> list[LogTailKey]:
         try:
-            names = [path.stem.split("@") for path in self._folder.iterdir() if not path.name.startswith(TEMPORARY)]
+            names = [path.stem.split("@") for path in self._folder.iterdir() if not path.name.startswith(TEMP_PREFIX)]
         except FileNotFoundError:
             return []
         except OSError as error:

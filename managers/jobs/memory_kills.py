@@ -7,7 +7,7 @@ import math
 import time
 from collections.abc import Callable
 
-from ringrift_core.capacity import memory_kills
+from ringrift_core.capacity import oom_kill_count
 
 OOM_RECENT_S = 10.0  # a process with much memory takes seconds to end
 
@@ -16,7 +16,7 @@ class OomKillDetector:
     """Watches the count; look often, so that it is known when it rose. Reads files: not for the event loop's thread."""
 
     def __init__(
-        self, count: Callable[[], int] = memory_kills, monotonic: Callable[[], float] = time.monotonic
+        self, count: Callable[[], int] = oom_kill_count, monotonic: Callable[[], float] = time.monotonic
     ) -> None:
         self._count = count
         self._monotonic = monotonic

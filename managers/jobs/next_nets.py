@@ -17,7 +17,7 @@ from managers.state.jobs import Job
 from managers.state.ports import JobInputs
 from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask
 from ringrift_core.errors import RingriftError, StorageError
-from ringrift_core.storage import TEMPORARY
+from ringrift_core.storage import TEMP_PREFIX
 
 LINK_FILE = "player.pth"  # in the folder of a job
 FETCH_S = 600.0  # for one net
@@ -45,7 +45,7 @@ def initial_net_link(job: Job, folder: NodeFolder) -> NetSymlink | None:
 
 def repoint_symlink(link: Path, net: Path) -> None:
     """Atomically point a link at a net's file; StorageError if the file is missing or linking fails."""
-    staging = link.with_name(f"{TEMPORARY}{link.name}-{secrets.token_hex(4)}")
+    staging = link.with_name(f"{TEMP_PREFIX}{link.name}-{secrets.token_hex(4)}")
     try:
         net.stat()
         staging.symlink_to(net.absolute())

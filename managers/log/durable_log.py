@@ -32,7 +32,7 @@ from managers.log.log_recovery import (
     read_snapshot,
 )
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import ADVICE, TEMPORARY
+from ringrift_core.storage import ADVICE, TEMP_PREFIX
 
 SLICE_BYTES = 4 << 20  # of a snapshot, written and flushed in one step
 FILES_MAX = 64  # log files since the snapshot; every start adds one
@@ -181,7 +181,7 @@ class DurableLog:
     def _recover(self) -> RecoveredLog:
         found = read_log_folder(self._files)
         for name in self._files.names():
-            if name.startswith(TEMPORARY):
+            if name.startswith(TEMP_PREFIX):
                 self._files.remove(name)
         if found is None:
             self._last, self._snapshot, self._firsts, self._bytes, self._damaged = 0, 0, [], 0, False
@@ -229,8 +229,8 @@ class DurableLog:
 
     def _create_temp_file(self, name: str) -> LogFile:
         with suppress(FileNotFoundError):
-            self._files.remove(TEMPORARY + name)
-        return self._files.create(TEMPORARY + name)
+            self._files.remove(TEMP_PREFIX + name)
+        return self._files.create(TEMP_PREFIX + name)
 
     def _write_atomically(self, file: LogFile, name: str, content: bytes) -> Iterator[None]:
         """Fill a temporary file slice by slice and rename it, so that it durably exists completely or not at all.
@@ -244,12 +244,12 @@ class DurableLog:
                 self._sync(file.sync)
                 yield
                 self._check_usable()
-            self._files.rename(TEMPORARY + name, name)
+            self._files.rename(TEMP_PREFIX + name, name)
             self._sync(self._files.sync_folder)
         except BaseException:
             self._close_file(file)
             with suppress(OSError):
-                self._files.remove(TEMPORARY + name)
+                self._files.remove(TEMP_PREFIX + name)
             raise
 
     def _delete_old_files(self, previous: int) -> None:

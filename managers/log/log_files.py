@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Protocol
 
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import sync_file
+from ringrift_core.storage import fsync_file
 
 LOCK = "lock"
 
@@ -91,7 +91,7 @@ class DiskFile:
 
     def sync(self) -> None:
         """Wait until content and size are on the disk."""
-        sync_file(self._handle)
+        fsync_file(self._handle)
 
     def close(self) -> None:
         """Close the file."""
@@ -194,6 +194,6 @@ def _describe_lock_holder(lock: int) -> str:
 def _fsync_folder(folder: Path) -> None:
     handle = os.open(folder, os.O_RDONLY | os.O_CLOEXEC)
     try:
-        sync_file(handle)
+        fsync_file(handle)
     finally:
         os.close(handle)

@@ -14,7 +14,7 @@ from pydantic import ValidationError
 from managers.promotion.promotion_ticket import PromotionTicket, TicketStatus
 from managers.state.record import StateRecord
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import exists, make_folder, read_bounded, sync_folder, write_whole
+from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, write_atomic
 
 ENTRIES_MAX = 100  # the latest ones
 BYTES_MAX = 1 << 24
@@ -98,5 +98,5 @@ def _read_log(file: Path) -> dict[int, PromotionTicket]:
 
 def _write_log(file: Path, requests: dict[int, PromotionTicket]) -> None:
     make_folder(file.parent)
-    write_whole(file, _StoredLog(requests=requests).model_dump_json().encode())
-    sync_folder(file.parent)
+    write_atomic(file, _StoredLog(requests=requests).model_dump_json().encode())
+    fsync_folder(file.parent)

@@ -12,7 +12,7 @@ from pydantic import Field, ValidationError
 from managers.rental.ledger import Dollars
 from managers.runtime.node_folder import NodeFolder
 from managers.state.record import StateRecord, Time
-from ringrift_core.storage import exists, make_folder, read_bounded, write_whole
+from ringrift_core.storage import exists, make_folder, read_bounded, write_atomic
 
 POINTS_MAX = 512
 BYTES_MAX = 1 << 20
@@ -67,7 +67,7 @@ def read_spending(folder: NodeFolder) -> SpendingHistory:
 def write_spending(folder: NodeFolder, spending: SpendingHistory) -> None:
     """Replace the file atomically."""
     make_folder(folder.spending.parent)
-    write_whole(folder.spending, spending.model_dump_json().encode())
+    write_atomic(folder.spending, spending.model_dump_json().encode())
 
 
 def copy_spending(source: NodeFolder, target: NodeFolder) -> None:

@@ -11,7 +11,7 @@ from pydantic import BaseModel, ValidationError
 from config.version import VERSION
 from managers.runtime.node_folder import NodeFolder
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import exists, read_bounded, write_whole
+from ringrift_core.storage import exists, read_bounded, write_atomic
 
 BYTES_MAX = 1 << 16
 FILE_VERSIONS = {
@@ -48,7 +48,7 @@ def check_format_versions(folder: NodeFolder) -> None:
             )
     if (versions := {**FILE_VERSIONS, **stored}) != stored:
         try:
-            write_whole(folder.formats_file, FormatVersions(versions=versions).model_dump_json(indent=1).encode())
+            write_atomic(folder.formats_file, FormatVersions(versions=versions).model_dump_json(indent=1).encode())
         except StorageError as error:  # a missing entry means version 1, so a full disk need not stop the node
             logger.warning("cannot record the format versions: %s", error)
 

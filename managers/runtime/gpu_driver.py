@@ -8,7 +8,7 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
-from ringrift_core.cgroups import SLASH
+from ringrift_core.cgroups import FS_ROOT
 
 VERSION = re.compile(r"^NVRM version:.*?\s(\d{3,}(?:\.\d+)+)\s", re.MULTILINE)
 MINOR = re.compile(r"^Device Minor:\s*(\d+)", re.MULTILINE)
@@ -22,7 +22,7 @@ CONTAINERS = (".dockerenv", "run/.containerenv")
 DISABLE_GPU_HINT = "If the node should not use a GPU, set CUDA_VISIBLE_DEVICES to an empty string"
 
 
-def explain_version_mismatch(library: str, root: Path = SLASH) -> str:
+def explain_version_mismatch(library: str, root: Path = FS_ROOT) -> str:
     """The text for a driver whose `library` has another version than its part in the kernel."""
     running = running_version(root)
     versions = f" ({running} is running, {library} is installed)" if running and library else ""
@@ -32,7 +32,7 @@ def explain_version_mismatch(library: str, root: Path = SLASH) -> str:
     )
 
 
-def explain_unusable_gpus(root: Path = SLASH) -> str:
+def explain_unusable_gpus(root: Path = FS_ROOT) -> str:
     """Why no GPU can be used where NVML finds no driver; "" if the machine has no NVIDIA GPU."""
     known = gpu_minor_numbers(root)
     if known:
@@ -58,7 +58,7 @@ def explain_missing_devices(root: Path, known: Sequence[int]) -> str:
     return _container_access_text(len(known)) if _is_container(root) else _missing_devices_text(known)
 
 
-def explain_cuda_failure(root: Path = SLASH) -> str:
+def explain_cuda_failure(root: Path = FS_ROOT) -> str:
     """Why new processes cannot compute on GPUs that NVML still shows; "" if no reason is known."""
     running, library = running_version(root), installed_version(root)
     if running and library and running != library:  # this process loaded the library before the upgrade
@@ -69,26 +69,26 @@ def explain_cuda_failure(root: Path = SLASH) -> str:
     return _missing_devices_text(known) if known else ""
 
 
-def running_version(root: Path = SLASH) -> str:
+def running_version(root: Path = FS_ROOT) -> str:
     """The version of the driver in the kernel; "" if none is loaded."""
     found = VERSION.search(_read_text(root / "proc/driver/nvidia/version"))
     return "" if found is None else found[1]
 
 
-def installed_version(root: Path = SLASH) -> str:
+def installed_version(root: Path = FS_ROOT) -> str:
     """The version of the driver's installed libraries; "" if it is not known."""
     paths = [path for folder in LIBRARIES for path in root.glob(f"{folder}/libnvidia-ml.so.1")]
     found = {path.resolve().name.partition(".so.")[2] for path in paths}
     return found.pop() if len(found) == 1 and found != {"1"} else ""
 
 
-def gpu_minor_numbers(root: Path = SLASH) -> tuple[int, ...]:
+def gpu_minor_numbers(root: Path = FS_ROOT) -> tuple[int, ...]:
     """The minor numbers of the cards that the loaded driver knows."""
     texts = [_read_text(path) for path in (root / "proc/driver/nvidia/gpus").glob("*/information")]
     return tuple(sorted(int(found[1]) for text in texts if (found := MINOR.search(text)) is not None))
 
 
-def count_driverless_gpus(root: Path = SLASH) -> int:
+def count_driverless_gpus(root: Path = FS_ROOT) -> int:
     """How many NVIDIA GPUs the machine has, if no driver of NVIDIA is loaded; without those of virtual machines."""
     if (root / "proc/driver/nvidia/version").exists():
         return 0

@@ -19,7 +19,7 @@ import pynvml
 
 from config.environment import visible_gpus
 from managers.runtime.gpu_driver import explain_cuda_failure, explain_unusable_gpus, explain_version_mismatch
-from ringrift_core.cgroups import SLASH
+from ringrift_core.cgroups import FS_ROOT
 
 GPUS_MAX = 64  # of one machine; further ones are ignored
 WAIT_S = 3.0  # for an answer; without persistence mode the first one takes seconds
@@ -115,7 +115,7 @@ class GpuProbe:
         visible: str | None = None,
         nvml: Nvml = pynvml,
         wait_s: float = WAIT_S,
-        root: Path = SLASH,
+        root: Path = FS_ROOT,
         programs: bool = False,
     ) -> None:
         """`visible` is this process's CUDA_VISIBLE_DEVICES; None: all GPUs are visible. `programs`: list them, too."""

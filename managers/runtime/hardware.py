@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ringrift_core.capacity import machine_cores
-from ringrift_core.cgroups import SLASH
+from ringrift_core.cgroups import FS_ROOT
 
 BOOT_ID = "proc/sys/kernel/random/boot_id"
 PROCESSORS = "proc/cpuinfo"
@@ -23,14 +23,14 @@ class HardwareInfo:
     boot_id: str = ""  # of the running system, so the same for all containers on a machine; "": it has none
 
 
-def detect_hardware(root: Path = SLASH) -> HardwareInfo:
+def detect_hardware(root: Path = FS_ROOT) -> HardwareInfo:
     """The machine of this process; reads files."""
     found = MODEL.search(_read_text(root / PROCESSORS))
     model = platform.machine() if found is None else NOISE.sub(" ", found[1])
     return HardwareInfo(" ".join(model.split()), machine_cores(), read_boot_id(root))
 
 
-def read_boot_id(root: Path = SLASH) -> str:
+def read_boot_id(root: Path = FS_ROOT) -> str:
     """An id that changes with every boot of the machine; empty where the system has none."""
     return _read_text(root / BOOT_ID).strip()
 

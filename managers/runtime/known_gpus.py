@@ -12,7 +12,7 @@ from pydantic import ValidationError
 from managers.runtime.gpu_probe import Gpu
 from managers.state.record import StateRecord
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import is_read_error, read_bounded, write_whole
+from ringrift_core.storage import is_read_error, read_bounded, write_atomic
 
 FORGET_S = 7 * 24 * 3600.0
 BYTES_MAX = 1 << 16
@@ -57,7 +57,7 @@ class GpuInventory:
     def _save(self) -> None:
         if self._path.parent.is_dir():
             try:
-                write_whole(self._path, self._known.model_dump_json().encode())
+                write_atomic(self._path, self._known.model_dump_json().encode())
             except StorageError:  # the GPUs are then remembered until this process ends
                 return
 

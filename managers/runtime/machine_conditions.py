@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from managers.runtime.condition import Condition, ConditionKey, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.gpu_probe import Gpu
-from ringrift_core.slowdown import Slowdown
+from ringrift_core.slowdown import CpuThrottling
 
 STOPPED_SHARE = 0.1  # of the time in which a quota stops jobs: anything less may be just the node's own work
 HOT_SHARE = 0.1  # of the time in which heat slows the processor
@@ -32,7 +32,7 @@ class ConditionStartTimes:
         return tuple(condition.model_copy(update={"since": self._began[condition.key]}) for condition in conditions)
 
 
-def find_throttling(slowdown: Slowdown, gpus: Iterable[Gpu]) -> Iterator[Condition]:
+def find_throttling(slowdown: CpuThrottling, gpus: Iterable[Gpu]) -> Iterator[Condition]:
     """What slows the processor and the GPUs down; informational, since NodeSlow reports a real loss. Pure."""
     for gpu in gpus:
         if gpu.slowed_by_heat:

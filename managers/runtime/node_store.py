@@ -16,7 +16,7 @@ from typing import Any
 
 from managers.runtime.circuit_breaker import StoredCircuit
 from managers.runtime.resource_watch import ResourceSnapshot
-from ringrift_core.database import connect, storage_errors
+from ringrift_core.database import connect, translate_sqlite_errors
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 from ringrift_core.storage import make_folder
 
@@ -103,7 +103,7 @@ class NodeStore:
     def open(self) -> str:
         """Open the file, creating or migrating it if necessary; return a warning for people, or ""."""
         make_folder(self.path.parent)
-        with storage_errors(self.path, NAME, DAMAGED):
+        with translate_sqlite_errors(self.path, NAME, DAMAGED):
             try:
                 self._connect()
             except sqlite3.OperationalError:
@@ -125,7 +125,7 @@ class NodeStore:
         RulesError when one of the actions is not allowed.
         """
         connection = self._require_connection()
-        with storage_errors(self.path, NAME, DAMAGED):
+        with translate_sqlite_errors(self.path, NAME, DAMAGED):
             connection.execute("BEGIN IMMEDIATE")
             try:
                 for action in actions:
@@ -181,7 +181,7 @@ class NodeStore:
                 connection.close()
 
     def _query(self, query: str, *given: object) -> list[Any]:
-        with storage_errors(self.path, NAME, DAMAGED):
+        with translate_sqlite_errors(self.path, NAME, DAMAGED):
             return self._require_connection().execute(query, given).fetchall()
 
     def _require_connection(self) -> sqlite3.Connection:

@@ -16,7 +16,7 @@ from managers.runtime.machine_conditions import ConditionStartTimes, find_thrott
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.unschedulable import DISK_PRESSURE, MEMORY_PRESSURE, unschedulable_condition
 from ringrift_core.capacity import CpuMeter, usable_memory
-from ringrift_core.slowdown import SlowdownMeter
+from ringrift_core.slowdown import ThrottlingMeter
 
 GB = 1e9
 SLURM_CORE_BYTES = 4 * GB  # of memory for the jobs of a node that runs them elsewhere: Slurm keeps to its own limits
@@ -66,7 +66,7 @@ class ResourceMonitor:
         known = None if gpus is None else GpuInventory(NodeFolder(root).known_gpus, gpus.visible)
         self._gpu_monitor = GpuMonitor(known, monotonic)
         self._cpu = CpuMeter()
-        self._slowdown = SlowdownMeter(monotonic)
+        self._slowdown = ThrottlingMeter(monotonic)
         self._start_times = ConditionStartTimes()
         self._hardware: HardwareInfo | None = None
 
@@ -94,7 +94,7 @@ class ResourceMonitor:
             disk_bytes=disk.total,
             memory_free_bytes=self._slurm_memory_bytes or memory.free_bytes,
             memory_bytes=self._slurm_memory_bytes or memory.total_bytes,
-            cpu_percent=self._cpu.percent(),
+            cpu_percent=self._cpu.busy_percent(),
             disk_floor_bytes=self._floor_bytes,
             memory_floor_bytes=memory_floor,
             unfit="" if pressure is None else pressure.summary,

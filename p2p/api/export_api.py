@@ -15,7 +15,7 @@ from p2p.net.errors import parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, STEM_DIGITS
-from ringrift_core.storage import copy_whole, exists, make_folder, sync_folder
+from ringrift_core.storage import copy_atomic, exists, fsync_folder, make_folder
 
 PROBLEMS_MAX = 10  # in a response
 SHARD_PATTERN = "[0-9a-f]" * STEM_DIGITS + ARRAYS
@@ -55,10 +55,10 @@ def _replace_exported_shards(folder: NodeFolder, game: str, window: Sequence[Fil
     for shard in window:
         arrays = shard_path(folder, game, shard.stem)
         files = (arrays, arrays.with_suffix(MANIFEST))  # the manifest last, because it marks a shard as complete
-        if all(exists(target / path.name) or copy_whole(path, target / path.name) for path in files):
+        if all(exists(target / path.name) or copy_atomic(path, target / path.name) for path in files):
             exported[shard.stem] = shard
     for path in target.glob(SHARD_PATTERN):
         if exported and path.stem not in exported:
             remove_shard(path)
-    sync_folder(target)
+    fsync_folder(target)
     return list(exported.values())

@@ -22,15 +22,15 @@ from p2p.backup.lock import LOCK, lock_backup
 from p2p.backup.restore import is_successor_cluster
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import (
-    copy_whole,
-    discard_unfinished,
+    copy_atomic,
     exists,
+    fsync_folder,
     make_folder,
-    prepare_folder,
+    make_writable_folder,
     read_bounded,
+    remove_temporary_files,
     stat_if_exists,
-    sync_folder,
-    write_whole,
+    write_atomic,
 )
 
 # A merged shard is written before its parts are deleted, and is never merged again. So if the first pass misses a
@@ -72,7 +72,7 @@ def write_backup(
         raise StorageError(problem)
     if exists(NodeFolder(target).node_state):
         raise RingriftError(f"{target} is the data folder of a node: choose another folder")
-    prepare_folder(target)
+    make_writable_folder(target)
     with lock_backup(target):
         record_mount_point(folder, target)
         header = read_backup_header(target)
@@ -134,7 +134,7 @@ class _BackupWriter:
                     "state: try again later, or back up another node"
                 )
         for subfolder in list_subfolders(self._target):
-            sync_folder(subfolder)
+            fsync_folder(subfolder)
         snapshot = StateMachine().dump(state)
         inventory = BackupInventory(at=at, state_sha256=hashlib.sha256(snapshot).hexdigest(), files=self._checksums)
         for name, content in (
@@ -143,8 +143,8 @@ class _BackupWriter:
             (HEADER, BackupHeader(cluster_id=state.cluster_id, at=at).model_dump_json().encode()),
         ):
             self._require_drives_mounted()
-            write_whole(self._target / name, content)
-            sync_folder(self._target)
+            write_atomic(self._target / name, content)
+            fsync_folder(self._target)
         return BackupReport(
             copied=len(self._copied),
             copied_bytes=sum(self._copied.values()),
@@ -210,8 +210,8 @@ def _archive_previous_cluster(folder: NodeFolder, state: ClusterState, target: P
         read_backup_header(archive) != header
     ):  # else an interrupted backup has archived it, and may have replaced the state
         make_folder(archive)
-        discard_unfinished(archive)
+        remove_temporary_files(archive)
         for name in (INVENTORY, STATE, HEADER):
-            copy_whole(target / name, archive / name)
-            sync_folder(archive)
-        sync_folder(archive.parent)
+            copy_atomic(target / name, archive / name)
+            fsync_folder(archive)
+        fsync_folder(archive.parent)

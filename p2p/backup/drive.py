@@ -14,7 +14,7 @@ from pydantic import BaseModel, ValidationError
 from managers.runtime.node_folder import NodeFolder
 from p2p.backup.head import HEADER
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import exists, read_bounded, write_whole
+from ringrift_core.storage import exists, read_bounded, write_atomic
 
 BYTES_MAX = 1 << 20
 
@@ -48,7 +48,7 @@ def record_mount_point(folder: NodeFolder, target: Path) -> None:
         known = _read_mount_points(folder)
         if mount_point not in known and not folder.root.resolve().is_relative_to(mount_point):
             drives = KnownDrives(mount_points=(*known, mount_point))
-            write_whole(folder.backup_drives, drives.model_dump_json().encode())
+            write_atomic(folder.backup_drives, drives.model_dump_json().encode())
     except StorageError as error:  # a node whose disk is full or failing needs its backup most
         logger.warning("later backups will not notice if %s is not mounted: %s", mount_point, error)
 

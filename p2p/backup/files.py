@@ -17,7 +17,7 @@ from ringrift_core.registry.model_files import digest_of
 from ringrift_core.selfplay.fault import ShardError
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST
 from ringrift_core.selfplay.shard import read_manifest
-from ringrift_core.storage import copy_whole, is_read_error, list_folder, make_folder, stat_if_exists
+from ringrift_core.storage import copy_atomic, is_read_error, list_folder, make_folder, stat_if_exists
 
 Kind = Literal["net", "match", "gauntlet", "shard"]
 LAYOUT = NodeFolder(Path())  # gives relative paths
@@ -63,7 +63,7 @@ class DataFile:
         """Copy the file into a backup or a restored folder; False if it has been deleted since it was listed."""
         copy = self.locate_in(root)
         make_folder(copy.path.parent)
-        return all(map(copy_whole, self.paths, copy.paths))
+        return all(map(copy_atomic, self.paths, copy.paths))
 
     def _verify_content(self) -> None:
         match self.kind:

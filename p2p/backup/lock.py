@@ -10,7 +10,7 @@ from p2p.backup.contents import INVENTORY
 from p2p.backup.files import list_subfolders
 from p2p.backup.head import HEADER, STATE
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import TEMPORARY, discard_unfinished, list_folder
+from ringrift_core.storage import TEMP_PREFIX, list_folder, remove_temporary_files
 
 LOCK = "backup.lock"
 
@@ -33,8 +33,8 @@ def lock_backup(target: Path) -> Iterator[None]:
             logger.warning("%s cannot be locked (%s): run only one backup at a time", target, error.strerror)
         else:
             for subfolder in list_subfolders(target):
-                discard_unfinished(subfolder)
+                remove_temporary_files(subfolder)
             for path in list_folder(target):  # the user's own files may be here, too
-                if path.name.startswith(tuple(TEMPORARY + name for name in (HEADER, STATE, INVENTORY))):
+                if path.name.startswith(tuple(TEMP_PREFIX + name for name in (HEADER, STATE, INVENTORY))):
                     path.unlink()
         yield

@@ -28,7 +28,7 @@ from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.selfplay.fault import ShardError
 from ringrift_core.selfplay.merged_parts import found_parts
 from ringrift_core.selfplay.shard import read_manifest
-from ringrift_core.storage import exists, list_folder, make_folder, prepare_folder, sync_folder
+from ringrift_core.storage import exists, fsync_folder, list_folder, make_folder, make_writable_folder
 
 CLIENT = "restore"  # of the commands that take the old nodes out
 SNAPSHOTS = 2  # as many as a log keeps, in case one becomes unreadable
@@ -55,7 +55,7 @@ def restore(backup: Path, folder: NodeFolder) -> RestoreResult:
     if any(map(exists, (folder.node_state, folder.log, folder.key))):
         raise RingriftError(f"{folder.root} already holds the data of a node; choose an empty folder")
     contents = read_verified_contents(backup)
-    prepare_folder(folder.root)
+    make_writable_folder(folder.root)
     copied = _copy_missing(_drop_merged_parts(contents.files), folder.root)
     copy_spending(NodeFolder(contents.root), folder)
     if (latest := read_backup_header(contents.root)) is None:  # else its files would pass for damaged ones
@@ -114,7 +114,7 @@ def _copy_missing(files: list[DataFile], root: Path) -> int:
         if not file.copy_to(root):
             raise StorageError(f"{file.path} disappeared during the restore: check its drive and try again")
     for subfolder in list_subfolders(root):
-        sync_folder(subfolder)
+        fsync_folder(subfolder)
     return len(missing)
 
 
@@ -133,4 +133,4 @@ def _write_initial_log(folder: NodeFolder, snapshot: bytes) -> None:
     finally:
         log.close()
     staged.rename(folder.log)
-    sync_folder(folder.root)
+    fsync_folder(folder.root)

@@ -26,7 +26,7 @@ def report(
     from managers.report.status_records import NodeStatus
     from p2p.cli.report_answers import ResponseRecorder, record_dashboard_data
     from p2p.cli.report_page import build_report_page
-    from ringrift_core.storage import write_whole
+    from ringrift_core.storage import write_atomic
 
     validate_output_file(file, force=force)
     fetch = choose_data_source(choose_node(url, data_dir))
@@ -36,7 +36,7 @@ def report(
     recorder.store_if_fits("status", first)
     record_dashboard_data(recorder, status)
     content = build_report_page(status.at, recorder.responses)
-    write_whole(file, content)
+    write_atomic(file, content)
     typer.echo(
         f"{file}: {len(content) / 1e6:.1f} MB, data from {status.node_id} at "
         f"{datetime.fromtimestamp(status.at, UTC):%Y-%m-%d %H:%M} UTC"

@@ -26,7 +26,7 @@ from p2p.net.node_errors import NO_PATH, NodeRefusal, NodeUnreachable
 from ringrift_core.errors import InvalidArgumentError, RingriftError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.model_files import SIZE_MAX
-from ringrift_core.storage import read_bounded, write_whole
+from ringrift_core.storage import read_bounded, write_atomic
 
 CHUNK_BYTES_MIN = 16 << 10
 RETRY_S = 1.0
@@ -133,7 +133,7 @@ class NetClient:
             content = self._http.download(f"/models/{sha256}/file", SIZE_MAX)
         if hashlib.sha256(content).hexdigest() != sha256:
             raise StorageError("the downloaded net is incomplete or damaged; try again, or use another node")
-        write_whole(path, content)
+        write_atomic(path, content)
 
     def has_file(self, model_path: str, key: ConfigKey) -> bool:
         """Whether a path names a net in `models/` on the node."""

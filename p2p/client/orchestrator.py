@@ -31,7 +31,7 @@ from p2p.membership.member_orders import MemberResponse
 from p2p.net.node_errors import NodeRefusal
 from ringrift_core.errors import InvalidArgumentError, PreconditionError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.storage import write_whole
+from ringrift_core.storage import write_atomic
 
 POLL_S = 0.5
 REPLICATION_S = 10.0  # for a follower to learn of a job that the leader has queued
@@ -133,7 +133,7 @@ class StateManager:
 
     def save_state(self, path: str | Path = "cluster_state.json") -> Path:
         """Write a copy of the current state to a file, and return its path."""
-        write_whole(Path(path), node_http().ask("GET", "/admin/state"))
+        write_atomic(Path(path), node_http().ask("GET", "/admin/state"))
         return Path(path)
 
 

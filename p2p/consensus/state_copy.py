@@ -7,7 +7,7 @@ from pathlib import Path
 
 from p2p.consensus.base import STATE_BYTES_MAX, RaftSnapshot, decode_snapshot
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import exists, make_folder, read_bounded, sync_folder, write_whole
+from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, write_atomic
 
 
 def write_state_copy(path: Path, version: int, snapshot: bytes, voters: tuple[str, ...]) -> int:
@@ -18,8 +18,8 @@ def write_state_copy(path: Path, version: int, snapshot: bytes, voters: tuple[st
         )
     content = RaftSnapshot.for_new_group(version, snapshot, voters).encode()
     make_folder(path.parent)
-    write_whole(path, content)
-    sync_folder(path.parent)
+    write_atomic(path, content)
+    fsync_folder(path.parent)
     return len(content)
 
 

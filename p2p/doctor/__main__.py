@@ -59,7 +59,7 @@ def probe_numba_kernels() -> dict[str, object]:
     return {
         "numba": str(numba.__version__),
         "rules_digest": RULES_DIGEST,
-        "kernels_folder": str(kernel_cache.folders()[0].parents[1]),
+        "kernels_folder": str(kernel_cache.cache_folders()[0].parents[1]),
         "kernels_kept": kernel_cache.can_cache(),
         "kernels_compiled": kernel_cache.is_compiled(kernel_cache.KernelSet.ALL),
     }

@@ -21,8 +21,8 @@ from managers.runtime.node_folder import NodeFolder
 from p2p.doctor.facts import DataFolderFacts, DiskFacts, FactModel, FileLimitFacts, GpuFacts, LibraryFacts, MemoryFacts
 from p2p.net.private_file import check_permission_support
 from ringrift_core.capacity import usable_memory
-from ringrift_core.cgroups import SLASH
-from ringrift_core.storage import ADVICE, TEMPORARY, sync_file
+from ringrift_core.cgroups import FS_ROOT
+from ringrift_core.storage import ADVICE, TEMP_PREFIX, fsync_file
 
 GB = 1e9
 CHILD_S = 120.0  # to load libraries and to read every net
@@ -63,13 +63,13 @@ def probe_disk(folder: Path, floor_gb: float, clock: Callable[[], float] = perf_
 
 def measure_fsync_ms(folder: Path, clock: Callable[[], float]) -> float:
     """Measure how long a durable write of a small file takes."""
-    path = folder / f"{TEMPORARY}doctor-{secrets.token_hex(4)}"
+    path = folder / f"{TEMP_PREFIX}doctor-{secrets.token_hex(4)}"
     try:
         handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
         try:
             started = clock()
             os.write(handle, bytes(SYNC_BYTES))
-            sync_file(handle)
+            fsync_file(handle)
             return 1000 * (clock() - started)
         finally:
             os.close(handle)
@@ -78,7 +78,7 @@ def measure_fsync_ms(folder: Path, clock: Callable[[], float]) -> float:
             path.unlink(missing_ok=True)
 
 
-def probe_memory(refusal: str | None, root: Path = SLASH) -> MemoryFacts:
+def probe_memory(refusal: str | None, root: Path = FS_ROOT) -> MemoryFacts:
     """The memory of the machine, or of the container if that has less; `refusal`: why it is too little for a node."""
     memory = usable_memory(root)
     return MemoryFacts(

@@ -22,7 +22,7 @@ from managers.runtime.condition_type import ConditionType
 from managers.runtime.node_folder import NodeFolder
 from p2p.exchange.manifest_changes import ManifestChangeLog
 from p2p.exchange.refs import NET_CHUNK_BYTES, ChunkList, compute_root_digest
-from ringrift_core.blob import CHUNK_BYTES, BlobRef, chunk_digests
+from ringrift_core.blob import CHUNK_BYTES, BlobRef, hash_file_chunks
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.registry import ModelRegistry
@@ -146,7 +146,7 @@ class FileCatalogue:
             known = self._lists.get((path, chunk_bytes))
         if known is None or known[0] != stamp:
             try:
-                ref, chunks = chunk_digests(path, chunk_bytes)
+                ref, chunks = hash_file_chunks(path, chunk_bytes)
             except StorageError:
                 return None
             if ref.sha256 != sha256:
@@ -201,7 +201,7 @@ class FileCatalogue:
             blob, chunks = BlobRef(path.stem, stamp[0], known.digest), known.chunks
         else:
             try:
-                blob, chunks = chunk_digests(path, chunk_bytes)
+                blob, chunks = hash_file_chunks(path, chunk_bytes)
             except UnreadableError:
                 raise
             except StorageError:

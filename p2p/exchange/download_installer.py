@@ -17,7 +17,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.registry.admission import AdmittedNet
 from ringrift_core.selfplay.manifest import MANIFEST, STEM_DIGITS, Manifest
-from ringrift_core.storage import make_folder, move_whole, sync_folder, write_whole
+from ringrift_core.storage import fsync_folder, make_folder, move_atomic, write_atomic
 from ringrift_core.training.run_copy import read_run_copy
 
 RUN_COPY = ".zip"  # suffix
@@ -74,12 +74,12 @@ class DownloadInstaller:
 
         def put_aside() -> None:
             file.move_to(staged)
-            write_whole(staged.with_suffix(MANIFEST), manifest)
+            write_atomic(staged.with_suffix(MANIFEST), manifest)
 
         def put_in_place() -> None:
             make_folder(target.parent)
-            move_whole(staged, target)
-            move_whole(staged.with_suffix(MANIFEST), target.with_suffix(MANIFEST))  # last, as in `_move_into_place`
+            move_atomic(staged, target)
+            move_atomic(staged.with_suffix(MANIFEST), target.with_suffix(MANIFEST))  # last, as in `_move_into_place`
 
         try:
             await asyncio.to_thread(put_aside)
@@ -98,8 +98,8 @@ class DownloadInstaller:
             return target
         if manifest is not None:
             file.move_to(target)
-            write_whole(target.with_suffix(MANIFEST), manifest)  # last: a shard is complete once it has a manifest
-            sync_folder(target.parent)
+            write_atomic(target.with_suffix(MANIFEST), manifest)  # last: a shard is complete once it has a manifest
+            fsync_folder(target.parent)
             return target
         staged = self._folder.incoming / target.name  # the file is checked under its final name
         file.move_to(staged)
@@ -109,7 +109,7 @@ class DownloadInstaller:
                 if found != game:
                     raise StorageError(f"it belongs to {found}")
             make_folder(target.parent)
-            move_whole(staged, target)
+            move_atomic(staged, target)
         finally:
             staged.unlink(missing_ok=True)
         return target

@@ -17,7 +17,7 @@ from p2p.exchange.round_transfer import WeightsRef, fetch_weights, serve_weights
 from p2p.net.node_calls import CallError
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.ddp.protocol import ENDPOINT, GroupEndpoint
-from ringrift_core.storage import make_folder, write_whole
+from ringrift_core.storage import make_folder, write_atomic
 from ringrift_core.training.run_folder import WINDOW
 
 CALL_S = 20.0
@@ -61,6 +61,6 @@ async def fetch_invitation(files: NodeFiles, job: Job, task: HelperTask) -> str:
         )
     await asyncio.to_thread(make_folder, node.folder.run(job.id))
     content = invitation.endpoint.model_dump_json().encode()
-    await asyncio.to_thread(write_whole, node.folder.job(job.id) / ENDPOINT, content)
+    await asyncio.to_thread(write_atomic, node.folder.job(job.id) / ENDPOINT, content)
     await fetch_weights(files, invitation.window, job.game, host.node, node.folder.run(job.id) / WINDOW)
     return host.node

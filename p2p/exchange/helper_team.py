@@ -22,7 +22,7 @@ from p2p.exchange.node_files import RESPONSE_BYTES_MAX, NodeFiles
 from p2p.exchange.round_transfer import READY_S, ROUND_S, WeightsRef, fetch_weights, serve_weights
 from ringrift_core.errors import RingriftError
 from ringrift_core.jobs.ddp.protocol import GroupEndpoint
-from ringrift_core.storage import write_whole
+from ringrift_core.storage import write_atomic
 from ringrift_core.training.round_files import CHANGE, CLOSED, START, ClosedRound, read_round_header
 
 CLIENT = "SHARED_RUNS"  # of the replicated state
@@ -122,7 +122,7 @@ class HelperTeam:
         """Give the changes to the run; return whether it was asked for another round."""
         closed = ClosedRound(changes=changes, helpers=len(self._helpers))
         self._round_started.clear()
-        await asyncio.to_thread(write_whole, self.folder / CLOSED, closed.model_dump_json().encode())
+        await asyncio.to_thread(write_atomic, self.folder / CLOSED, closed.model_dump_json().encode())
         return closed.helpers > 0
 
     async def _run_round(self) -> dict[str, Path]:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from p2p.exchange.refs import ChunkList
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import ADVICE, FLUSHED_BYTES, make_folder, move_whole, sync_file
+from ringrift_core.storage import ADVICE, FLUSHED_BYTES, fsync_file, make_folder, move_atomic
 
 SUFFIX = ".part"
 FREE_SPACE_FACTOR = 2  # this many times the size must be free before a download begins
@@ -50,7 +50,7 @@ class PartialFile:
             if self._unflushed >= FLUSHED_BYTES:
                 self._unflushed = 0
                 file.flush()
-                sync_file(file.fileno())
+                fsync_file(file.fileno())
         return True
 
     def verify_or_delete(self) -> bool:
@@ -65,7 +65,7 @@ class PartialFile:
     def move_to(self, path: Path) -> None:
         """Move the complete file to its final path: flush it to the disk, then rename it."""
         make_folder(path.parent)
-        move_whole(self.path, path)
+        move_atomic(self.path, path)
 
     def _is_valid_chunk(self, index: int, chunk: bytes) -> bool:
         return index < len(self.content.chunks) and hashlib.sha256(chunk).hexdigest() == self.content.chunks[index]

@@ -11,8 +11,8 @@ from config.sections import MACHINES_MAX
 from managers.files.ref import PeerMessage
 from managers.state.record import Count, Digest, Name
 from p2p.exchange.node_files import NodeFiles
-from ringrift_core.blob import chunk_digests
-from ringrift_core.storage import move_whole
+from ringrift_core.blob import hash_file_chunks
+from ringrift_core.storage import move_atomic
 
 READY_S = 180.0  # for a helper to fetch its games and start
 ROUND_S = 900.0  # for a round, with both transfers
@@ -47,7 +47,7 @@ class WeightsRef(PeerMessage):
 
 async def serve_weights(files: NodeFiles, path: Path) -> WeightsRef:
     """Let other nodes download a file; StorageError when it cannot be read."""
-    blob, _ = await asyncio.to_thread(chunk_digests, path)
+    blob, _ = await asyncio.to_thread(hash_file_chunks, path)
     files.catalogue.serve_unlisted(blob.sha256, path)
     return WeightsRef(sha256=blob.sha256)
 
@@ -60,6 +60,6 @@ async def fetch_weights(files: NodeFiles, ref: WeightsRef, game: str, node: str,
 
 def _move_or_discard(path: Path, target: Path) -> None:
     try:
-        move_whole(path, target)
+        move_atomic(path, target)
     finally:
         path.unlink(missing_ok=True)  # if the job has ended, its folder may be gone

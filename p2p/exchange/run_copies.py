@@ -19,7 +19,7 @@ from p2p.exchange.refs import RunCopyRef
 from p2p.exchange.replicas import LiveNodes, choose_replica_nodes
 from p2p.exchange.run_store import RunCopyStore
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import discard_unfinished
+from ringrift_core.storage import remove_temporary_files
 from ringrift_core.training.run_copy import copied_bytes, read_run_copy
 
 POLL_S = 5.0
@@ -94,7 +94,7 @@ class RunReplicator:
             await asyncio.to_thread(self.store.discard_ended, self._node.state)
             await self.replicate_saved_runs()
 
-        await asyncio.to_thread(discard_unfinished, self._node.folder.run_copies)
+        await asyncio.to_thread(remove_temporary_files, self._node.folder.run_copies)
         await every(POLL_S, poll, timeout_s=STEP_S, wake=self._wake, min_interval_s=1.0, beat=beat)
 
     def _track_active_trainings(self) -> dict[str, Job]:

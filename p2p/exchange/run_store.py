@@ -12,7 +12,7 @@ from managers.state.jobs import Job
 from p2p.exchange.download_installer import RUN_COPY, destination_path
 from p2p.exchange.refs import RunCopyRef
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import TEMPORARY, make_folder, move_whole
+from ringrift_core.storage import TEMP_PREFIX, make_folder, move_atomic
 from ringrift_core.training.run_copy import RunCopy, copied_bytes, pack_run, read_run_copy
 from ringrift_core.training.run_folder import saved_step
 
@@ -76,12 +76,12 @@ class RunCopyStore:
     def _pack_copy(self, run: Path, header: RunCopy) -> None:
         """Make a copy of a run, in the place of older ones."""
         make_folder(self._folder.run_copies)
-        staged = self._folder.run_copies / f"{TEMPORARY}{header.job}"
+        staged = self._folder.run_copies / f"{TEMP_PREFIX}{header.job}"
         try:
             pack_run(run, staged, header)
             with staged.open("rb") as file:
                 sha256 = hashlib.file_digest(file, "sha256").hexdigest()
-            move_whole(staged, self.path(sha256))
+            move_atomic(staged, self.path(sha256))
         except OSError as error:
             raise StorageError(f"{staged}: cannot be read ({error.strerror})") from error
         finally:

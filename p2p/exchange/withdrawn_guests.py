@@ -15,7 +15,7 @@ from pydantic import TypeAdapter, ValidationError
 from managers.local_node import LocalNode
 from p2p.exchange.refs import WITHDRAWALS_MAX, GuestWithdrawal, Withdrawals
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import UnreadableError, exists, make_folder, read_bounded, write_whole
+from ringrift_core.storage import UnreadableError, exists, make_folder, read_bounded, write_atomic
 
 BYTES_MAX = 1 << 20
 DRAIN_S = 600.0  # for the leader to drain an accused guest; one that gets jobs after that was restored by a person
@@ -70,7 +70,7 @@ class WithdrawnGuests:
                 return
             try:
                 make_folder(self._path.parent)
-                write_whole(self._path, FILE_ADAPTER.dump_json(dict(self.known), indent=1))
+                write_atomic(self._path, FILE_ADAPTER.dump_json(dict(self.known), indent=1))
             except StorageError as error:  # the other nodes remember it, too
                 logger.warning("cannot save the list of guests whose games are no longer used: %s", error)
 

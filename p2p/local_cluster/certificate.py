@@ -11,7 +11,7 @@ from cryptography.x509.oid import NameOID
 
 from p2p.local_cluster.plan import NODES_MAX
 from p2p.net.private_file import create_private_file
-from ringrift_core.storage import write_whole
+from ringrift_core.storage import write_atomic
 
 DAYS = 3650
 ADDRESSES = ("::1", *(f"127.0.0.{number + 1}" for number in range(NODES_MAX)))  # enough for the largest cluster
@@ -26,7 +26,7 @@ def make_certificate(cert: Path, key: Path, now: datetime.datetime) -> None:
     new = ec.generate_private_key(ec.SECP256R1())
     pem, no_password = serialization.Encoding.PEM, serialization.NoEncryption()
     create_private_file(key, new.private_bytes(pem, serialization.PrivateFormat.PKCS8, no_password))
-    write_whole(cert, build_self_signed(new, now).public_bytes(pem))
+    write_atomic(cert, build_self_signed(new, now).public_bytes(pem))
 
 
 def build_self_signed(key: ec.EllipticCurvePrivateKey, now: datetime.datetime) -> x509.Certificate:

@@ -44,7 +44,7 @@ from p2p.net.pin_file import PINS_NAME, save_pins
 from p2p.net.private_file import create_private_file, make_private_folder
 from p2p.net.view_token import VIEW_TOKEN_PREFIX as VIEW_HEAD
 from ringrift_core.errors import RingriftError, StorageError
-from ringrift_core.storage import prepare_folder
+from ringrift_core.storage import make_writable_folder
 
 JOIN_TOKEN_PREFIX = "rr1."  # of a token
 FOR_S_MIN = 60
@@ -161,7 +161,7 @@ def redeem_join_token(
                 )
     if folder.node_state.exists() or (root / IDENTITY_FOLDER / KEY_FILE).exists():
         raise RingriftError(f"{root}: a node has already used this folder; choose a new one with --data-dir")
-    prepare_folder(root)
+    make_writable_folder(root)
     make_private_folder(root / IDENTITY_FOLDER)
     create_private_file(root / IDENTITY_FOLDER / KEY_FILE, key)
     if found.pins is not None:

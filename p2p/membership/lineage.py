@@ -7,7 +7,7 @@ from pydantic import BaseModel, ValidationError
 
 from managers.runtime.node_folder import NodeFolder
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import exists, make_folder, read_bounded, write_whole
+from ringrift_core.storage import exists, make_folder, read_bounded, write_atomic
 
 LINEAGE_BYTES_MAX = 1 << 20
 
@@ -24,7 +24,7 @@ def write_lineage(folder: NodeFolder, cluster_id: str, predecessors: Iterable[st
     """Record the ids of the clusters that a new one continues; StorageError if the disk fails."""
     lineage = ClusterLineage(cluster_id=cluster_id, predecessors=tuple(sorted(predecessors)))
     make_folder(folder.cluster_lineage.parent)
-    write_whole(folder.cluster_lineage, lineage.model_dump_json().encode())
+    write_atomic(folder.cluster_lineage, lineage.model_dump_json().encode())
 
 
 def read_predecessors(folder: NodeFolder, cluster_id: str) -> tuple[str, ...]:

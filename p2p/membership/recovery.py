@@ -38,7 +38,7 @@ from p2p.membership.resting import (
     write_node_facts,
 )
 from ringrift_core.errors import RingriftError
-from ringrift_core.storage import sync_folder
+from ringrift_core.storage import fsync_folder
 
 SEQ_LEAP = 1_000_000  # more commands than the others can have agreed on since they were heard
 ID_BYTES = 16
@@ -177,7 +177,7 @@ def recover_as_new_cluster(found: RecoveryPlan, at: datetime) -> RecoveryResult:
         folder, {CLUSTER_ID_FACT: cluster_id, NON_VOTER_FACT: None, ADOPTED_FACT: None, CONTACTS_FACT: None}
     )
     fresh.rename(folder.group)
-    sync_folder(folder.log)
+    fsync_folder(folder.log)
     return RecoveryResult(cluster_id, archived)
 
 
@@ -196,4 +196,4 @@ def _write_new_cluster_log(path: Path, found: RecoveryPlan, cluster_id: str) -> 
         store.bootstrap_group(found.version, StateMachine().dump(found.state.model_copy(update=new)), (found.node,))
     finally:
         store.close()
-    sync_folder(path.parent)
+    fsync_folder(path.parent)

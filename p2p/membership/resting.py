@@ -12,7 +12,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.runtime.node_store import Json
 from managers.runtime.state_manager import StateManager
 from ringrift_core.errors import RingriftError
-from ringrift_core.storage import sync_folder
+from ringrift_core.storage import fsync_folder
 
 NAME_FACT = "node_id"  # under which the name of the node is kept
 NON_VOTER_FACT = "follows"  # that the node has followed voters: it then has no log, and must not start one
@@ -65,5 +65,5 @@ def archive_folder(path: Path, label: str, at: datetime) -> Path:
     """Rename a folder so that it is kept with a word and a date in its name; return the new path."""
     archived = path.with_name(f"{path.name}.{label}-{at:%Y%m%dT%H%M%SZ}")
     path.rename(archived)
-    sync_folder(path.parent)
+    fsync_folder(path.parent)
     return archived

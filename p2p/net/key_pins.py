@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 from p2p.net.node_key import IDENTITY_FOLDER, KEY_BYTES, encode_base64url, load_or_create_key
 from ringrift_core.errors import RingriftError, StorageError
-from ringrift_core.storage import TEMPORARY
+from ringrift_core.storage import TEMP_PREFIX
 
 SERVER_NAME = "node-key.ringrift.invalid"  # sent by SNI, never resolved
 
@@ -75,7 +75,7 @@ def create_node_key_context(data_dir: Path, configured: ssl.SSLContext | None) -
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     try:
         with tempfile.NamedTemporaryFile(
-            dir=data_dir / IDENTITY_FOLDER, prefix=TEMPORARY
+            dir=data_dir / IDENTITY_FOLDER, prefix=TEMP_PREFIX
         ) as file:  # ssl loads only files
             file.write(pem)
             file.flush()

@@ -20,7 +20,7 @@ from pydantic import BaseModel, ConfigDict, ValidationError
 from config.environment import runtime_dir
 from p2p.net.private_file import remove_group_access
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import read_bounded, write_whole
+from ringrift_core.storage import read_bounded, write_atomic
 
 RECORD = "node.json"
 RECORD_BYTES_MAX = 16 << 10
@@ -92,7 +92,7 @@ def ensure_private_folder(folder: Path) -> None:
 def write_socket_record(data_dir: Path, socket: Path) -> None:
     """Record in the data folder where this process listens."""
     record = SocketRecord(pid=os.getpid(), host=platform.node(), socket=str(socket))
-    write_whole(data_dir / RECORD, record.model_dump_json().encode())
+    write_atomic(data_dir / RECORD, record.model_dump_json().encode())
 
 
 def remove_socket_record(data_dir: Path, socket: Path) -> None:

@@ -9,7 +9,7 @@ from pydantic import ValidationError
 from managers.state.record import Name, PublicKey, StateRecord
 from p2p.net.node_key import IDENTITY_FOLDER
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import write_whole
+from ringrift_core.storage import write_atomic
 
 PINS_NAME = "pins.json"  # beside the node key
 
@@ -23,7 +23,7 @@ class StoredPins(StateRecord):
 
 def save_pins(data_dir: Path, keys: Mapping[str, str]) -> None:
     """Store public keys by node. A node whose folder has them uses TLS."""
-    write_whole(data_dir / IDENTITY_FOLDER / PINS_NAME, StoredPins(keys=keys).model_dump_json().encode())
+    write_atomic(data_dir / IDENTITY_FOLDER / PINS_NAME, StoredPins(keys=keys).model_dump_json().encode())
 
 
 def load_pins(data_dir: Path) -> Mapping[str, str] | None:

@@ -14,7 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import ADVICE, TEMPORARY, sync_file, sync_folder
+from ringrift_core.storage import ADVICE, TEMP_PREFIX, fsync_file, fsync_folder
 
 OTHERS = 0o077  # bits of a mode that are not the owner's
 EXPOSED_ADVICE = "create a new one, or run chmod 600 on it if nobody has read it; mount a secret with mode 0440"
@@ -84,14 +84,14 @@ def create_private_file(path: Path, content: bytes) -> bool:
 
     StorageError on a file system without hard links: such a file system has no file owners either.
     """
-    temporary = path.with_name(f"{TEMPORARY}{path.name}-{secrets.token_hex(4)}")
+    temporary = path.with_name(f"{TEMP_PREFIX}{path.name}-{secrets.token_hex(4)}")
     try:
         try:
             handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
             with os.fdopen(handle, "wb") as file:
                 file.write(content)
                 file.flush()
-                sync_file(handle)
+                fsync_file(handle)
             os.link(temporary, path)
         except FileExistsError:
             return False
@@ -101,7 +101,7 @@ def create_private_file(path: Path, content: bytes) -> bool:
     except OSError as error:
         advice = ADVICE.get(error.errno or 0, "choose a folder on a local disk")
         raise StorageError(f"{path}: cannot be written ({error.strerror}); {advice}") from error
-    sync_folder(path.parent)
+    fsync_folder(path.parent)
     return True
 
 
@@ -111,7 +111,7 @@ def make_private_folder(folder: Path) -> None:
         folder.parent.mkdir(parents=True, exist_ok=True)
         with suppress(FileExistsError):
             folder.mkdir(mode=0o700)
-            sync_folder(folder.parent)
+            fsync_folder(folder.parent)
         remove_group_access(folder, folder)
         found = folder.stat()
     except OSError as error:
@@ -131,7 +131,7 @@ def make_private_folder(folder: Path) -> None:
 
 def check_permission_support(folder: Path) -> str:
     """Why the disk of a folder cannot keep files private; "" if it can, or if that cannot be tested."""
-    probe = folder / f"{TEMPORARY}private-{secrets.token_hex(4)}"
+    probe = folder / f"{TEMP_PREFIX}private-{secrets.token_hex(4)}"
     try:
         probe.mkdir(mode=0o700)
         found = probe.stat()

@@ -24,7 +24,7 @@ from pathlib import Path
 from managers.runtime.node_folder import NODE_LOG
 from managers.runtime.redaction import MASK, compile_secrets
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import prepare_folder
+from ringrift_core.storage import make_writable_folder
 
 NAME = NODE_LOG
 BYTES_MAX = 5 << 20  # of one file
@@ -42,7 +42,7 @@ def log_to_folder(folder: Path, *, debug: bool, secrets: Iterable[str] = ()) -> 
 
     `secrets` are values such as tokens, which no line shows.
     """
-    prepare_folder(folder)
+    make_writable_folder(folder)
     waiting: queue.Queue[logging.LogRecord] = queue.Queue(WAITING_MAX)
     try:
         handler, file = BoundedQueueHandler(waiting), RotatingLogHandler(folder / NAME)

@@ -24,7 +24,7 @@ from p2p.membership.recovery import RECOVERED
 from p2p.membership.resting import NON_VOTER_FACT
 from p2p.net.node_key import NodeKey
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import exists, prepare_folder
+from ringrift_core.storage import exists, make_writable_folder
 
 FOLDER_CHECK_S = 10.0
 NEEDS_RUNNING_NODE = (
@@ -62,7 +62,7 @@ async def open_stopped_state(settings: Settings) -> AsyncIterator[LocalConsensus
     StorageError if another process uses the folder, or if it belongs to a node of a larger cluster.
     """
     folder = NodeFolder(settings.node.data_dir.absolute())
-    prepare_folder(folder.root)
+    make_writable_folder(folder.root)
     async with lock_data_folder(folder):
         async with StateManager(folder.node_state, SteadyClock()) as state_manager:
             known = await state_manager.load_state()

@@ -84,7 +84,7 @@ from p2p.rental.keys import read_api_keys
 from p2p.rental.lost_cluster import orphan_watchdog_services
 from p2p.rental.renting import RentalService
 from ringrift_core.errors import RingriftError, StorageError
-from ringrift_core.storage import prepare_folder
+from ringrift_core.storage import make_writable_folder
 
 VOTING_S = 1.0  # between two checks of who should vote
 VOTING_TIMEOUT_S = 60.0  # for one check, which may start a Raft process and write to the disk
@@ -127,7 +127,7 @@ async def open_data_folder(
 ) -> AsyncIterator[tuple[NodeContext, ConsensusMode, str]]:
     """Lock the data folder until the block ends; also yields how the node last took part, and in which cluster."""
     folder = NodeFolder(settings.node.data_dir.absolute())
-    await asyncio.to_thread(prepare_folder, folder.root)
+    await asyncio.to_thread(make_writable_folder, folder.root)
     async with lock_data_folder(folder), StateManager(folder.node_state, SteadyClock()) as state_manager:
         known = await state_manager.load_state()
         require_not_removed(known, folder.root)

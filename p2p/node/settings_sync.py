@@ -25,7 +25,7 @@ from managers.state.commands import ChangeSettings
 from managers.state.record import Count, StateRecord
 from managers.state.settings import ChangeSource, ClusterSettings, SettingValues
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import write_whole
+from ringrift_core.storage import write_atomic
 
 RETRY_S = 5.0
 RETRY_MIN_S = 0.2  # while the state changes often
@@ -142,7 +142,7 @@ class SettingsSync:
         if (command := self._build_change_command(previous)) is not None:
             pending = PendingChange(revision=command.expected + 1, values=started.values)
             stored = started.model_copy(update={"values": dict(previous), "pending": pending})
-            await asyncio.to_thread(write_whole, path, stored.model_dump_json().encode())
+            await asyncio.to_thread(write_atomic, path, stored.model_dump_json().encode())
             result = await local.proposer("SETTINGS_SYNC").propose_once(command)
             if not result.accepted:
                 if (local.state.settings or ClusterSettings()).revision != command.expected:
@@ -150,7 +150,7 @@ class SettingsSync:
                 logger.warning("the cluster has refused the settings of this node: %s", result.reason)
                 self._rejection = result.reason
         if stored != started:
-            await asyncio.to_thread(write_whole, path, started.model_dump_json().encode())
+            await asyncio.to_thread(write_atomic, path, started.model_dump_json().encode())
         return True
 
     def _previous_values(self, stored: LastStartSettings | None) -> Values:

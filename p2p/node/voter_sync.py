@@ -26,7 +26,7 @@ from p2p.membership.resting import NON_VOTER_FACT
 from p2p.net.node_key import decode_base64url
 from p2p.node.cluster_link import ClusterLink
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.storage import sync_folder
+from ringrift_core.storage import fsync_folder
 
 logger = logging.getLogger(__name__)
 
@@ -149,7 +149,7 @@ def delete_raft_log(folder: NodeFolder) -> None:
         gone = folder.group.with_name("group.gone")
         shutil.rmtree(gone, ignore_errors=True)
         folder.group.rename(gone)  # atomic, even if deleting is interrupted
-        sync_folder(folder.log)
+        fsync_folder(folder.log)
         shutil.rmtree(gone, ignore_errors=True)
 
 
@@ -160,4 +160,4 @@ def delete_single_node_log(folder: NodeFolder) -> None:
     files: list[Path] = sorted((path for path in folder.log.iterdir() if path.is_file()), reverse=True)
     for path in files:
         path.unlink(missing_ok=True)
-    sync_folder(folder.log)
+    fsync_folder(folder.log)

@@ -8,7 +8,7 @@ from pydantic import ValidationError
 
 from managers.rental.ledger import Ledger
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import exists, read_bounded, sync_folder, write_whole
+from ringrift_core.storage import exists, fsync_folder, read_bounded, write_atomic
 
 BYTES_MAX = 8 << 20
 
@@ -39,5 +39,5 @@ class LedgerFile:
             raise StorageError(f"{self._path} is damaged: {error.errors()[0]['msg']}") from None
 
     def _write(self, content: bytes) -> None:
-        write_whole(self._path, content)
-        sync_folder(self._path.parent)
+        write_atomic(self._path, content)
+        fsync_folder(self._path.parent)

@@ -23,7 +23,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles
 from ringrift_core.serving.records import ServedPlayer
-from ringrift_core.storage import make_folder, read_bounded, sync_folder, write_whole
+from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write_atomic
 
 ORIGIN_BYTES_MAX = 1 << 12
 SAVE_RETRY_S = 30.0
@@ -126,8 +126,8 @@ class ChampionCache:
         for path, content in files.items():
             if self._saved.get(path) != content or not path.exists():
                 make_folder(self.path)
-                write_whole(path, content)
-                sync_folder(self.path)
+                write_atomic(path, content)
+                fsync_folder(self.path)
                 self._saved[path] = content
 
     def _cached_net_path(self, game: str) -> Path:

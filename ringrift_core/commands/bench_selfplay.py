@@ -24,7 +24,7 @@ from ringrift_core.nn.tuning import choose_device, make_evaluator
 from ringrift_core.search.evaluator import Evaluation, Positions
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
-from ringrift_core.typed_text import keyword
+from ringrift_core.typed_text import normalize_keyword
 
 Batch = TypeVar("Batch")
 
@@ -78,7 +78,7 @@ def bench_selfplay(game: str, archs: list[str], sims: int, seconds: float, runs:
     key = ConfigKey.parse(game)
     numba.set_num_threads(1)
     torch.manual_seed(seed)
-    results = [asdict(measure(key, arch, sims, seconds, runs, seed)) for arch in map(keyword, archs)]
+    results = [asdict(measure(key, arch, sims, seconds, runs, seed)) for arch in map(normalize_keyword, archs)]
     return {"game": game, "sims": sims, "seconds": seconds, "runs": runs, "results": results, "cpu": cpu_name()}
 
 

@@ -37,7 +37,7 @@ from ringrift_core.training.stream import SampleStream
 from ringrift_core.training.trainer import Trainer
 from ringrift_core.training.tuning import SETTINGS, StepTimer, TuningChoices, fastest_steps, sample_of
 from ringrift_core.training.window import ShardStore, commit_window
-from ringrift_core.typed_text import keyword
+from ringrift_core.typed_text import normalize_keyword
 
 GAMES = 400  # played if no shards are given
 PRELOADED_BATCHES = 8  # batches that the bare loop uses in turn
@@ -87,7 +87,7 @@ def bench_train(
         results = [
             asdict(measure(Net(key, arch, NET_VERSION), device, feed, steps, runs))
             | bench_run_settings(Net(key, arch, NET_VERSION), device, feed, runs)
-            for arch in map(keyword, archs)
+            for arch in map(normalize_keyword, archs)
         ]
     machine = {"cpu": cpu_name(), "instructions": instruction_sets()}
     return {"game": game, "steps": steps, "runs": runs, "results": results, **machine}

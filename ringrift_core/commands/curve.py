@@ -7,7 +7,7 @@ from ringrift_core.evaluation.curve import curve_to_json, learning_curve, text_t
 from ringrift_core.evaluation.curve_svg import svg_curve
 from ringrift_core.evaluation.leaderboard import read_tally
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.storage import make_folder, write_whole
+from ringrift_core.storage import make_folder, write_atomic
 
 
 def curve(results: list[Path], svg: str | None, game: str | None, *, as_json: bool) -> str:
@@ -18,7 +18,7 @@ def curve(results: list[Path], svg: str | None, game: str | None, *, as_json: bo
     if svg is not None:
         path = Path(svg)
         make_folder(path.parent)
-        write_whole(path, svg_curve(found).encode())
+        write_atomic(path, svg_curve(found).encode())
     if as_json:
         return json.dumps(curve_to_json(found))
     return text_table(found) + (f"\npicture: {svg}" if svg else "")

@@ -17,18 +17,18 @@ from ringrift_core.evaluation.strength_gate import (
 )
 from ringrift_core.evaluation.thresholds import Thresholds
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.storage import prepare_folder, sync_folder, write_whole
-from ringrift_core.typed_text import keyword
+from ringrift_core.storage import fsync_folder, make_writable_folder, write_atomic
+from ringrift_core.typed_text import normalize_keyword
 
 
 def gate(mode: str, game: str | None, model: Path | None, seed: int, output: Path | None) -> int:
     """Run the command; returns its exit code: 0 passed, 1 not passed. The report is written either way."""
-    mode = keyword(mode)
+    mode = normalize_keyword(mode)
     if mode not in list(Mode):
         raise InvalidArgumentError(f"unknown mode {mode!r}; choose from {', '.join(Mode)}")
     how = Mode(mode)
     if output is not None:
-        prepare_folder(output.parent)
+        make_writable_folder(output.parent)
     agent = None
     if model is not None and game is not None:
         key = ConfigKey.parse(game)
@@ -40,8 +40,8 @@ def gate(mode: str, game: str | None, model: Path | None, seed: int, output: Pat
     with progress() as line:
         report = run_gate(matches, how, seed, agent, line.show)
     if output is not None:
-        write_whole(output, (report.model_dump_json(indent=1) + "\n").encode())
-        sync_folder(output.parent)
+        write_atomic(output, (report.model_dump_json(indent=1) + "\n").encode())
+        fsync_folder(output.parent)
     print(table(report))
     return 0 if report.passes else 1
 

@@ -19,7 +19,7 @@ from ringrift_core.play.hint import hint_in
 from ringrift_core.play.lessons import LESSONS, Lesson, lessons_about
 from ringrift_core.play.thinker import PlayEngine
 from ringrift_core.players.names import EXPERT
-from ringrift_core.typed_text import keyword
+from ringrift_core.typed_text import normalize_keyword
 
 UNDO = "undo"
 RESIGN = "resign"
@@ -63,8 +63,8 @@ class Human:
         self._menu = ()
         say(self._console, self._listed(game, plies) if len(plies) <= MENU_MAX else _how_to_type(plies))
         while (line := self.line(f"seat {game.player}, {game.phase.replace('_', ' ')}> ")) is not None:
-            if keyword(line) in {UNDO, RESIGN}:
-                return keyword(line)
+            if normalize_keyword(line) in {UNDO, RESIGN}:
+                return normalize_keyword(line)
             meant = self._meant(line, plies)
             if len(meant) == 1:
                 return meant[0]
@@ -80,7 +80,7 @@ class Human:
             return None
         except UnicodeDecodeError:
             raise StorageError("the input is not UTF-8; save the ply file as UTF-8") from None
-        return None if keyword(line) in {"quit", "exit", "q"} else line
+        return None if normalize_keyword(line) in {"quit", "exit", "q"} else line
 
     def _meant(self, line: str, plies: Sequence[str]) -> list[str]:
         text = normalise_ply(line)
@@ -96,7 +96,7 @@ class Human:
 
     def _handle_command(self, game: Game, line: str, hint: str) -> str:
         first, rest = [*line.split(maxsplit=1), "", ""][:2]
-        command = keyword(first)
+        command = normalize_keyword(first)
         try:
             match command:
                 case "?":

@@ -19,7 +19,7 @@ from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_size import weights_of
 from ringrift_core.nn.output_check import require_finite_outputs
 from ringrift_core.players.names import expert_net
-from ringrift_core.typed_text import keyword
+from ringrift_core.typed_text import normalize_keyword
 
 
 def new_net(
@@ -36,14 +36,14 @@ def new_net(
     torch.manual_seed(seed)
     known = None if start is None else load_checkpoint(start)
     if known is None:
-        net = Net(key, keyword(size or "nano"), version or 1)
+        net = Net(key, normalize_keyword(size or "nano"), version or 1)
     elif version is not None and version < known.net.arch.version:
         raise InvalidArgumentError(
             f"{start} has net version {known.net.arch.version} and cannot be converted to an older one"
         )
     else:
         net = convert_net(adapted(known.net, key), version or 1)
-        net = grown(net, keyword(size)) if size else net
+        net = grown(net, normalize_keyword(size)) if size else net
     metadata = CheckpointMetadata(
         version=0,
         trained_at=datetime.now(UTC).isoformat(timespec="seconds"),

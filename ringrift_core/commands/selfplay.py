@@ -20,7 +20,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import OpponentSpec, SelfplaySpec, reasons
 from ringrift_core.players.names import NET_FREE_DIGESTS
 from ringrift_core.players.roster import load_evaluator
-from ringrift_core.storage import prepare_folder
+from ringrift_core.storage import make_writable_folder
 
 SEED_BITS = 48
 SUMS = (
@@ -88,7 +88,7 @@ def selfplay(
         load_evaluator(name, key, device=device, deterministic=spec.deterministic)
         for name in (spec.model, *(opponent.model for opponent in spec.opponents))
     ]
-    prepare_folder(spec.out)
+    make_writable_folder(spec.out)
     default = 1 if spec.deterministic else usable_cores()
     gpus = worker_gpus(device) if any(evaluator.sha256 not in NET_FREE_DIGESTS for evaluator in evaluators) else ()
     del evaluators  # the workers need the memory

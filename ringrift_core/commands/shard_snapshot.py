@@ -7,7 +7,7 @@ from pathlib import Path
 
 from ringrift_core.selfplay.manifest import MANIFEST
 from ringrift_core.selfplay.shard_folder import shards_in
-from ringrift_core.storage import copy_whole, make_folder
+from ringrift_core.storage import copy_atomic, make_folder
 from ringrift_core.training.run_folder import CANDIDATE, WINDOW
 
 SNAPSHOT = "shard-snapshot"  # in the run's folder
@@ -40,5 +40,5 @@ def _link(source: Path, folder: Path) -> bool:
     try:
         target.hardlink_to(source)
     except OSError:  # another disk, another user's file, or a shard that two folders have
-        return target.exists() or copy_whole(source, target)
+        return target.exists() or copy_atomic(source, target)
     return True

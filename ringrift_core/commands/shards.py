@@ -10,7 +10,7 @@ import numpy as np
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
-from ringrift_core.older_data import refuse_older_data
+from ringrift_core.older_data import reject_original_data
 from ringrift_core.selfplay.check import FolderCheck, Verdict, check_folder, check_shard, quarantine
 from ringrift_core.selfplay.manifest import Manifest
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING
@@ -31,7 +31,7 @@ NAME_WIDTH_MAX = 40
 def list_shards(folder: Path | list[Path], now_s: float, write: Write, *, as_json: bool) -> None:
     """List all shards, also those with a bad manifest, and then the files that killed writers left."""
     folders = [folder] if isinstance(folder, Path) else folder
-    refuse_older_data([path for path in folders if not path.is_dir()])
+    reject_original_data([path for path in folders if not path.is_dir()])
     shards = {path.name: path for parent in folders for path in shards_in(parent)}
     rows = [_row(path) for path in shards.values()]
     unfinished = [str(path) for parent in folders for path in leftovers(parent, now_s)]
@@ -83,7 +83,7 @@ def check_shards(paths: list[Path], now_s: float, write: Write, *, move: bool, a
     checks = [_check(path, now_s) for path in paths]
     verdicts = [verdict for check in checks for verdict in check.verdicts]
     if not verdicts:
-        refuse_older_data(paths)
+        reject_original_data(paths)
         raise StorageError(f"no shard in {', '.join(map(str, paths))}")
     moved = {}
     for verdict in verdicts:
@@ -104,7 +104,7 @@ def check_shards(paths: list[Path], now_s: float, write: Write, *, move: bool, a
 def _check(path: Path, now_s: float) -> FolderCheck:
     if path.is_dir():
         return check_folder(path, now_s)
-    refuse_older_data([path, path.with_suffix(".npz")])
+    reject_original_data([path, path.with_suffix(".npz")])
     if path.suffix not in {".npz", ".json"} or not path.exists():
         raise StorageError(f"{path}: no such folder or shard (.npz or .json) exists")
     return FolderCheck((check_shard(path),), ())
@@ -155,7 +155,7 @@ class ShownChoice:
 
 def show_shard(path: Path, number: int | None, write: Write, *, as_json: bool) -> None:
     """Write the manifest of a shard, or one of its games, ply by ply."""
-    refuse_older_data([path])
+    reject_original_data([path])
     shard = read_shard(path)
     if number is None:
         text = json.dumps(_manifest_to_dict(shard.manifest), indent=None if as_json else 1)

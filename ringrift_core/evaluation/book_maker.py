@@ -23,7 +23,7 @@ from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.player import positions_of
 from ringrift_core.search.kernels.bitboard import CELLS
 from ringrift_core.search.turn_solver import can_win
-from ringrift_core.storage import make_folder, write_whole
+from ringrift_core.storage import make_folder, write_atomic
 
 OPENINGS = 1024  # per configuration; more than the blocks of the longest match of a gate
 SEED = 1
@@ -125,7 +125,7 @@ def main(folder: str, *keys: str) -> None:
             openings = list(make_openings(key, OPENINGS, version=version))
             if openings != previous:
                 stem, content = book_stem(str(key), version), format_book(key, version, openings).encode("ascii")
-                write_whole(Path(folder) / f"{stem}.txt", content)
+                write_atomic(Path(folder) / f"{stem}.txt", content)
                 sys.stdout.write(f'    "{stem}": "{hashlib.sha256(content).hexdigest()}",\n')
             previous = openings
 

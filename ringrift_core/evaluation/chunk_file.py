@@ -19,7 +19,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.match import MatchGame
 from ringrift_core.evaluation.record import FrozenModel
 from ringrift_core.evaluation.stored_match import MATCH_BYTES_MAX, StoredGame
-from ringrift_core.storage import ADVICE, make_folder, read_bounded, sync_file, sync_folder
+from ringrift_core.storage import ADVICE, fsync_file, fsync_folder, make_folder, read_bounded
 
 CHUNK_FILE_BYTES_MAX = 2 * MATCH_BYTES_MAX  # usually it holds a few matches of a few megabytes
 
@@ -103,7 +103,7 @@ class ChunkFile:
             with self._errors():
                 os.ftruncate(self._file, 0)
             self._append(self._header)
-            sync_folder(self._path.parent)
+            fsync_folder(self._path.parent)
             return
         self._header = headers[0]
         size_bytes = len(lines[0])
@@ -132,7 +132,7 @@ class ChunkFile:
             left = memoryview(self._digest(content) + b" " + content + b"\n")
             while left:
                 left = left[os.write(self._file, left) :]
-            sync_file(self._file)
+            fsync_file(self._file)
 
     def _digest(self, content: bytes) -> bytes:
         whole = hashlib.sha256(hashlib.sha256(self._job).digest() + content)

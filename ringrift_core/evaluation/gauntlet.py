@@ -40,7 +40,7 @@ from ringrift_core.evaluation.thresholds import (
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import Agent, agent_of
 from ringrift_core.search.settings import SearchSettings
-from ringrift_core.storage import prepare_folder
+from ringrift_core.storage import make_writable_folder
 
 PURPOSE = "gauntlet"  # stored with the matches
 CHUNK_GAMES = 64  # played in lockstep: enough for the batches of a CPU, few enough to stop soon after the test decides
@@ -155,7 +155,7 @@ class GameGauntlet:
     ) -> GauntletResult:
         """Play the opponents, cheap ones first, until a row is not passed; `now` is stored as `created_at`."""
         check_opponents(candidate, opponents)
-        prepare_folder(self._folder)
+        make_writable_folder(self._folder)
         matchups: list[MatchupResult] = []
         for number, opponent in enumerate(sort_opponents(opponents)):
             matchups.append(self._play_matchup(number, candidate, opponent, now, progress))

@@ -11,7 +11,7 @@ from pydantic import Field, ValidationError
 
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.record import FrozenModel
-from ringrift_core.storage import read_bounded, write_whole
+from ringrift_core.storage import read_bounded, write_atomic
 
 OFFER_BYTES_MAX = 1 << 20
 PARTS_MAX = 1024  # per gauntlet: enough for 2,000 games against each of 20 opponents, in chunks of 64
@@ -37,7 +37,7 @@ class PartOffer(FrozenModel):
 
 def write_offer(path: Path, offer: PartOffer) -> None:
     """Write an offer; StorageError if the disk fails."""
-    write_whole(path, offer.model_dump_json().encode())
+    write_atomic(path, offer.model_dump_json().encode())
 
 
 def read_offer(path: Path) -> PartOffer:

@@ -15,7 +15,7 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.search.settings import NEWEST_SEARCH
-from ringrift_core.storage import make_folder, read_bounded, sync_folder, write_whole
+from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write_atomic
 
 STEM_DIGITS = 16
 
@@ -59,8 +59,8 @@ def write_record(folder: Path, record: ResultFile) -> Path:
     content = _content(record)
     make_folder(folder)
     path = folder / f"{_stem(content)}.json"
-    write_whole(path, content)
-    sync_folder(folder)
+    write_atomic(path, content)
+    fsync_folder(folder)
     return path
 
 

@@ -19,7 +19,7 @@ from ringrift_core.evaluation.openings import Book, Opening, openings_for
 from ringrift_core.evaluation.stored_match import StoredMatch, matches_in, write_match
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import Agent
-from ringrift_core.storage import prepare_folder
+from ringrift_core.storage import make_writable_folder
 
 PURPOSE = "tournament"
 Played = dict[tuple[str, ...], set[int]]  # ids of the agents, in player order -> numbers of the openings played
@@ -57,7 +57,7 @@ def play_tournament(
 ) -> int:
     """Play the games that the folder lacks and store them there; return the number of games played."""
     openings, book = openings_for(tournament.key, tournament.games, tournament.seed)
-    prepare_folder(folder)
+    make_writable_folder(folder)
     have = _played(tournament, folder, book)
     games = 0
     for number, pairing in enumerate(tournament.pairings, start=1):

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import exists, make_folder, read_bounded, write_whole
+from ringrift_core.storage import exists, make_folder, read_bounded, write_atomic
 
 UNRATED = "unrated.txt"
 FORMAT = "ringrift.unrated/1"  # in the first line, after "# ", which earlier releases read as the name of no match
@@ -24,4 +24,4 @@ def write_unrated(folder: Path, unrated: Mapping[str, str]) -> None:
     """Replace the list; StorageError if it cannot be written."""
     make_folder(folder)
     entries = "".join(f"{stem} {reason}\n" for stem, reason in unrated.items())
-    write_whole(folder / UNRATED, f"# {FORMAT}\n{entries}".encode())
+    write_atomic(folder / UNRATED, f"# {FORMAT}\n{entries}".encode())

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game.geometry import BOARD_TYPES, PLAYER_COUNTS
-from ringrift_core.typed_text import keyword
+from ringrift_core.typed_text import normalize_keyword
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +32,7 @@ class ConfigKey:
     @staticmethod
     def parse_typed(text: str) -> "ConfigKey":
         """Parse a key typed by a person: `Hex8-2P` is hex8_2p. Stored keys have one spelling, which `parse` reads."""
-        return ConfigKey.parse(re.sub("[ _-]+", "_", keyword(text)))
+        return ConfigKey.parse(re.sub("[ _-]+", "_", normalize_keyword(text)))
 
     def __str__(self) -> str:
         return f"{self.board_type}_{self.players}p"

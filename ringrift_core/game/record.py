@@ -17,8 +17,8 @@ from typing import Any
 from config.text_file import decode_text
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.older_data import GAMES, describe_older_data, is_older_game, refuse_older_data
-from ringrift_core.typed_text import keyword
+from ringrift_core.older_data import GAMES, describe_original_data, is_original_game, reject_original_data
+from ringrift_core.typed_text import normalize_keyword
 
 GameRecord = dict[str, Any]
 RECORD_VERSION = 1
@@ -35,10 +35,10 @@ def read_records(path: Path) -> Iterator[tuple[int, GameRecord]]:
     A file with one game per line is read line by line, so it may have any length. From the first line that is not a
     game, the rest is read at once: it may have games on several lines, lists of games or another encoding than UTF-8.
     """
-    refuse_older_data([path])
+    reject_original_data([path])
     for number, record in _read_lines(path):
-        if is_older_game(record):  # in a layout or an encoding that only parsing reveals
-            raise StorageError(describe_older_data(path, GAMES))
+        if is_original_game(record):  # in a layout or an encoding that only parsing reveals
+            raise StorageError(describe_original_data(path, GAMES))
         yield number, record
 
 
@@ -135,7 +135,7 @@ def parse_header(record: GameRecord) -> RecordHeader:
     if state is not None:
         # stacks ("s") are strings of digits, not numbers
         state = {key: value if key == "s" else _with_numbers(value) for key, value in state.items()}
-    return RecordHeader(ConfigKey(keyword(board_type), players), bool(swap), length, state)
+    return RecordHeader(ConfigKey(normalize_keyword(board_type), players), bool(swap), length, state)
 
 
 def as_number(value: object) -> object:

@@ -33,7 +33,7 @@ from ringrift_core.jobs.spec import (
     read_spec,
 )
 from ringrift_core.jobs.torchrun import is_rank, processes_for, run_ranks
-from ringrift_core.kernel_cache import KernelSet, can_cache, ensure_compiled, is_compiled, progress
+from ringrift_core.kernel_cache import KernelSet, can_cache, compile_progress, ensure_compiled, is_compiled
 from ringrift_core.priority import lower_priority
 
 WITHOUT_NET = frozenset({"heuristic", "random"})  # models that are not nets
@@ -142,11 +142,11 @@ def await_kernels(part: KernelSet, stop: JobControl) -> None:
     if not can_cache() or is_compiled(part):
         ensure_compiled(part, log, stop)  # it may have a warning
         return
-    reported, count = None, progress(part)[1]
+    reported, count = None, compile_progress(part)[1]
 
     def beat() -> bool:
         nonlocal reported
-        if (ready := progress(part)[0]) != reported:
+        if (ready := compile_progress(part)[0]) != reported:
             reported = ready
             stop.emit({"event": "compiling", "compiled": ready, "kernels": count})
         return stop()

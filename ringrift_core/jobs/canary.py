@@ -18,7 +18,7 @@ from ringrift_core.jobs.latest_ratings import latest_ratings
 from ringrift_core.jobs.spec import CanarySpec
 from ringrift_core.players.names import BUILT_IN_PLAYERS
 from ringrift_core.players.roster import Agent, agent_of
-from ringrift_core.storage import prepare_folder
+from ringrift_core.storage import make_writable_folder
 
 PURPOSE = "canary"  # recorded in the stored matches
 DIGEST_SEED_BITS = 64  # leading bits of an opponent's digest that go into the seed
@@ -28,7 +28,7 @@ def run_canary(spec: CanarySpec, emit: Emit, stopped: Callable[[], bool]) -> Non
     """Play against every opponent, or until `stopped()`; `emit` gets device, progress, done or stopped reports."""
     key = ConfigKey.parse(spec.game)
     model, opponents = agents_of(spec, key)
-    prepare_folder(spec.out)
+    make_writable_folder(spec.out)
     watch = SeriesHooks(beat=stop_check(DeviceReport(stopped, emit, [model.evaluator])))
     blocks: list[dict[str, object]] = []
     try:

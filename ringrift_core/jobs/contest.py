@@ -21,7 +21,7 @@ from ringrift_core.jobs.training import train
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.players.roster import load_evaluator
 from ringrift_core.registry import ModelRegistry
-from ringrift_core.storage import copy_whole, exists, is_read_error, make_folder
+from ringrift_core.storage import copy_atomic, exists, is_read_error, make_folder
 from ringrift_core.training.run_folder import RUN, WINDOW
 from ringrift_core.training.window import read_window
 
@@ -56,7 +56,7 @@ def run_contest(spec: TrainingSpec, rival: RivalSpec, emit: Emit, stopped: Calla
         rival.kept.unlink(missing_ok=True)
     else:
         make_folder(rival.kept.parent)
-        copy_whole(Path(str(reports[1].done["candidate"])), rival.kept)
+        copy_atomic(Path(str(reports[1].done["candidate"])), rival.kept)
 
 
 def _priority_beat(stopped: Callable[[], bool]) -> Callable[[], None]:

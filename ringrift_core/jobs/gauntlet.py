@@ -37,7 +37,7 @@ from ringrift_core.jobs.job_control import Emit, Stopped, stop_check
 from ringrift_core.jobs.latest_ratings import LINK_SIMS, latest_tally, report_ratings
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.players.roster import Agent, agent_of
-from ringrift_core.storage import prepare_folder
+from ringrift_core.storage import make_writable_folder
 
 CHUNKS = "chunks.jsonl"
 QUALIFICATION = "qualification"  # purpose of the match against the champion before the gate
@@ -67,7 +67,7 @@ def run_gauntlet(spec: GauntletSpec, emit: Emit, stopped: Callable[[], bool]) ->
     candidate, opponents = agents_of(spec, key)
     check_opponents(candidate, opponents)
     stopped = DeviceReport(stopped, emit, [candidate.evaluator])
-    prepare_folder(spec.out)
+    make_writable_folder(spec.out)
     job = identity(spec, candidate, opponents)
     with ChunkFile(spec.work / CHUNKS, job, datetime.now(UTC)) as chunks, game_sample(spec) as games:
         watch = SeriesHooks(chunks, stop_check(stopped), games)

@@ -16,7 +16,7 @@ from time import monotonic, perf_counter, sleep, time  # noqa: TID251 - file tim
 from typing import IO, TypeVar
 
 from config.environment import gpu_lease_path, is_background_job
-from ringrift_core.fallback import Fallback
+from ringrift_core.fallback import ComputeFallback
 from ringrift_core.jobs.selfplay_quota import PROCESSES_MAX, SelfplayQuota
 
 POLL_S = 0.02  # between two checks of a lease, and at least between two renewals
@@ -84,7 +84,9 @@ class GpuLease:
                     file.truncate(self._quota.processes)
                 os.utime(self._path, (expiry, expiry))
         except OSError as error:
-            logger.warning("other jobs will not yield the GPU to this one: %s", error, extra=Fallback.PRIORITY.extra)
+            logger.warning(
+                "other jobs will not yield the GPU to this one: %s", error, extra=ComputeFallback.PRIORITY.log_extra
+            )
             self._path = None
 
     def release(self) -> None:
@@ -200,6 +202,8 @@ class MatchThrottle:
         try:
             self._lock = _try_lock(path)
         except OSError as error:
-            logger.warning("this job will not yield the GPU to training: %s", error, extra=Fallback.PRIORITY.extra)
+            logger.warning(
+                "this job will not yield the GPU to training: %s", error, extra=ComputeFallback.PRIORITY.log_extra
+            )
             self._lock_path = None
         return self._lock is not None

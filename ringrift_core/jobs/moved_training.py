@@ -12,7 +12,7 @@ from ringrift_core.errors import RingriftError
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.jobs.training import Run
 from ringrift_core.priority import lower_priority
-from ringrift_core.storage import TEMPORARY, sync_folder
+from ringrift_core.storage import TEMP_PREFIX, fsync_folder
 from ringrift_core.training.rank import Rank
 from ringrift_core.training.run_copy import unpack_run
 
@@ -22,14 +22,14 @@ def take_over(spec: TrainingSpec, copy: Path) -> None:
 
     StorageError or RulesError, and the folder is as it was, when the copy is damaged or of another run.
     """
-    aside = spec.out.with_name(f"{TEMPORARY}{spec.out.name}")
+    aside = spec.out.with_name(f"{TEMP_PREFIX}{spec.out.name}")
     shutil.rmtree(aside, ignore_errors=True)
     try:
         unpack_run(copy, aside)
         Run(spec.model_copy(update={"out": aside, "device": "cpu"}), Rank(), emit=lambda _: None).check()
         shutil.rmtree(spec.out, ignore_errors=True)
         aside.replace(spec.out)
-        sync_folder(spec.out.parent)
+        fsync_folder(spec.out.parent)
     finally:
         shutil.rmtree(aside, ignore_errors=True)
 

@@ -8,7 +8,7 @@ gauntlet's match.
 from collections.abc import Callable
 from datetime import UTC, datetime
 
-from ringrift_core.blob import chunk_digests
+from ringrift_core.blob import hash_file_chunks
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.gauntlet import GameGauntlet, sort_opponents
 from ringrift_core.evaluation.parts import PURPOSE
@@ -19,7 +19,7 @@ from ringrift_core.jobs.device_report import DeviceReport
 from ringrift_core.jobs.gauntlet import agents_of, settings_of
 from ringrift_core.jobs.job_control import Emit, Stopped, stop_check
 from ringrift_core.jobs.spec import PartSpec
-from ringrift_core.storage import prepare_folder
+from ringrift_core.storage import make_writable_folder
 
 
 def run_part(spec: PartSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
@@ -30,7 +30,7 @@ def run_part(spec: PartSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
     whole = spec.gauntlet
     key = ConfigKey.parse(whole.game)
     candidate, opponents = agents_of(whole, key)
-    prepare_folder(spec.out)
+    make_writable_folder(spec.out)
     stopped = DeviceReport(stopped, emit, [candidate.evaluator])
     gauntlet = GameGauntlet(key, settings_of(whole), spec.out, SeriesHooks(beat=stop_check(stopped)))
     matchups = sort_opponents(opponents)
@@ -46,5 +46,5 @@ def run_part(spec: PartSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
         emit({"event": "stopped"})
         return
     path = write_match(spec.out, series.match(games, seed=whole.seed, purpose=PURPOSE, now=datetime.now(UTC)))
-    blob, _ = chunk_digests(path)
+    blob, _ = hash_file_chunks(path)
     emit({"event": "done", "sha256": blob.sha256, "games": len(games)})

@@ -14,7 +14,7 @@ from ringrift_core.errors import InvalidArgumentError, PreconditionError, Traini
 from ringrift_core.jobs.ddp.protocol import PEER_LOST
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.tuning import choose_device
-from ringrift_core.storage import read_bounded, write_whole
+from ringrift_core.storage import read_bounded, write_atomic
 from ringrift_core.training.rank import Rank
 from ringrift_core.training.train_state import STATE_BYTES_MAX
 
@@ -67,7 +67,7 @@ def broadcast_file(path: Path, rank: Rank) -> None:
     if rank.on_machine.writes and not rank.writes:
         path.unlink(missing_ok=True)
         if size:
-            write_whole(path, bytes(content))
+            write_atomic(path, bytes(content))
     dist.barrier()
 
 

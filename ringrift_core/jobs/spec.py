@@ -30,7 +30,7 @@ from ringrift_core.evaluation.thresholds import DOCUMENTED, Thresholds
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.storage import read_bounded
-from ringrift_core.typed_text import keyword
+from ringrift_core.typed_text import normalize_keyword
 
 SPEC_BYTES_MAX = 1 << 20
 CHEAP_FROM = 32  # simulations from which on some searches are cheap ones (playout-cap randomisation)
@@ -46,7 +46,7 @@ def known_game(value: str) -> str:
 
 GameName = Annotated[str, AfterValidator(known_game)]
 Seed = Annotated[int, Field(ge=0, lt=1 << 63)]
-InAnyCase = BeforeValidator(lambda word: keyword(word) if isinstance(word, str) else word)
+InAnyCase = BeforeValidator(lambda word: normalize_keyword(word) if isinstance(word, str) else word)
 Device = Annotated[Literal["auto", "cpu", "cuda"], InAnyCase]
 Rate = Annotated[float, Field(gt=0, lt=1)]
 
@@ -296,7 +296,7 @@ def _parse_spec(text: str) -> AnySpec:
         return JOBS.validate_json(text)
     except (ValidationError, RulesError):
         fields = TypeAdapter(dict[str, object]).validate_json(text)
-        kind = keyword(str(fields.get("kind", "selfplay")))
+        kind = normalize_keyword(str(fields.get("kind", "selfplay")))
         for model in get_args(AnySpec):
             if kind in get_args(model.model_fields["kind"].annotation):
                 return JOBS.validate_json(json.dumps(coerce_fields(fields, model)))

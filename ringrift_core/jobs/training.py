@@ -39,7 +39,7 @@ from ringrift_core.nn.net_size import ROUNDED_WEIGHTS_MIN, weights_of
 from ringrift_core.nn.output_check import require_finite_outputs
 from ringrift_core.nn.rounding import round_to_bfloat16
 from ringrift_core.registry import ModelRegistry
-from ringrift_core.storage import discard_unfinished, exists, make_folder, read_bounded, sync_folder, write_whole
+from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, remove_temporary_files, write_atomic
 from ringrift_core.training.batches import Batch, BatchBuilder
 from ringrift_core.training.budget import samples_here, steps_of_run
 from ringrift_core.training.feed import feed, loaders_for
@@ -299,7 +299,7 @@ class Run:
             self._steps_on(window)
             next(self._stream_of(window).batches())
             make_folder(self._spec.out)
-            write_whole(path, window.to_json())
+            write_atomic(path, window.to_json())
         self._wait()
         window = read_window(path)
         if window.config_key != str(self._key) or window.rules_digest != Game.RULES_DIGEST:
@@ -349,8 +349,8 @@ class Run:
         path = self._spec.out / RUN
         content = (json.dumps(fields, indent=1) + "\n").encode()
         if self._rank.writes and not path.exists():
-            write_whole(path, content)
-            sync_folder(path.parent)
+            write_atomic(path, content)
+            fsync_folder(path.parent)
         self._wait()
         begun = read_bounded(path, RUN_BYTES_MAX)
         if fixed_settings(begun) != fixed_settings(content):
@@ -359,7 +359,7 @@ class Run:
                 "window; continue with the command that started it, or choose another folder"
             )
         if self._rank.writes:
-            discard_unfinished(path.parent)
+            remove_temporary_files(path.parent)
         return hashlib.sha256(begun).hexdigest()
 
     def _save(self) -> None:

@@ -46,8 +46,8 @@ from ringrift_core.nn.file_kind import (
 )
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
-from ringrift_core.older_data import CHECKPOINT, describe_older_data, is_older_checkpoint, refuse_older_data
-from ringrift_core.storage import make_folder, read_bounded, sync_folder, write_whole
+from ringrift_core.older_data import CHECKPOINT, describe_original_data, is_original_checkpoint, reject_original_data
+from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write_atomic
 
 SIZE_MAX = 1 << 30
 MISSING_BYTES_MAX = 1 << 28  # a small file must not make its reader allocate the largest net
@@ -89,8 +89,8 @@ def save_checkpoint(path: Path, net: Net, head: CheckpointMetadata) -> str:
     """
     content = encode_checkpoint(path, net, head)
     make_folder(path.parent)
-    write_whole(path, content)
-    sync_folder(path.parent)
+    write_atomic(path, content)
+    fsync_folder(path.parent)
     return hashlib.sha256(content).hexdigest()
 
 
@@ -113,14 +113,14 @@ def load_checkpoint(path: Path, key: ConfigKey | None = None) -> Checkpoint:
     try:
         return parse_checkpoint(path, read_bounded(path, SIZE_MAX), key)
     except StorageError:
-        refuse_older_data([path])
+        reject_original_data([path])
         raise
 
 
 def parse_checkpoint(path: Path, content: bytes, key: ConfigKey | None = None) -> Checkpoint:
     """The checkpoint in the content of a file; errors as `load_checkpoint`, and they name `path`."""
-    if is_older_checkpoint(content):
-        raise StorageError(describe_older_data(path, CHECKPOINT))
+    if is_original_checkpoint(content):
+        raise StorageError(describe_original_data(path, CHECKPOINT))
     with _allocating(path):
         header = parse_safetensors_header(content)
         stored = (

@@ -17,9 +17,9 @@ from torch import Tensor
 
 from config.environment import cache_dir
 from ringrift_core.errors import StorageError
-from ringrift_core.fallback import Fallback
+from ringrift_core.fallback import ComputeFallback
 from ringrift_core.nn.net import Net, Trunk
-from ringrift_core.storage import prepare_folder
+from ringrift_core.storage import make_writable_folder
 
 FEW = 32  # smaller batches run uncompiled: for a single position the compiler would start again
 BACKEND: dict[str, Any] = {
@@ -57,7 +57,7 @@ class CompiledTrunk:
                 "torch.compile failed, so the net runs uncompiled: %s; %s",
                 reason_of(error).rstrip("."),
                 REMEDY,
-                extra=Fallback.COMPILE.extra,
+                extra=ComputeFallback.COMPILE.log_extra,
             )
             self._fused = None
         return self._plain(x)
@@ -77,7 +77,7 @@ def compiler_cache() -> AbstractContextManager[None]:
 
     folder = cache_dir() / "compiler"
     try:
-        prepare_folder(folder)
+        make_writable_folder(folder)
     except StorageError:
         return nullcontext()
     return temporary_cache_dir(str(folder))

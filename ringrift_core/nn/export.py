@@ -10,7 +10,7 @@ from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.nn.checkpoint import Checkpoint
 from ringrift_core.nn.encoder_digest import ENCODERS
 from ringrift_core.nn.file_kind import EXPORT_FORMATS
-from ringrift_core.storage import make_folder, write_whole
+from ringrift_core.storage import make_folder, write_atomic
 
 
 def export_net(checkpoint: Checkpoint, path: Path) -> None:
@@ -25,7 +25,7 @@ def export_net(checkpoint: Checkpoint, path: Path) -> None:
             f"exporting needs the package {error.name}; install it with `pip install '.[export]'` in RingRift's folder"
         ) from error
     make_folder(path.parent)
-    write_whole(path, content)
+    write_atomic(path, content)
 
 
 def metadata_of(checkpoint: Checkpoint) -> dict[str, str]:

@@ -16,7 +16,7 @@ import numpy.typing as npt
 import torch
 
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.fallback import Fallback
+from ringrift_core.fallback import ComputeFallback
 from ringrift_core.game.batch import Ragged
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
@@ -166,7 +166,7 @@ class NetEvaluator:
             logger.warning(
                 "the GPU is low on memory: evaluating %d positions at a time from now on",
                 self.batch,
-                extra=Fallback.BATCH.extra,
+                extra=ComputeFallback.BATCH.log_extra,
             )
 
     def _evaluate_batch(self, positions: Positions) -> Evaluation:
@@ -197,7 +197,9 @@ class NetEvaluator:
         # without normalisation nothing bounds the activations, so a check on sample positions is not enough
         if self.dtype == torch.float16 and self.tuned_dtype is not None and not all_finite(*outputs):
             logger.warning(
-                "this net for %s overflows in fp16: falling back to fp32", self.net.key, extra=Fallback.PRECISION.extra
+                "this net for %s overflows in fp16: falling back to fp32",
+                self.net.key,
+                extra=ComputeFallback.PRECISION.log_extra,
             )
             self.load_weights(self.net, torch.float32)
             outputs = self._gpu_net()(arrays)

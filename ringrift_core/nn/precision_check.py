@@ -8,7 +8,7 @@ from math import inf
 
 import torch
 
-from ringrift_core.fallback import Fallback
+from ringrift_core.fallback import ComputeFallback
 from ringrift_core.nn import cards
 from ringrift_core.nn.device_link import CPU
 from ringrift_core.nn.fastest import PRECISION_NAMES
@@ -37,7 +37,7 @@ def accurate_dtype(
         fallback = torch.float16 if dtype == torch.bfloat16 and device.type != CPU else torch.float32
         reason = "overflows" if error == inf else f"has an error of {error:.1%} (limit: {error_max:.0%})"
         names = PRECISION_NAMES[dtype], PRECISION_NAMES[fallback]
-        extra = Fallback.PRECISION.extra if fallback == torch.float32 else None
+        extra = ComputeFallback.PRECISION.log_extra if fallback == torch.float32 else None
         logger.warning("this net for %s %s in %s: falling back to %s", net.key, reason, *names, extra=extra)
         dtype = fallback
     cards.release_memory()  # of the temporary copies

@@ -28,7 +28,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.nn import cards
 from ringrift_core.nn.device_link import CPU
 from ringrift_core.nn.fastest import PRECISION_NAMES, RunSettings
-from ringrift_core.storage import make_folder, read_bounded, write_whole
+from ringrift_core.storage import make_folder, read_bounded, write_atomic
 
 VALID_S = 600.0  # a choice that no second measurement has confirmed
 VALID_S_MAX = 30 * 86_400.0
@@ -169,6 +169,6 @@ def _write(path: Path, key: str, found: StoredChoice) -> None:
         entry |= {"measured_at": found.measured_at, "valid_s": found.valid_s}
     try:
         make_folder(path.parent)
-        write_whole(path, json.dumps(entry, indent=1).encode())
+        write_atomic(path, json.dumps(entry, indent=1).encode())
     except StorageError:
         pass

@@ -22,7 +22,7 @@ from pydantic import BaseModel
 
 from config.environment import disable_openmp_spinning
 from ringrift_core.errors import RingriftError, RulesError
-from ringrift_core.kernel_cache import KernelSet, can_cache, ensure_compiled, is_compiled, progress
+from ringrift_core.kernel_cache import KernelSet, can_cache, compile_progress, ensure_compiled, is_compiled
 from ringrift_core.play.against import decided, match_of
 from ringrift_core.play.attempt import lesson_state
 from ringrift_core.play.games_query import GamesQuery
@@ -63,7 +63,7 @@ class RequestHandler:
         """The HTTP status and the JSON of the answer."""
         what = request.pop("do")
         if (needed := NEEDS.get(what, KernelSet.ALL)) is not None and needed in self.missing:
-            ready, count = progress(needed)
+            ready, count = compile_progress(needed)
             return 503, error(
                 f"preparing the game engine, only once on each machine ({ready} of {count} parts are ready); "
                 "try again in a minute"

@@ -20,7 +20,7 @@ from ringrift_core.evaluation.record import FrozenModel, GameName
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.play.records import Kind, SeatInfo
-from ringrift_core.storage import TEMPORARY, make_folder, read_bounded
+from ringrift_core.storage import TEMP_PREFIX, make_folder, read_bounded
 
 SUFFIX = ".json.gz"
 PACKED_BYTES_MAX = 1 << 24
@@ -85,7 +85,7 @@ def path_of(folder: Path, kind: str, game: str, game_id: str) -> Path:
 def write_game(path: Path, fields: Mapping[str, object]) -> None:
     """Write a game, whole or not at all; `fields` has the fields of GameFile. StorageError when the disk fails."""
     make_folder(path.parent)
-    aside = path.with_name(f"{TEMPORARY}{path.stem}")  # without the suffix, so that no reader takes it for a game
+    aside = path.with_name(f"{TEMP_PREFIX}{path.stem}")  # without the suffix, so that no reader takes it for a game
     try:
         aside.write_bytes(gzip.compress(orjson.dumps(fields, option=orjson.OPT_NON_STR_KEYS), 3, mtime=0))
         aside.replace(path)
@@ -115,7 +115,7 @@ def prune(folder: Path, bytes_max: int) -> None:
     found = []
     with suppress(OSError):
         for path in folder.iterdir():
-            if not (path.name.endswith(SUFFIX) or path.name.startswith(TEMPORARY)):
+            if not (path.name.endswith(SUFFIX) or path.name.startswith(TEMP_PREFIX)):
                 continue  # the original AI service stores its databases below `data/games` too
             with suppress(OSError):  # another process has deleted it
                 state = path.stat()

@@ -14,7 +14,7 @@ from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.levels import PREFIX
 from ringrift_core.players.search_options import parse_options
-from ringrift_core.typed_text import keyword
+from ringrift_core.typed_text import normalize_keyword
 
 HEURISTIC_V1_DIGEST = "f557dad18b93fabbf9f0d9075224837b52ac284a4c3d87456deb3afe19f7c6eb"
 UNIFORM_DIGEST = hashlib.sha256(b"uniform").hexdigest()  # of UniformEvaluator
@@ -83,7 +83,7 @@ def player_name(text: str) -> str:
     any name. Search options are normalised after any name.
     """
     player, options = _split_options(text)
-    name = re.sub(" ?: ?", ":", keyword(player))
+    name = re.sub(" ?: ?", ":", normalize_keyword(player))
     is_path = NAMED.fullmatch(name) is None or Path(player.partition(":")[0]).is_file()
     return ":".join([player if is_path else name, *options])
 
@@ -124,7 +124,7 @@ def _split_options(text: str) -> tuple[str, tuple[str, ...]]:
     """The text before the search options, and these in normal form; an existing file's name has none."""
     options: tuple[str, ...] = ()
     while match := re.fullmatch("(.+)[:\uff1a](.+)", text):
-        option = re.sub(" ?= ?", "=", keyword(match[2]))
+        option = re.sub(" ?= ?", "=", normalize_keyword(match[2]))
         if OPTION.fullmatch(option) is None or os.path.isfile(text):  # unlike Path, it does not raise for long names
             break
         text, options = match[1].rstrip(), (option, *options)

@@ -14,7 +14,7 @@ from pydantic import AwareDatetime, BaseModel, ConfigDict, Field, TypeAdapter, V
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.record import Digest
 from ringrift_core.registry.rollback_policy import Trigger
-from ringrift_core.storage import exists, make_folder, read_bounded, sync_folder, write_whole
+from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, write_atomic
 
 ENTRIES_MAX = 1000  # the newest ones; the log that they come from has all
 BYTES_MAX = 1 << 24
@@ -58,8 +58,8 @@ def write_history(path: Path, events: Iterable[RollbackEvent]) -> None:
     """Replace the file atomically."""
     content = rollback_history(events).encode()
     make_folder(path.parent)
-    write_whole(path, content)
-    sync_folder(path.parent)
+    write_atomic(path, content)
+    fsync_folder(path.parent)
 
 
 def read_history(path: Path) -> tuple[RollbackEvent, ...]:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
-from ringrift_core.database import Database, DatabaseFormat
+from ringrift_core.database import DatabaseFormat, SqliteDatabase
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.model_version import Measured, ModelVersion, Stage, Transition, utc_text
@@ -55,7 +55,7 @@ class RegistryIndex:
     """The registry's SQLite file; it is reopened for each `read` and `write`, so there is nothing to close."""
 
     def __init__(self, path: Path) -> None:
-        self._database = Database(path, DATABASE_FORMAT)
+        self._database = SqliteDatabase(path, DATABASE_FORMAT)
 
     @property
     def path(self) -> Path:
@@ -65,13 +65,13 @@ class RegistryIndex:
     @contextmanager
     def read(self) -> "Iterator[RegistryTables]":
         """Open a consistent view, an empty one if the index does not exist yet; StorageError when it is damaged."""
-        with self._database.read() as connection:
+        with self._database.read_transaction() as connection:
             yield RegistryTables(connection)
 
     @contextmanager
     def write(self) -> "Iterator[RegistryTables]":
         """Run the block as one exclusive transaction, rolled back when it raises. Creates a missing index."""
-        with self._database.write() as connection:
+        with self._database.write_transaction() as connection:
             yield RegistryTables(connection)
 
     def quick_check(self) -> str | None:

@@ -14,16 +14,16 @@ from pathlib import Path
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.older_data import identify_older_data
+from ringrift_core.older_data import identify_original_data
 from ringrift_core.storage import (
     ADVICE,
-    TEMPORARY,
+    TEMP_PREFIX,
     exists,
+    fsync_folder,
     make_folder,
-    move_whole,
+    move_atomic,
     read_bounded,
-    sync_folder,
-    write_whole,
+    write_atomic,
 )
 
 SIZE_MAX = 1 << 30  # of a net, as in nn/checkpoint.py
@@ -72,7 +72,7 @@ class ModelFiles:
     def take_blob(self, sha256: str, path: Path) -> None:
         """Move a file with the content of a version into the versions."""
         make_folder(self.versions)
-        move_whole(path, self.blob(sha256))
+        move_atomic(path, self.blob(sha256))
 
     def put_canonical(self, key: ConfigKey, content: bytes) -> None:
         """Create or replace the canonical file atomically; the file that it replaces becomes the backup."""
@@ -81,7 +81,7 @@ class ModelFiles:
 
     def _preserve_older_net(self, path: Path) -> None:
         """Copy a net of the original AI service, which uses the same file names, to where nothing replaces it."""
-        if identify_older_data(path) is not None:
+        if identify_original_data(path) is not None:
             content = read_bounded(path, SIZE_MAX)
             name = f"{path.name.partition('.')[0]}-original-{hashlib.sha256(content).hexdigest()[:8]}{SUFFIX}"
             write_verified(self.backups / name, content)
@@ -93,14 +93,14 @@ class ModelFiles:
             return
         make_folder(self.backups)
         self._preserve_older_net(backup)
-        aside = self.backups / f"{TEMPORARY}{backup.name}-{secrets.token_hex(4)}"
+        aside = self.backups / f"{TEMP_PREFIX}{backup.name}-{secrets.token_hex(4)}"
         if canonical.is_symlink() or not _has_linked(canonical, aside):
             write_verified(backup, read_bounded(canonical, SIZE_MAX))
             return
         with _writing(backup):
             aside.replace(backup)
             aside.unlink(missing_ok=True)  # still there if both were names of one file, after an interrupted call
-        sync_folder(self.backups)
+        fsync_folder(self.backups)
 
     def set_link(self, key: ConfigKey) -> None:
         """Point the link to the canonical file atomically."""
@@ -108,11 +108,11 @@ class ModelFiles:
         if self.leads_to_canonical(key):
             return
         self._preserve_older_net(self.link(key))
-        aside = self.root / f"{TEMPORARY}{self.link(key).name}-{secrets.token_hex(4)}"
+        aside = self.root / f"{TEMP_PREFIX}{self.link(key).name}-{secrets.token_hex(4)}"
         with _writing(self.link(key)):
             os.symlink(target, aside)
             aside.replace(self.link(key))
-        sync_folder(self.root)
+        fsync_folder(self.root)
 
     def leads_to_canonical(self, key: ConfigKey) -> bool:
         """True when the link exists and points to the canonical file by its plain name."""
@@ -121,12 +121,12 @@ class ModelFiles:
 
     def blobs(self) -> tuple[Path, ...]:
         """All files in the folder of versions, without leftovers."""
-        return tuple(path for path in _listed(self.versions) if not path.name.startswith(TEMPORARY))
+        return tuple(path for path in _listed(self.versions) if not path.name.startswith(TEMP_PREFIX))
 
     def leftovers(self) -> tuple[Path, ...]:
         """Temporary files of killed writers."""
         folders = (self.root, self.versions, self.backups)
-        return tuple(path for folder in folders for path in _listed(folder) if path.name.startswith(TEMPORARY))
+        return tuple(path for folder in folders for path in _listed(folder) if path.name.startswith(TEMP_PREFIX))
 
     def remove(self, path: Path) -> None:
         """Delete a leftover, if it still exists."""
@@ -151,9 +151,9 @@ def write_verified(path: Path, content: bytes, before: Callable[[], None] = lamb
     `before` is called when only the renaming is left.
     """
     make_folder(path.parent)
-    staged = path.with_name(f"{TEMPORARY}{path.name}-{secrets.token_hex(4)}-staged")
+    staged = path.with_name(f"{TEMP_PREFIX}{path.name}-{secrets.token_hex(4)}-staged")
     try:
-        write_whole(staged, content)
+        write_atomic(staged, content)
         is_right = has_content(staged, content)
         if is_right:
             before()
@@ -164,7 +164,7 @@ def write_verified(path: Path, content: bytes, before: Callable[[], None] = lamb
             staged.unlink(missing_ok=True)
     if not is_right:
         raise StorageError(f"{path}: the data read back differs from the data written; check the disk and the memory")
-    sync_folder(path.parent)
+    fsync_folder(path.parent)
 
 
 def _has_linked(path: Path, name: Path) -> bool:

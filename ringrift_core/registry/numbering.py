@@ -5,7 +5,7 @@ from enum import StrEnum
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import exists, make_folder, read_bounded, sync_folder, write_whole
+from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, write_atomic
 
 FILE_NAME = "numbering.json"
 FORMAT = "ringrift.numbering/1"
@@ -38,8 +38,8 @@ def read_numbering(models: Path) -> Numbering | None:
 def write_numbering(models: Path, numbering: Numbering) -> None:
     """Replace the file atomically."""
     make_folder(models)
-    write_whole(models / FILE_NAME, f"{json.dumps(_content(numbering))}\n".encode())
-    sync_folder(models)
+    write_atomic(models / FILE_NAME, f"{json.dumps(_content(numbering))}\n".encode())
+    fsync_folder(models)
 
 
 def _content(numbering: Numbering) -> dict[str, str]:

@@ -11,7 +11,7 @@ from ringrift_core.selfplay.fault import ShardError, ShardFault
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, QUARANTINE, Manifest
 from ringrift_core.selfplay.shard import Shard, read_manifest, read_shard
 from ringrift_core.selfplay.shard_folder import leftovers, shards_in
-from ringrift_core.storage import is_read_error, make_folder, sync_folder, write_whole
+from ringrift_core.storage import fsync_folder, is_read_error, make_folder, write_atomic
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +118,7 @@ def quarantine(path: Path, reason: str) -> Path:
     except OSError as error:
         raise StorageError(f"{arrays}: cannot be moved to {folder}: {error.strerror}") from error
     note = {"form": "ringrift.quarantine/1", "shard": arrays.name, "reason": reason}
-    write_whole(target.with_suffix(".reason.json"), (json.dumps(note, indent=1) + "\n").encode())
-    sync_folder(folder)
-    sync_folder(arrays.parent)
+    write_atomic(target.with_suffix(".reason.json"), (json.dumps(note, indent=1) + "\n").encode())
+    fsync_folder(folder)
+    fsync_folder(arrays.parent)
     return target

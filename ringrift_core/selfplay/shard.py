@@ -32,7 +32,7 @@ from ringrift_core.selfplay.manifest import (
 from ringrift_core.selfplay.played_game import PlayedGame, check_game
 from ringrift_core.selfplay.replay import Replayer
 from ringrift_core.selfplay.samples import Samples, samples_of
-from ringrift_core.storage import make_folder, read_bounded, sync_folder, write_whole
+from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write_atomic
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,16 +105,16 @@ def write_columns(
 ) -> Path:
     """Write columns without checking them: first the arrays, then the manifest. `parts`: of a merged shard."""
     content = columns.pack()
-    manifest = Manifest(BlobRef.of(content), header, RULES_DIGEST, columns.count(), parts, takeovers)
+    manifest = Manifest(BlobRef.from_bytes(content), header, RULES_DIGEST, columns.count(), parts, takeovers)
     manifest_json = manifest.to_json()
     make_folder(folder)
     path = folder / f"{manifest.stem}{ARRAYS}"
     if _stands(path, manifest):
         return path
-    write_whole(path, content)
-    sync_folder(folder)  # so that no power cut leaves a manifest without its arrays
-    write_whole(path.with_suffix(MANIFEST), manifest_json)
-    sync_folder(folder)
+    write_atomic(path, content)
+    fsync_folder(folder)  # so that no power cut leaves a manifest without its arrays
+    write_atomic(path.with_suffix(MANIFEST), manifest_json)
+    fsync_folder(folder)
     return path
 
 
@@ -144,7 +144,7 @@ def read_shard(path: Path | str) -> Shard:
         content = read_bounded(arrays, SHARD_BYTES_MAX)
     except StorageError as error:
         raise ShardError(ShardFault.MISSING, str(error)) from error
-    found, named = BlobRef.of(content), manifest.blob
+    found, named = BlobRef.from_bytes(content), manifest.blob
     if found.size_bytes < named.size_bytes:
         raise ShardError(ShardFault.TRUNCATED, f"{arrays}: truncated: {found.size_bytes} of {named.size_bytes} bytes")
     if found != named:

@@ -3,9 +3,9 @@
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.older_data import identify_older_data
+from ringrift_core.older_data import identify_original_data
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, STEM
-from ringrift_core.storage import TEMPORARY, exists
+from ringrift_core.storage import TEMP_PREFIX, exists
 
 LEFTOVER_AGE_S = 3600.0  # an unfinished file that has not changed for this long no longer has a writer
 
@@ -30,13 +30,13 @@ def leftovers(folder: Path, now_s: float) -> list[Path]:
 
 
 def _is_unfinished(path: Path) -> bool:
-    if path.name.startswith(TEMPORARY):
+    if path.name.startswith(TEMP_PREFIX):
         return True
     return path.suffix == ARRAYS and not exists(path.with_suffix(MANIFEST)) and _may_be_shard(path)
 
 
 def _may_be_shard(arrays: Path) -> bool:
-    return arrays.exists() and identify_older_data(arrays) is None
+    return arrays.exists() and identify_original_data(arrays) is None
 
 
 def _age_s(path: Path, now_s: float) -> float:

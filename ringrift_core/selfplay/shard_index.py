@@ -17,7 +17,7 @@ from datetime import UTC, datetime
 from enum import StrEnum
 from pathlib import Path
 
-from ringrift_core.database import Database, DatabaseFormat
+from ringrift_core.database import DatabaseFormat, SqliteDatabase
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
@@ -121,7 +121,7 @@ class ShardIndex:
     """The index file; nothing is held open, and several processes may use it at once."""
 
     def __init__(self, path: Path) -> None:
-        self._database = Database(path, DATABASE_FORMAT)
+        self._database = SqliteDatabase(path, DATABASE_FORMAT)
 
     def scan(self, folder: Path, most: int | None = None, names: Set[str] | None = None) -> Scan:
         """Update the index from a folder; StorageError when the folder cannot be listed or the index is damaged.
@@ -132,15 +132,15 @@ class ShardIndex:
         A scan is one transaction: after a kill the index is unchanged, and the next scan finds the same differences.
         """
         place = self._relative_path(folder)
-        with self._database.read() as connection:
+        with self._database.read_transaction() as connection:
             known = _known(connection, place)
         there = set(_stems(folder)) if names is None else names  # after `known`, so a concurrent scan loses nothing
         change = _changes(folder, there, known, most)
         if not (change.found or change.gone or change.refused != known.refused) and self._database.path.exists():
-            with self._database.read() as connection:
+            with self._database.read_transaction() as connection:
                 totals = _totals(connection)
         else:
-            with self._database.write() as connection:
+            with self._database.write_transaction() as connection:
                 _write_diff(connection, place, change)
                 totals = _totals(connection)
         refused = tuple(RefusedShard(f"{stem}{MANIFEST}", change.refused[stem][1]) for stem in sorted(change.refused))
@@ -148,12 +148,12 @@ class ShardIndex:
 
     def totals(self, key: ConfigKey) -> ShardTotals:
         """The totals of a configuration in all scanned folders."""
-        with self._database.read() as connection:
+        with self._database.read_transaction() as connection:
             return _totals(connection, key).get(str(key), ShardTotals())
 
     def names_in(self, folder: Path) -> frozenset[str]:
         """The names of the shards that were in a folder at its last scan."""
-        with self._database.read() as connection:
+        with self._database.read_transaction() as connection:
             return frozenset(_known(connection, self._relative_path(folder)).stems)
 
     def _relative_path(self, folder: Path) -> str:

@@ -23,7 +23,7 @@ from ringrift_core.selfplay.merge import BYTES_MAX
 from ringrift_core.selfplay.merge_limits import MERGED_SAMPLES_MAX
 from ringrift_core.selfplay.shard import read_shard, write_columns
 from ringrift_core.selfplay.shard_folder import leftovers, shards_in
-from ringrift_core.storage import exists, make_folder, move_whole, write_whole
+from ringrift_core.storage import exists, make_folder, move_atomic, write_atomic
 
 PACK_S = 60.0  # between two batches; a machine that vanishes loses the games of about this long
 DATE_LAG_S = 5 * PACK_S  # from games to the date of their shard, at most: audits match that date with their job
@@ -44,7 +44,7 @@ def pack_spool(spool: Path, out: Path, now: float, *, force: bool = False, inter
             return []
         packed = _finish_batch(spool, out, now)  # of a process that was killed
         if names := [path.stem for path in shards_in(spool)]:
-            write_whole(spool / PACKING, "\n".join(names).encode())
+            write_atomic(spool / PACKING, "\n".join(names).encode())
             packed += _finish_batch(spool, out, now)
         for path in leftovers(spool, now):
             path.unlink(missing_ok=True)
@@ -81,7 +81,7 @@ def _finish_batch(spool: Path, out: Path, now: float) -> list[Path]:
             columns = Columns.joined([read_shard(spool / it.stem).columns for it in group])
             takeovers = tuple(choice for manifest in group for choice in manifest.takeovers or ())
             packed.append(write_columns(out, columns, header, (), takeovers or None))
-        move_whole(spool / PACKING, spool / PACKED)
+        move_atomic(spool / PACKING, spool / PACKED)
     for name in (spool / PACKED).read_text().split() if (spool / PACKED).exists() else ():
         for suffix in (MANIFEST, ARRAYS):
             (spool / f"{name}{suffix}").unlink(missing_ok=True)

@@ -44,7 +44,7 @@ def write_unfinished(folder: Path, games: Sequence[PlayedGame], header: ShardHea
         return
     columns = Columns.of(games)
     arrays = columns.pack(FASTEST)
-    manifest = Manifest(BlobRef.of(arrays), header, RULES_DIGEST, columns.count()).to_json()
+    manifest = Manifest(BlobRef.from_bytes(arrays), header, RULES_DIGEST, columns.count()).to_json()
     store_unfinished(folder, json.dumps(json.loads(manifest)).encode() + b"\n" + arrays)
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 from ringrift_core.blob import BlobRef
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import Manifest
-from ringrift_core.storage import make_folder, write_whole
+from ringrift_core.storage import make_folder, write_atomic
 
 SUFFIX = ".games"  # after the configuration and the digest of the arrays
 BYTES_MAX = 1 << 27
@@ -16,7 +16,7 @@ def parts_of(content: bytes) -> tuple[Manifest, bytes]:
     """The manifest and the arrays in a file; StorageError if they do not belong together."""
     line, _, arrays = content.partition(b"\n")
     manifest = Manifest.parse(line)
-    if BlobRef.of(arrays) != manifest.blob:
+    if BlobRef.from_bytes(arrays) != manifest.blob:
         raise StorageError("damaged: its digest does not match its manifest")
     return manifest, arrays
 
@@ -25,7 +25,7 @@ def store_unfinished(folder: Path, content: bytes) -> None:
     """Store what is, or was, the content of such a file; StorageError if it is invalid or cannot be written."""
     manifest, _ = parts_of(content)
     make_folder(folder)
-    write_whole(folder / f"{manifest.header.config_key}-{manifest.stem}{SUFFIX}", content)
+    write_atomic(folder / f"{manifest.header.config_key}-{manifest.stem}{SUFFIX}", content)
     for path in unfinished_in(folder)[FILES_MAX:]:
         path.unlink(missing_ok=True)
 

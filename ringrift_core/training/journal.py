@@ -8,7 +8,7 @@ from pathlib import Path
 from torch.utils.tensorboard import SummaryWriter
 
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import exists, read_bounded, write_whole
+from ringrift_core.storage import exists, read_bounded, write_atomic
 from ringrift_core.training.run_folder import JOURNAL, JOURNAL_BYTES_MAX
 
 
@@ -19,7 +19,7 @@ class Journal:
         """Remove the lines after `step`, because a resumed run makes these steps again."""
         self._path = folder / JOURNAL
         if exists(self._path):
-            write_whole(self._path, b"".join(lines_up_to_step(read_bounded(self._path, JOURNAL_BYTES_MAX), step)))
+            write_atomic(self._path, b"".join(lines_up_to_step(read_bounded(self._path, JOURNAL_BYTES_MAX), step)))
         with self._as_storage_errors():
             self._board = SummaryWriter(str(folder / "tensorboard"), purge_step=step + 1)
 

@@ -12,7 +12,7 @@ from typing import Any, cast
 import torch
 from torch import Tensor, nn
 
-from ringrift_core.fallback import Fallback
+from ringrift_core.fallback import ComputeFallback
 from ringrift_core.training.muon import Muon
 
 SCALE_MIN = 1.0  # if unscaled gradients overflow too, the net itself is beyond the range of fp16
@@ -51,7 +51,9 @@ class MixedPrecision:
         self._scaler.update()
         next_scale = self._scaler.get_scale()  # lower only after a skipped step
         if next_scale < SCALE_MIN:
-            logger.warning("this net overflows in fp16: training continues in fp32", extra=Fallback.PRECISION.extra)
+            logger.warning(
+                "this net overflows in fp16: training continues in fp32", extra=ComputeFallback.PRECISION.log_extra
+            )
             self.dtype, self._scaler = torch.float32, None
         return next_scale >= scale
 

@@ -15,7 +15,7 @@ import torch
 from torch import Tensor
 
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import read_bounded, write_whole
+from ringrift_core.storage import read_bounded, write_atomic
 from ringrift_core.training.round_files import HEADER_BYTES_MAX, RoundHeader, read_round_header
 
 STORED = np.dtype("<i2")  # the bits of a bfloat16; helpers return only changes, so the run's weights are never rounded
@@ -51,7 +51,7 @@ class ChangeMerger:
 def write_weights(path: Path, header: RoundHeader, weights: Tensor) -> None:
     """Replace a file of weights atomically."""
     bits = weights.bfloat16().view(torch.int16).numpy().astype(STORED)
-    write_whole(path, header.model_dump_json().encode() + b"\n" + bits.tobytes())
+    write_atomic(path, header.model_dump_json().encode() + b"\n" + bits.tobytes())
 
 
 def read_weights(path: Path, count: int) -> tuple[RoundHeader, Tensor]:

@@ -9,7 +9,7 @@ from typing import Any
 
 from config.net_sizes import NET_VERSION
 from ringrift_core.errors import StorageError
-from ringrift_core.storage import exists, read_bounded, write_whole
+from ringrift_core.storage import exists, read_bounded, write_atomic
 
 RUN, WINDOW, STATE, CANDIDATE, LOCK = "run.json", "window.json", "state.pt", "candidate.pth", "lock"
 JOURNAL = "train.jsonl"  # losses
@@ -78,7 +78,7 @@ def window_shards(folder: Path) -> tuple[str, ...]:
 
 def note_saved(folder: Path, step: int) -> None:
     """Record the step of the state that a run has just saved."""
-    write_whole(folder / SAVED, json.dumps({"form": SAVED_FORMAT, "step": step}).encode())
+    write_atomic(folder / SAVED, json.dumps({"form": SAVED_FORMAT, "step": step}).encode())
 
 
 def saved_step(folder: Path) -> int:

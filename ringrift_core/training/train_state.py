@@ -9,7 +9,7 @@ import torch
 
 from ringrift_core.errors import StorageError
 from ringrift_core.nn.checkpoint import SIZE_MAX, parse_container
-from ringrift_core.storage import read_bounded, sync_folder, write_whole
+from ringrift_core.storage import fsync_folder, read_bounded, write_atomic
 from ringrift_core.training.stream import Cursor
 
 FORMAT = "ringrift.train-state/1"
@@ -29,8 +29,8 @@ def write_state(path: Path, state: TrainState) -> None:
     """Replace the state file atomically."""
     content = io.BytesIO()
     torch.save({"format": FORMAT, "run": state.run, "cursor": asdict(state.cursor), "trainer": state.trainer}, content)
-    write_whole(path, content.getvalue())
-    sync_folder(path.parent)
+    write_atomic(path, content.getvalue())
+    fsync_folder(path.parent)
 
 
 def read_state(path: Path) -> TrainState:

@@ -18,7 +18,7 @@ from torch import Tensor, nn
 from torch.nn.parallel import DistributedDataParallel
 
 from config.hyperparameters import Hyperparameters
-from ringrift_core.fallback import Fallback
+from ringrift_core.fallback import ComputeFallback
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules import jit
 from ringrift_core.nn.cpu_learner import CpuLearner
@@ -153,7 +153,7 @@ class Trainer:
             logger.warning(
                 "the GPU is low on memory: splitting each batch into %d parts from now on",
                 self._parts,
-                extra=Fallback.BATCH.extra,
+                extra=ComputeFallback.BATCH.log_extra,
             )
 
     def _add_gradients(self, forward: nn.Module, inputs: Inputs, targets: Targets, share: float) -> Losses:
@@ -220,7 +220,9 @@ def agree_on_fp16(*, wanted: bool) -> bool:
     unanimous = torch.tensor(int(wanted))
     dist.all_reduce(unanimous, dist.ReduceOp.MIN)
     if wanted and not unanimous:
-        logger.warning("another rank does not use fp16, so this rank trains in fp32", extra=Fallback.PRECISION.extra)
+        logger.warning(
+            "another rank does not use fp16, so this rank trains in fp32", extra=ComputeFallback.PRECISION.log_extra
+        )
     return bool(unanimous)
 
 

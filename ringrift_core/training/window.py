@@ -18,7 +18,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_valida
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.older_data import refuse_older_data
+from ringrift_core.older_data import reject_original_data
 from ringrift_core.selfplay.manifest import ARRAYS, GAMES_MAX, SAMPLES_MAX, STEM_DIGITS
 from ringrift_core.selfplay.shard import Shard
 from ringrift_core.storage import read_bounded
@@ -179,7 +179,7 @@ def commit_window(
     if not chosen:
         where = f"no rows of {key} to train on in {', '.join(map(str, store.folders))}"
         if not refused:
-            refuse_older_data(store.folders)
+            reject_original_data(store.folders)
             raise StorageError(f"{where}; create some with `ringrift selfplay`")
         raise StorageError(f"{where}; {refused[0][0]}: {refused[0][1]}")
     newest = chosen[0].manifest.header.created_at

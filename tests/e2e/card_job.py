@@ -19,7 +19,7 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves, tree_map_only
 from torch.utils.backend_registration import _setup_privateuseone_for_python_backend
 
-from ringrift_core.fallback import Fallback
+from ringrift_core.fallback import ComputeFallback
 from ringrift_core.jobs.__main__ import main
 from ringrift_core.nn import tuning
 
@@ -88,7 +88,7 @@ def content_of(tensor: FakeGpuTensor) -> torch.Tensor:
 def choose_device(name: str) -> torch.device:
     """The first card, unless the CPU is requested."""
     if os.environ.get("RINGRIFT_PLANTED") == "fallback":
-        logging.getLogger(tuning.__name__).warning("no compiler", extra=Fallback.COMPILE.extra)
+        logging.getLogger(tuning.__name__).warning("no compiler", extra=ComputeFallback.COMPILE.log_extra)
     return torch.device("cpu") if name == "cpu" else torch.device(TYPE, 0)
 
 

@@ -63,6 +63,6 @@ def main(folder: Path, seed: int, kills: int) -> None:
 
 
 if __name__ == "__main__":
-    planted = mock.patch.object(shard, "write_whole", write_in_halves)
+    planted = mock.patch.object(shard, "write_atomic", write_in_halves)
     with planted if "planted" in sys.argv else nullcontext():
         main(Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3]))

@@ -16,7 +16,7 @@ from managers.state.tasks import GateOptions, GauntletTask, SelfplayTask
 from p2p.exchange import job_inputs, shard_keeper
 from p2p.exchange.partial_file import PartialFile
 from p2p.exchange.refs import ChunkList
-from ringrift_core.blob import chunk_digests
+from ringrift_core.blob import hash_file_chunks
 from ringrift_core.evaluation.gauntlet_result import write_gauntlet
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.manifest import PARTS_MAX
@@ -211,7 +211,7 @@ def test_every_node_knows_how_far_a_champion_is_on_the_others_and_why_it_does_no
         first, second = world["n1"].exchange, world["n2"].exchange
         net = tmp_path / "net"
         net.write_bytes(content_of(2.5))
-        blob, digests = chunk_digests(net)
+        blob, digests = hash_file_chunks(net)
         world.mesh.cluster.crowned(blob.sha256)
 
         async def told() -> PendingNetDownload | None:

@@ -33,7 +33,7 @@ from managers.state.ports import JobMessage
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import digest_of
 from ringrift_core.selfplay.shard import write_shard
-from ringrift_core.storage import TEMPORARY
+from ringrift_core.storage import TEMP_PREFIX
 from tests.e2e.loop_process import GAME, tiny
 from tests.lone_node import lone_pipeline
 from tests.played_games import played_games, shard_metadata
@@ -306,7 +306,7 @@ def test_what_a_killed_writer_left_in_the_registry_is_taken_away_at_the_start(tm
     settings = tiny(tmp_path, {"node.disable_local_tasks": True})
     registry = ModelRegistry(NodeFolder(tmp_path).models)
     registry.block("ab" * 32, "so that there is an index", datetime(2026, 1, 31, tzinfo=UTC))
-    left = registry.files.blob("cd" * 32).with_name(f"{TEMPORARY}left")
+    left = registry.files.blob("cd" * 32).with_name(f"{TEMP_PREFIX}left")
     left.parent.mkdir(exist_ok=True)
     left.write_bytes(b"half a net")
     assert [finding.path for finding in registry.check()] == [left]

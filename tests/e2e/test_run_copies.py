@@ -153,7 +153,7 @@ def test_only_the_node_of_a_training_may_store_a_copy_and_only_of_that_training(
         lie = RunCopyRef(sha256="5" * 64, size_bytes=5, step=5)
         with pytest.raises(CallRefusedError, match="cannot be fetched"):
             await offered("n1", name, lie)
-        blob = BlobRef.of(other.read_bytes())
+        blob = BlobRef.from_bytes(other.read_bytes())
         catalogue.serve_unlisted(blob.sha256, other)
         with pytest.raises(CallRefusedError, match="does not belong to"):
             await offered("n1", name, RunCopyRef(sha256=blob.sha256, size_bytes=blob.size_bytes, step=5))

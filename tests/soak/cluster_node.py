@@ -25,12 +25,12 @@ from managers.state.proposer import Proposer
 from managers.state.refusal import CommandRefused, RefusalCode
 from p2p.cli.node import main
 from p2p.node import orchestrator
-from ringrift_core.capacity import Memory
+from ringrift_core.capacity import UsableMemory
 from tests.soak.cluster_job import PLANTED
 from tests.soak.easy_gate import ease
 
 PROMOTION_S = "RINGRIFT_PROMOTION_S"
-LITTLE = Memory(total_bytes=2_000_000_000, free_bytes=400_000_000)  # enough for games by the heuristic
+LITTLE = UsableMemory(total_bytes=2_000_000_000, free_bytes=400_000_000)  # enough for games by the heuristic
 OWN_JOBS = (sys.executable, "-m", "tests.soak.cluster_job")
 
 

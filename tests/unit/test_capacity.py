@@ -8,7 +8,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from ringrift_core.capacity import CpuMeter, Memory, memory_kills, usable_cores, usable_memory
+from ringrift_core.capacity import CpuMeter, UsableMemory, oom_kill_count, usable_cores, usable_memory
 from ringrift_core.commands.train import default_threads
 from tests.cgroup_files import GB, machine
 
@@ -42,7 +42,7 @@ def test_a_process_that_is_bound_to_some_cores_uses_no_others(monkeypatch: pytes
 def test_without_groups_the_machine_is_usable(monkeypatch: pytest.MonkeyPatch, tmp_path: Path):
     monkeypatch.delattr(os, "sched_getaffinity", raising=False)
     monkeypatch.setattr(os, "cpu_count", lambda: 6)
-    assert (usable_cores(tmp_path), usable_memory(tmp_path)) == (6, Memory(512 * GB, 400 * GB))
+    assert (usable_cores(tmp_path), usable_memory(tmp_path)) == (6, UsableMemory(512 * GB, 400 * GB))
     monkeypatch.setattr(os, "cpu_count", lambda: None)
     assert usable_cores(tmp_path) == 1
 
@@ -152,7 +152,7 @@ def test_the_share_of_a_quota_is_measured(tmp_path: Path):
     found = []
     for used_us in (5_000_000, 20_000_000, 30_000_000, 80_000_000):
         machine(tmp_path, {"cpu.max": "200000 100000", "cpu.stat": f"usage_usec {used_us}\nuser_usec 1"})
-        found.append(meter.percent())
+        found.append(meter.busy_percent())
     assert found == [0.0, 75.0, 75.0, 100.0]  # the third call comes too soon after the second to say anything
 
 
@@ -167,7 +167,7 @@ def test_version_1_may_count_in_another_hierarchy_than_it_limits(tmp_path: Path)
             "cpuacct/cpuacct.usage": f"{used_ns}",
         }
         machine(tmp_path, files, "2:cpuacct:/\n1:cpu:/", mounts)
-        found.append(meter.percent())
+        found.append(meter.busy_percent())
     assert found == [0.0, 25.0]
 
 
@@ -177,7 +177,7 @@ def test_two_groups_may_have_the_same_quota(tmp_path: Path):
     for used_us in (0, 5_000_000):
         files = {"pod/cpu.max": "100000 100000", "cpu.max": "100000 100000", "cpu.stat": f"usage_usec {used_us}"}
         machine(tmp_path, files, "0::/pod")
-        found.append(meter.percent())
+        found.append(meter.busy_percent())
     assert found == [0.0, 50.0]
 
 
@@ -191,7 +191,7 @@ def test_only_the_cpus_of_this_process_are_measured_from_whichever_thread(
         rows = [Times(0, 0, 20, 0), Times(busy_s, 0, 0, 7), Times(0, busy_s, 0, 0), Times(20, 0, 0, 0)]
         monkeypatch.setattr(psutil, "cpu_times", lambda percpu, rows=rows: rows)
         with ThreadPoolExecutor(1) as pool:
-            found.append(pool.submit(meter.percent).result())
+            found.append(pool.submit(meter.busy_percent).result())
     assert found == [0.0, 50.0, 100.0]
 
 
@@ -209,8 +209,8 @@ def test_what_the_kernel_has_ended_for_lack_of_memory_is_counted_where_this_proc
 ):
     root = machine(tmp_path, files, cgroup, **({"mounts": mounts} if mounts else {}))
     (root / "proc/vmstat").write_text("pgfault 9\noom_kill 7\n")
-    assert memory_kills(root) == count
+    assert oom_kill_count(root) == count
 
 
 def test_a_system_that_counts_none_has_none(tmp_path: Path):
-    assert memory_kills(tmp_path) == 0
+    assert oom_kill_count(tmp_path) == 0

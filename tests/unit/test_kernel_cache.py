@@ -21,7 +21,7 @@ from ringrift_core.kernel_cache import (
     FOLDERS_KEPT,
     LOCK,
     KernelSet,
-    compiling,
+    compile_lock,
     ensure_compiled,
     remove_old_folders,
     warmup,
@@ -104,9 +104,9 @@ def compiled(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[object]:
         groups.append(found)
         return True
 
-    monkeypatch.setattr(kernel_cache, "folders", lambda: [folder])
+    monkeypatch.setattr(kernel_cache, "cache_folders", lambda: [folder])
     monkeypatch.setattr(kernel_cache, "can_cache", lambda: True)
-    monkeypatch.setattr(kernel_cache, "in_processes", note)
+    monkeypatch.setattr(kernel_cache, "compile_in_processes", note)
     return groups
 
 
@@ -131,14 +131,14 @@ def test_whoever_needs_what_another_process_compiles_waits_for_it(compiled: list
             kernel_cache.mark_compiled(KernelSet.ALL)
         return False
 
-    with compiling() as ours:
+    with compile_lock() as ours:
         assert ours
         ensure_compiled(KernelSet.FIRST, print, beat)
     assert (compiled, looks) == ([], 2)
 
 
 def test_whoever_is_told_to_end_waits_no_longer(compiled: list[object]):
-    with compiling():
+    with compile_lock():
         ensure_compiled(KernelSet.ALL, print, lambda: True)
     assert compiled == []
 
@@ -163,10 +163,10 @@ def test_a_disk_without_locks_is_locked_elsewhere_or_not_at_all(
     monkeypatch.setattr(fcntl, "flock", without)
     (tmp_path / "spare").mkdir()
     monkeypatch.setattr(kernel_cache, "fallback_cache_dir", lambda: tmp_path / "spare")
-    with compiling() as first, compiling() as second:
+    with compile_lock() as first, compile_lock() as second:
         assert (first, second) == (True, False)
     monkeypatch.setattr(kernel_cache, "fallback_cache_dir", lambda: None)
-    with compiling() as first, compiling() as second:
+    with compile_lock() as first, compile_lock() as second:
         assert (first, second) == (True, True)
     ensure_compiled(KernelSet.FIRST, print)
     assert compiled == [FIRST_GAMES]
@@ -174,7 +174,7 @@ def test_a_disk_without_locks_is_locked_elsewhere_or_not_at_all(
 
 def test_a_disk_that_keeps_nothing_ends_no_job(compiled: list[object], monkeypatch: pytest.MonkeyPatch):
     """Each process compiles what it uses then; nobody tries for ever to fill the cache."""
-    monkeypatch.setattr(kernel_cache, "in_processes", lambda groups, *_: compiled.append(groups))
+    monkeypatch.setattr(kernel_cache, "compile_in_processes", lambda groups, *_: compiled.append(groups))
     ensure_compiled(KernelSet.ALL, print)
     assert len(compiled) == 1
     assert not kernel_cache.is_compiled(KernelSet.ALL)
@@ -195,7 +195,7 @@ def test_a_user_is_told_where_kernels_are_kept_instead(
 
 
 def test_every_entry_is_compiled_once_and_the_early_parts_first():
-    groups = kernel_cache.groups_of(KernelSet.ALL)
+    groups = kernel_cache.compile_groups(KernelSet.ALL)
     assert sorted(name for group in groups for name in group) == sorted(jit.ENTRIES)
     replay = {name for group in kernel_cache.REPLAY for name in group}
     for group, first in zip(groups, FIRST_GAMES, strict=True):
@@ -209,7 +209,7 @@ def test_early_parts_are_released_while_the_rest_is_compiled_at_the_lowest_prior
     warmup(print)
     folder, seen = tmp_path / "kernels" / "rules" / "0", []
     folder.mkdir(parents=True)
-    monkeypatch.setattr(kernel_cache, "folders", lambda: [folder])
+    monkeypatch.setattr(kernel_cache, "cache_folders", lambda: [folder])
     monkeypatch.setattr(kernel_cache, "cache_warning", lambda: "")
     monkeypatch.setattr(kernel_cache, "CACHE_HIT_TEXT", "no line ends like this")
     monkeypatch.setattr(psutil.Process, "nice", lambda _worker, niceness: seen.append(niceness))
@@ -217,17 +217,17 @@ def test_early_parts_are_released_while_the_rest_is_compiled_at_the_lowest_prior
     def note(line: str) -> None:
         if line.endswith("was there"):
             seen.append([part for part in KernelSet if kernel_cache.is_compiled(part)])
-            kernel_cache.mark_ready(line.split()[4])
+            kernel_cache.mark_entry_ready(line.split()[4])
 
     kernel_cache.compile_everything(note)
     assert seen[0] == []
-    assert seen.index(kernel_cache.LOWEST) < seen.index([KernelSet.FIRST, KernelSet.REPLAY])
+    assert seen.index(kernel_cache.NICE_LOWEST) < seen.index([KernelSet.FIRST, KernelSet.REPLAY])
     assert kernel_cache.is_compiled(KernelSet.ALL)
 
 
 @pytest.mark.usefixtures("compiled")
 def test_a_job_that_waits_reports_how_far_another_process_has_compiled(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(kernel_cache, "CHECK_S", 0.0)
+    monkeypatch.setattr(kernel_cache, "POLL_S", 0.0)
     monkeypatch.setattr("ringrift_core.jobs.__main__.can_cache", lambda: True)
     names, reports = [name for group in FIRST_GAMES for name in group], []
 
@@ -235,12 +235,12 @@ def test_a_job_that_waits_reports_how_far_another_process_has_compiled(monkeypat
         emit = staticmethod(reports.append)
 
         def __call__(self) -> bool:
-            kernel_cache.mark_ready(names.pop())
+            kernel_cache.mark_entry_ready(names.pop())
             if not names:
                 kernel_cache.mark_compiled(KernelSet.FIRST)
             return False
 
     count = len(names)
-    with compiling():
+    with compile_lock():
         await_kernels(KernelSet.FIRST, Control())
     assert reports == [{"event": "compiling", "compiled": it, "kernels": count} for it in range(count + 1)]

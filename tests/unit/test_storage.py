@@ -38,15 +38,15 @@ def test_a_mac_empties_the_cache_of_the_disk_where_the_file_system_can(monkeypat
     monkeypatch.setattr(fcntl, "fcntl", control)
     if number == errno.EIO:  # a disk that fails is no file system that refuses
         with pytest.raises(StorageError, match="check the disk"):
-            storage.sync_folder(tmp_path)
+            storage.fsync_folder(tmp_path)
     else:
-        storage.sync_folder(tmp_path)
+        storage.fsync_folder(tmp_path)
     assert calls == made
 
 
 def test_other_systems_call_fsync(monkeypatch, tmp_path, calls):
     monkeypatch.setattr(storage, "FULL_SYNC", None)
-    storage.write_whole(tmp_path / "file", b"content")
+    storage.write_atomic(tmp_path / "file", b"content")
     assert calls == ["fsync"]
 
 

@@ -34,11 +34,11 @@ class WorkloadMeter:
     async def measure_speed(self, kind: str, seconds: float) -> dict[str, JobThroughput]:
         """Measure the jobs of a kind for `seconds`, or longer if they report too rarely."""
         meter = CpuMeter()
-        meter.percent()
+        meter.busy_percent()
         since, before_s = time.monotonic(), {watch: watch.child.usage().cpu_s for watch in self.jobs.jobs_on_gpu(kind)}
         await asyncio.sleep(seconds)
         await self.jobs.wait_until(kind, lambda watch: watch.can_compute_rates(since), since + self.limit_s)
-        until, machine_busy = time.monotonic(), round(meter.percent() / 100, 3)
+        until, machine_busy = time.monotonic(), round(meter.busy_percent() / 100, 3)
         is_selfplay, work = kind == "selfplay", {}
         for gpu in self.jobs.gpus():
             watches = [watch for watch in before_s if watch.gpu_uuid == gpu.uuid]

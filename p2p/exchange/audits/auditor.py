@@ -26,7 +26,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, MANIFEST_BYTES_MAX, Manifest
 from ringrift_core.selfplay.reading import ShardReadRequest
 from ringrift_core.selfplay.suspicion import LAST_SAMPLES, Comparison, Suspicion
-from ringrift_core.storage import make_folder, write_whole
+from ringrift_core.storage import make_folder, write_atomic
 
 DOWNLOAD_S = 120.0
 AUDIT_S = RESPONSE_S  # for everything, however slow a search turns out to be
@@ -126,5 +126,5 @@ def _sort_shards_for_audit(refs: Sequence[FileRef], request: AuditRequest) -> li
 
 def _store_shard(path: Path, arrays: bytes, manifest: bytes) -> None:
     make_folder(path.parent)
-    write_whole(path, arrays)
-    write_whole(path.with_suffix(MANIFEST), manifest)
+    write_atomic(path, arrays)
+    write_atomic(path.with_suffix(MANIFEST), manifest)

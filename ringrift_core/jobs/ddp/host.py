@@ -16,7 +16,7 @@ from ringrift_core.jobs.ddp.speed import SPEED_EVENT, Speed
 from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT, Emit, JobControl
 from ringrift_core.jobs.spec import GroupSpec, TrainingSpec
 from ringrift_core.jobs.torchrun import POLL_S, Launch, Rendezvous, Report
-from ringrift_core.storage import make_folder, write_whole
+from ringrift_core.storage import make_folder, write_atomic
 from ringrift_core.training.run_folder import CANDIDATE
 
 RANK_SPEC = "group-spec.json"
@@ -75,7 +75,7 @@ class GroupHost:
         spec, emit = self._shared_run()
         path = self._group.folder / RANK_SPEC
         make_folder(path.parent)
-        write_whole(path, spec.model_copy(update={"rounds": None}).model_dump_json().encode())
+        write_atomic(path, spec.model_copy(update={"rounds": None}).model_dump_json().encode())
         self._together, failure = Speed(), ""
         rendezvous = Rendezvous(machines=1 + len(self._members))
         try:

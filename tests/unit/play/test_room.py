@@ -25,7 +25,7 @@ def test_while_the_rules_are_compiled_games_are_listed_but_not_replayed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
     room = room_in(tmp_path)
-    monkeypatch.setattr("ringrift_core.play.__main__.progress", lambda _part: (7, 21))
+    monkeypatch.setattr("ringrift_core.play.__main__.compile_progress", lambda _part: (7, 21))
     room.missing = {KernelSet.REPLAY, KernelSet.ALL}
     assert asked(room, "games", after=None) == (200, {"games": [], "next": None})
     status, found = asked(room, "live")

@@ -445,7 +445,7 @@ def test_a_link_that_cannot_be_made_leaves_an_install_to_finish(filled, nets, mo
 
 
 def test_a_disk_that_changes_what_is_written_is_noticed_before_the_file_takes_its_name(filled, nets, monkeypatch):
-    monkeypatch.setattr(model_files, "write_whole", lambda path, content: path.write_bytes(content[:-1] + b"?"))
+    monkeypatch.setattr(model_files, "write_atomic", lambda path, content: path.write_bytes(content[:-1] + b"?"))
     with pytest.raises(StorageError, match="the data read back differs"):
         filled.install(KEY, 3, NOW, REASON)
     monkeypatch.undo()

@@ -17,7 +17,7 @@ from ringrift_core.selfplay.fault import ShardFault
 from ringrift_core.selfplay.played_game import FULL
 from ringrift_core.selfplay.shard import read_shard, write_shard
 from ringrift_core.selfplay.shard_folder import LEFTOVER_AGE_S, leftovers
-from ringrift_core.storage import TEMPORARY
+from ringrift_core.storage import TEMP_PREFIX
 from tests.played_games import edited_manifest, played_games, shard_metadata, tampered, with_content
 
 FLIPS = 200
@@ -277,7 +277,7 @@ def test_quarantine_moves_a_shard_with_the_reason(path):
 
 
 def test_what_killed_writers_leave_is_found_when_it_is_old(path):
-    unfinished = path.with_name(f"{TEMPORARY}{path.name}-12345678")
+    unfinished = path.with_name(f"{TEMP_PREFIX}{path.name}-12345678")
     alone = path.with_name("ffff.npz")
     for file in (unfinished, alone):
         file.write_bytes(b"PK")

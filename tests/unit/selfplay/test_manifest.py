@@ -15,12 +15,12 @@ PART = {"stem": "a" * 16, "games": 1, "samples": 2, "evaluations": 0}
 
 
 def manifest(**head) -> Manifest:
-    return Manifest(BlobRef.of(b"x"), shard_metadata(**head), Game.RULES_DIGEST, Counts(1, 2, 3, 4))
+    return Manifest(BlobRef.from_bytes(b"x"), shard_metadata(**head), Game.RULES_DIGEST, Counts(1, 2, 3, 4))
 
 
 def test_what_is_written_is_read_again():
     assert Manifest.parse(manifest().to_json()) == manifest()
-    assert manifest().stem == BlobRef.of(b"x").sha256[:16]
+    assert manifest().stem == BlobRef.from_bytes(b"x").sha256[:16]
     elsewhere = datetime(2026, 1, 31, 14, tzinfo=timezone(timedelta(hours=2)))
     assert Manifest.parse(manifest(created_at=elsewhere).to_json()).header.created_at == datetime(
         2026, 1, 31, 12, tzinfo=UTC

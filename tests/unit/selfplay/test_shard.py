@@ -164,6 +164,6 @@ def test_a_file_in_place_of_the_folder_is_said(tmp_path):
 
 def test_a_blob_reference_covers_every_chunk():
     content = bytes(CHUNK_BYTES) + b"x"
-    assert BlobRef.of(content).size_bytes == CHUNK_BYTES + 1
-    assert BlobRef.of(content).chunks != BlobRef.of(content[:-1]).chunks
-    assert BlobRef.of(b"").chunks == BlobRef.of(b"").sha256  # no chunk
+    assert BlobRef.from_bytes(content).size_bytes == CHUNK_BYTES + 1
+    assert BlobRef.from_bytes(content).chunks != BlobRef.from_bytes(content[:-1]).chunks
+    assert BlobRef.from_bytes(b"").chunks == BlobRef.from_bytes(b"").sha256  # no chunk

@@ -14,7 +14,7 @@ from ringrift_core.jobs.rounds import STEPS_LEAST
 from ringrift_core.jobs.training import run_training
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.net_size import weights_of
-from ringrift_core.storage import write_whole
+from ringrift_core.storage import write_atomic
 from ringrift_core.training.round_files import CHANGE, CLOSED, START, ClosedRound, RoundHeader
 from ringrift_core.training.round_weights import Change, ChangeMerger, read_weights, write_weights
 from ringrift_core.training.trainer import rate_share
@@ -32,7 +32,7 @@ def data(tmp_path_factory):
 
 
 def close(folder, helpers=1, **changes):
-    write_whole(folder / CLOSED, ClosedRound(changes=changes, helpers=helpers).model_dump_json().encode())
+    write_atomic(folder / CLOSED, ClosedRound(changes=changes, helpers=helpers).model_dump_json().encode())
 
 
 def net_of(reports):

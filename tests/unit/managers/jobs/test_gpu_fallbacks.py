@@ -5,15 +5,15 @@ import logging
 import pytest
 
 from managers.jobs.gpu_fallbacks import LINGER_S, GpuFallbackTracker
-from ringrift_core.fallback import Fallback, reporting_fallbacks
+from ringrift_core.fallback import ComputeFallback, reporting_fallbacks
 
 
-@pytest.mark.parametrize("kind", Fallback)
+@pytest.mark.parametrize("kind", ComputeFallback)
 def test_a_fallback_is_a_condition_while_its_job_reports(kind, capsys):
     now, logger = 0.0, logging.getLogger("ringrift_core.nn")
     fallbacks = GpuFallbackTracker("a", lambda: now)
     with reporting_fallbacks(lambda report: fallbacks.record_report("job-1", report)):
-        logger.warning("slower", extra=kind.extra)
+        logger.warning("slower", extra=kind.log_extra)
         logger.warning("unrelated")
     assert capsys.readouterr().err == "slower\nunrelated\n"
     for job in ("job-1", "job-1", "job-2"):

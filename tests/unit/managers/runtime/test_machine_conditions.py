@@ -12,7 +12,7 @@ from managers.runtime.gpu_probe import Gpu, GpuProbe
 from managers.runtime.hardware import detect_hardware
 from managers.runtime.machine_conditions import ConditionStartTimes, find_throttling
 from managers.runtime.unschedulable import DISK_PRESSURE, unschedulable_condition
-from ringrift_core.slowdown import HEAT_FILE, MEASURE_S, Slowdown, SlowdownMeter
+from ringrift_core.slowdown import HEAT_FILE, MEASURE_S, CpuThrottling, ThrottlingMeter
 from tests.cgroup_files import machine
 from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
 
@@ -44,7 +44,7 @@ def test_only_a_gpu_that_heat_slows_down_is_too_hot(new: bool):
     cards = [FakeGpu(uuid=f"GPU-{it}", celsius=91, slow_for=why, has_new_driver=new) for it, why in reasons]
     gpus = GpuProbe(Clock(), nvml=FakeNvml(*cards, FakeGpu(uuid="GPU-2"))).look().devices
     assert [(it.celsius, it.slowed_by_heat) for it in gpus] == [(91, False), (91, True), (None, None)]
-    (lack,) = find_throttling(Slowdown(), gpus)
+    (lack,) = find_throttling(CpuThrottling(), gpus)
     assert (lack.type, lack.value) == ("Overheating", 91)
     assert lack.summary.startswith("GPU 1 is at 91 °C and is being throttled")
 
@@ -69,12 +69,12 @@ def test_a_quota_is_measured_by_the_time_that_it_stopped_jobs(
             machine(tmp_path, {**quota, "cpu,cpuacct/cpu.stat": stat}, "3:cpu,cpuacct:/", mounts)
 
     clock = Clock()
-    meter = SlowdownMeter(clock, tmp_path)
+    meter = ThrottlingMeter(clock, tmp_path)
     files(before)
-    assert meter.measure() == Slowdown()
+    assert meter.measure() == CpuThrottling()
     files(after)
     clock.now += MEASURE_S - 1
-    assert meter.measure() == Slowdown(), "too early"
+    assert meter.measure() == CpuThrottling(), "too early"
     clock.now += 1
     found = meter.measure()
     assert (found.quota_cores, found.stopped_share) == (4.0, pytest.approx(share))
@@ -88,7 +88,7 @@ def test_a_quota_is_measured_by_the_time_that_it_stopped_jobs(
 def test_heat_of_the_processor_counts_from_a_tenth_of_the_time(tmp_path: Path):
     path, clock = tmp_path / HEAT_FILE, Clock()
     path.parent.mkdir(parents=True)
-    meter = SlowdownMeter(clock, tmp_path)
+    meter = ThrottlingMeter(clock, tmp_path)
     found = []
     for hot_ms in (5_000, 5_000, 7_900, 22_900):
         path.write_text(f"{hot_ms}\n")
@@ -116,5 +116,5 @@ def test_a_machine_is_named_by_its_processor(tmp_path: Path, name: str, shown: s
 
 
 def test_a_gpu_without_a_temperature_is_hot_all_the_same():
-    (lack,) = find_throttling(Slowdown(), [Gpu(0, slowed_by_heat=True)])
+    (lack,) = find_throttling(CpuThrottling(), [Gpu(0, slowed_by_heat=True)])
     assert lack.summary.startswith("GPU 0 is overheating and is being throttled")

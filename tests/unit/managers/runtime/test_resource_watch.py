@@ -8,7 +8,7 @@ import pytest
 
 from managers.cluster.own_record import OwnMemberFields, build_join_command
 from managers.runtime.resource_watch import ResourceMonitor, check_min_memory
-from ringrift_core.capacity import Memory
+from ringrift_core.capacity import UsableMemory
 from tests.game_settings import settings_of
 
 Disk = namedtuple("Disk", "total used free")
@@ -19,7 +19,7 @@ def machine(monkeypatch: pytest.MonkeyPatch):
     def of(disk_free: float, memory_free: float) -> ResourceMonitor:
         monkeypatch.setattr(shutil, "disk_usage", lambda _: Disk(100e9, 0, disk_free))
         monkeypatch.setattr(
-            "managers.runtime.resource_watch.usable_memory", lambda: Memory(64 * 10**9, int(memory_free))
+            "managers.runtime.resource_watch.usable_memory", lambda: UsableMemory(64 * 10**9, int(memory_free))
         )
         return ResourceMonitor(settings_of(node={"disk_floor_gb": 2.0}), Path())
 
@@ -67,7 +67,9 @@ def test_too_little_memory_is_refused_with_what_to_do(wanted, memory, disabled, 
 )
 def test_a_node_offers_the_cores_that_it_may_use_unless_its_user_chooses(monkeypatch, tmp_path, node, cores):
     monkeypatch.setattr("managers.cluster.own_record.usable_cores", lambda: 8)
-    monkeypatch.setattr("managers.runtime.resource_watch.usable_memory", lambda: Memory(2 * 10**9, 10**9, limited=True))
+    monkeypatch.setattr(
+        "managers.runtime.resource_watch.usable_memory", lambda: UsableMemory(2 * 10**9, 10**9, limited=True)
+    )
     settings = settings_of(node=node)
     said = build_join_command(settings, ResourceMonitor(settings, tmp_path), OwnMemberFields(session=1))
     assert (said.cores, said.memory_bytes) == (cores, 2 * 10**9)

@@ -9,7 +9,7 @@ import pytest
 from aiohttp.test_utils import make_mocked_request
 
 from p2p.exchange.refs import compute_root_digest
-from ringrift_core.blob import CHUNK_BYTES, BlobRef, chunk_digests
+from ringrift_core.blob import CHUNK_BYTES, BlobRef, hash_file_chunks
 from tests.exchange_files import GAME, Holder, catalogue_of, content_of, fresh, put_shard
 
 
@@ -30,8 +30,8 @@ def put_record(path: Path, content: bytes) -> str:
 def test_a_file_has_the_reference_of_its_bytes(tmp_path: Path, size: int):
     content = content_of(3)[:size]
     (tmp_path / "file").write_bytes(content)
-    ref, chunks = chunk_digests(tmp_path / "file")
-    assert ref == BlobRef.of(content)
+    ref, chunks = hash_file_chunks(tmp_path / "file")
+    assert ref == BlobRef.from_bytes(content)
     assert list(chunks) == [
         hashlib.sha256(content[at : at + CHUNK_BYTES]).hexdigest() for at in range(0, size, CHUNK_BYTES)
     ]

@@ -110,7 +110,7 @@ def test_a_list_of_chunks_fits_its_size(size: int, count: int, sound: bool):
 
 
 def test_the_digest_of_a_list_is_that_of_the_reference():
-    blob = BlobRef.of(b"some bytes")
+    blob = BlobRef.from_bytes(b"some bytes")
     assert ChunkList(size_bytes=10, chunks=(blob.sha256,)).digest == blob.chunks
 
 

@@ -81,7 +81,7 @@ def test_every_net_of_a_task_is_named_once(task: Task, named: list[str]):
 
 
 def test_a_file_with_another_digest_is_removed(tmp_path: Path):
-    blob = BlobRef.of(b"right")
+    blob = BlobRef.from_bytes(b"right")
     part = PartialFile(tmp_path, "0" * 64, ChunkList(size_bytes=5, chunks=(blob.sha256,)))
     assert part.create_or_resume() == frozenset()
     assert not part.write_chunk(0, b"wrong")

@@ -124,7 +124,7 @@ def test_everything_in_the_log_counts_and_the_old_one_is_kept(tmp_path: Path):
     check_alone(folder, done.cluster_id)
 
 
-@pytest.mark.parametrize("step", ["archive_folder", "write_node_facts", "sync_folder"])
+@pytest.mark.parametrize("step", ["archive_folder", "write_node_facts", "fsync_folder"])
 def test_a_recovery_that_was_cut_off_is_finished_by_the_next_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: str
 ):
