@@ -19,7 +19,7 @@ from time import process_time
 import numpy as np
 import torch
 
-from ringrift_core.commands.play import Computer
+from ringrift_core.commands.play import ComputerPlayer
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.play import puzzles
@@ -42,7 +42,7 @@ def played_on(game: Game, player: Player) -> list[str]:
     """The plies of a game after it is played to its end."""
     game.advance()
     while not game.over:
-        game.play(str(Computer(player).choose(game)))
+        game.play(str(ComputerPlayer(player).choose(game)))
         game.advance()
     return game.plies
 

@@ -32,7 +32,7 @@ import aiohttp
 import numpy as np
 
 from benchmarks.serve_process import ServeProcess
-from ringrift_core.commands.net import new_net
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.match import play_match
 from ringrift_core.evaluation.openings import Opening, openings_for
@@ -144,7 +144,7 @@ async def with_faults(
             await play(session, f"{server.url}/move", new_game(), effort, tally)
 
     newer = net.with_name("newer.pth")
-    await asyncio.to_thread(new_net, newer, str(new_game().config_key), None, 0, net)
+    await asyncio.to_thread(create_net_file, newer, str(new_game().config_key), None, 0, net)
     digests = [hashlib.sha256(it.read_bytes()).hexdigest() for it in (net, newer)]
     async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0)) as session:
         players = [asyncio.create_task(player(session)) for _ in range(games)]

@@ -22,13 +22,13 @@ def engine(
     as_json: JsonOption = False,
 ) -> None:
     """Measure random legal play: plies and games per second, on one core and on all."""
-    from ringrift_core.commands.bench_engine import bench_engine, json_report, text_report
+    from ringrift_core.commands.bench_engine import bench_engine, format_engine_report, report_to_dict
     from ringrift_core.game.config_key import ConfigKey
 
     compile_kernels()
     key = ConfigKey.parse(resolve_game(game, board_type, num_players))
     report = bench_engine(key, games=games, seed=seed, runs=runs)
-    typer.echo(json.dumps(json_report(report)) if as_json else text_report(report))
+    typer.echo(json.dumps(report_to_dict(report)) if as_json else format_engine_report(report))
 
 
 @bench.command("search")
@@ -44,11 +44,11 @@ def bench_search(
 ) -> None:
     """Measure what a search of n simulations costs: positions evaluated, cache hits, batch fill."""
     from ringrift_core.commands.bench_search import bench_search as run
-    from ringrift_core.commands.bench_search import text_report
+    from ringrift_core.commands.bench_search import format_search_report
 
     compile_kernels()
     report = run(resolve_game(game, board_type, num_players), model, sims or [16, 64], slots, seed)
-    typer.echo(json.dumps(report) if as_json else text_report(report))
+    typer.echo(json.dumps(report) if as_json else format_search_report(report))
 
 
 @bench.command("selfplay")
@@ -67,11 +67,11 @@ def bench_selfplay(
 ) -> None:
     """Compare the speed of selfplay on one core with the bare forward pass of the same net."""
     from ringrift_core.commands.bench_selfplay import bench_selfplay as run
-    from ringrift_core.commands.bench_selfplay import text_report
+    from ringrift_core.commands.bench_selfplay import format_selfplay_report
 
     compile_kernels()
     report = run(resolve_game(game, board_type, num_players), size or ["micro", "nano"], sims, seconds, runs, seed)
-    typer.echo(json.dumps(report) if as_json else text_report(report))
+    typer.echo(json.dumps(report) if as_json else format_selfplay_report(report))
 
 
 @bench.command("train")
@@ -95,9 +95,9 @@ def bench_train(
 
     disable_openmp_spinning()  # as in a job; torch reads the setting when it is imported
     from ringrift_core.commands.bench_train import bench_train as run
-    from ringrift_core.commands.bench_train import text_report
+    from ringrift_core.commands.bench_train import format_train_report
 
     compile_kernels()
     sizes = size or ["nano", "micro"]
     report = run(resolve_game(game, board_type, num_players), folder, sizes, batch=batch, steps=steps, runs=runs)
-    typer.echo(json.dumps(report) if as_json else text_report(report))
+    typer.echo(json.dumps(report) if as_json else format_train_report(report))

@@ -90,8 +90,8 @@ def play(
     """Play a game in the terminal; ? explains every phase."""
     from rich.console import Console
 
-    from ringrift_core.commands.play import agent_names
-    from ringrift_core.commands.play import play as play_game
+    from ringrift_core.commands.play import parse_agent_names
+    from ringrift_core.commands.play import play_in_terminal as play_game
     from ringrift_core.game import Game
     from ringrift_core.game.config_key import ConfigKey
     from ringrift_core.play.lessons import FIRST_OPPONENT
@@ -100,7 +100,7 @@ def play(
     key = ConfigKey.parse(resolve_game(game, board_type, num_players))
     play_game(
         Game.start(key, swap=swap and key.players == 2),
-        ["human"] + [FIRST_OPPONENT] * (key.players - 1) if agents is None else agent_names(agents),
+        ["human"] + [FIRST_OPPONENT] * (key.players - 1) if agents is None else parse_agent_names(agents),
         seed,
         record,
         Console(),
@@ -114,7 +114,7 @@ def learn(
     """Learn the game in the terminal: short lessons with a move to find, then a game against the beginner."""
     from rich.console import Console
 
-    from ringrift_core.commands.learn import learn as teach
+    from ringrift_core.commands.learn import run_tutorial as teach
     from ringrift_core.play.lessons import lesson_named
 
     first = lesson_named(lesson)
@@ -134,7 +134,7 @@ def show(
     svg: Annotated[str | None, typer.Option(help="Write a picture to this file (- for standard output).")] = None,
 ) -> None:
     """Show a position of a recorded game, as text or as an SVG picture."""
-    from ringrift_core.commands.show import show as show_position
+    from ringrift_core.commands.show import show_position as show_position
 
     compile_kernels()
     typer.echo(show_position(target, svg))
@@ -225,7 +225,7 @@ def selfplay(
     as_json: JsonOption = False,
 ) -> None:
     """Play selfplay games and write them to shards."""
-    from ringrift_core.commands.selfplay import selfplay as run
+    from ringrift_core.commands.selfplay import run_selfplay_command as run
 
     if find_wins:
         typer.echo("warning: --find-wins is ignored; --search 2 finds the wins within a turn", err=True)
@@ -263,7 +263,7 @@ def match(
     as_json: JsonOption = False,
 ) -> None:
     """Play a match in which every player takes every seat; prints the shares of first places with 95 % bounds."""
-    from ringrift_core.commands.match import match as run
+    from ringrift_core.commands.match import run_match_command as run
 
     compile_kernels()
     typer.echo(run(resolve_game(game, board_type, num_players), agents, games, seed, as_json=as_json))
@@ -311,7 +311,7 @@ def gauntlet(
 ) -> None:
     """Test a candidate against random, heuristic, the champion and earlier ones, until it fails to beat one."""
     from ringrift_core.commands.gauntlet import GauntletArguments
-    from ringrift_core.commands.gauntlet import gauntlet as run
+    from ringrift_core.commands.gauntlet import run_gauntlet_command as run
 
     if (candidate is None) == (model is None):
         raise typer.BadParameter("specify exactly one candidate, as an argument or with --model")
@@ -350,7 +350,7 @@ def gate(
     output_json: Annotated[Path | None, typer.Option(help="Write the report to this file.")] = None,
 ) -> None:
     """Strength regression gate: matches of fixed length, the same for the same seed."""
-    from ringrift_core.commands.gate import gate as run
+    from ringrift_core.commands.gate import run_gate_command as run
 
     has_game = any(value is not None for value in (game, board_type, num_players))
     key = resolve_game(game, board_type, num_players) if has_game or model else None
@@ -395,9 +395,11 @@ def net_new(
     ] = None,
 ) -> None:
     """Create a net with random weights, or one that starts from the weights of another net."""
-    from ringrift_core.commands.net import new_net
+    from ringrift_core.commands.net import create_net_file
 
-    typer.echo(new_net(path, resolve_game(game, board_type, num_players), size, seed, start, version=net_version))
+    typer.echo(
+        create_net_file(path, resolve_game(game, board_type, num_players), size, seed, start, version=net_version)
+    )
 
 
 @net.command("show")
@@ -419,9 +421,9 @@ def net_export(
     game: GameOption = None,
 ) -> None:
     """Write a net for programs that run it without RingRift."""
-    from ringrift_core.commands.net import export
+    from ringrift_core.commands.net import export_net_file
 
-    typer.echo(export(path, source, game))
+    typer.echo(export_net_file(path, source, game))
 
 
 def main(*command: str) -> NoReturn:

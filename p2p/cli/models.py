@@ -124,10 +124,10 @@ def label(
 @contextmanager
 def _open_net_client(url: str | None, data_dir: Path | None) -> Iterator["NetClient"]:
     from p2p.client.nets import NetClient
-    from ringrift_core.commands.progress import progress
+    from ringrift_core.commands.progress import progress_display
 
     node = choose_node(url, data_dir)
-    with progress() as line:
+    with progress_display() as line:
         yield NetClient(node.http, node.data_dir, line.show)
 
 

@@ -42,8 +42,8 @@ def tournament(
     as_json: JsonOption = False,
 ) -> None:
     """Play every pairing of some players, store the matches, and rate the players of all stored matches."""
-    from ringrift_core.commands.tournament import TournamentArguments, newest_nets, standings
-    from ringrift_core.commands.tournament import tournament as run
+    from ringrift_core.commands.tournament import TournamentArguments, format_standings, newest_nets
+    from ringrift_core.commands.tournament import run_tournament_command as run
 
     if data_dir is not None and out != RESULTS:
         raise typer.BadParameter("use either --data-dir or --out")
@@ -56,7 +56,7 @@ def tournament(
         if not leaderboard_only:
             arguments = TournamentArguments(key, agents, games, seed, baselines, nets)
             run(arguments, results, lambda line: typer.echo(line, err=True))
-        typer.echo(standings(key, results, as_json=as_json))
+        typer.echo(format_standings(key, results, as_json=as_json))
 
     def play_round() -> None:
         if data_dir is None:

@@ -74,8 +74,8 @@ def train(
     as_json: JsonOption = False,
 ) -> None:
     """Train a net on shards; writes a candidate with its lineage."""
-    from ringrift_core.commands.train import default_threads, parse_settings
-    from ringrift_core.commands.train import train as run
+    from ringrift_core.commands.train import default_threads, parse_training_overrides
+    from ringrift_core.commands.train import run_train_command as run
 
     game = _choose_game(data_dir, game, board_type, num_players)
     options = {
@@ -93,7 +93,7 @@ def train(
         "device": device,
         "threads": threads or default_threads(processes),
     } | ({} if root_share is None else {"root_share": root_share})
-    options |= parse_settings(assignments or [])
+    options |= parse_training_overrides(assignments or [])
     with _open_training_shards(data, data_dir, game, out) as folders:
         compile_kernels()
         raise typer.Exit(run(options | {"data": folders}, seed=seed, processes=processes, as_json=as_json))
@@ -110,7 +110,7 @@ def curve(
 ) -> None:
     """Show how nets got stronger: win rates and Elo over the positions evaluated in selfplay."""
     from managers.files.game_folders import list_match_folders
-    from ringrift_core.commands.curve import curve as run
+    from ringrift_core.commands.curve import show_learning_curve as run
 
     _require_paths_or_data_dir(results, data_dir)
     if data_dir is not None:

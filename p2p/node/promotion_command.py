@@ -28,7 +28,7 @@ from p2p.node.promotion import (
     run_or_watch_promotions,
     wait_for_distribution,
 )
-from ringrift_core.commands.progress import progress
+from ringrift_core.commands.progress import progress_display
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError, RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint_head import comment_of, describe
@@ -68,7 +68,7 @@ def promote_net(
     settings: Settings, request: PromotionRequest, *, dry: bool, sync: bool, as_json: bool, http: NodeHttp | None = None
 ) -> int:
     """Promote a net, by gauntlet or by force, print the result and return the exit code."""
-    with progress() as line:
+    with progress_display() as line:
         if dry and http is not None:
             client = NetClient(http, show_progress=line.show)
             result = client.dry_run(request.model_path, str(request.config_key), request.gauntlet_games)
@@ -92,7 +92,7 @@ def ensure_net_on_node(http: NodeHttp, path: Path, key: ConfigKey, *, any_game: 
     """
     if player_name(str(path)) == EXPERT:
         return path, key
-    with progress() as line:
+    with progress_display() as line:
         client, game = NetClient(http, show_progress=line.show), None if any_game else str(key)
         if client.has_file(str(path), key):
             if path.is_file():

@@ -22,7 +22,7 @@ RUNS = 5
 
 
 @dataclass(frozen=True, slots=True)
-class EngineReport:
+class EngineBenchResult:
     """Figures of one configuration; the JSON form has these keys (docs/reference/cli.md)."""
 
     game: str
@@ -36,7 +36,7 @@ class EngineReport:
     cpu: str
 
 
-def bench_engine(key: ConfigKey, *, games: int | None = None, seed: int = 1, runs: int = RUNS) -> EngineReport:
+def bench_engine(key: ConfigKey, *, games: int | None = None, seed: int = 1, runs: int = RUNS) -> EngineBenchResult:
     """Play the same random games on one core and on all, alternating; medians over `runs` of each.
 
     Plies are counted as in the reference engine: every recorded one, bookkeeping included. The checksum depends on the
@@ -47,20 +47,20 @@ def bench_engine(key: ConfigKey, *, games: int | None = None, seed: int = 1, run
         raise InvalidArgumentError("games and runs must be at least 1")
     allowed = numba.get_num_threads()
     cores = min(int(numba.config.NUMBA_NUM_THREADS), usable_cores())
-    _play(key, min(count, 2 * cores), seed)  # compile or load, and start the threads
+    _time_random_games(key, min(count, 2 * cores), seed)  # compile or load, and start the threads
     times: dict[int, list[float]] = {1: [], cores: []}
     checksums = set()
     plies = 0
     for _ in range(runs):
         for threads, taken in times.items():
             numba.set_num_threads(threads)
-            batch, elapsed_s = _play(key, count, seed)
+            batch, elapsed_s = _time_random_games(key, count, seed)
             taken.append(elapsed_s)
-            checksums.add(checksum(batch))
+            checksums.add(final_state_checksum(batch))
             plies = int(batch.plies.sum(dtype=np.int64))
     numba.set_num_threads(allowed)
     assert len(checksums) == 1, "the games depend on the number of threads"
-    return EngineReport(
+    return EngineBenchResult(
         game=str(key),
         plies_per_s_per_core=round(plies / median(times[1])),
         plies_per_s_all_cores=round(plies / median(times[cores])),
@@ -73,7 +73,7 @@ def bench_engine(key: ConfigKey, *, games: int | None = None, seed: int = 1, run
     )
 
 
-def _play(key: ConfigKey, count: int, seed: int) -> tuple[GameBatch, float]:
+def _time_random_games(key: ConfigKey, count: int, seed: int) -> tuple[GameBatch, float]:
     batch = GameBatch.start(key, count)
     seeds = np.random.default_rng(seed).integers(1, LEHMER_MODULUS, count)
     started = perf_counter()
@@ -81,14 +81,14 @@ def _play(key: ConfigKey, count: int, seed: int) -> tuple[GameBatch, float]:
     return batch, perf_counter() - started
 
 
-def checksum(batch: GameBatch) -> str:
+def final_state_checksum(batch: GameBatch) -> str:
     """16 hex digits over the final state hashes, in game order."""
     return hashlib.sha256(batch.hashes().astype("<i8").tobytes()).hexdigest()[:16]
 
 
-def share_of_bare(runs: Sequence[float], bare: Sequence[float]) -> float:
+def ratio_to_baseline(runs: Sequence[float], baseline: Sequence[float]) -> float:
     """Median ratio of a run's rate to the mean rate of the bare loop before and after that run, bare [runs + 1]."""
-    around = zip(runs, bare[:-1], bare[1:], strict=True)
+    around = zip(runs, baseline[:-1], baseline[1:], strict=True)
     return round(median(rate / ((before + after) / 2) for rate, before, after in around), 4)
 
 
@@ -103,7 +103,7 @@ def cpu_name() -> str:
     return platform.processor() or platform.machine()
 
 
-def text_report(report: EngineReport) -> str:
+def format_engine_report(report: EngineBenchResult) -> str:
     """The figures as text."""
     speedup = report.plies_per_s_all_cores / report.plies_per_s_per_core
     return (
@@ -114,6 +114,6 @@ def text_report(report: EngineReport) -> str:
     )
 
 
-def json_report(report: EngineReport) -> dict[str, object]:
+def report_to_dict(report: EngineBenchResult) -> dict[str, object]:
     """The figures for JSON output."""
     return asdict(report)

@@ -17,7 +17,7 @@ PLIES = 30  # random plies before the positions that are searched
 
 
 @dataclass(frozen=True, slots=True)
-class SearchFigures:
+class SearchBenchResult:
     """What was measured with one number of simulations per decision."""
 
     sims: int
@@ -33,7 +33,7 @@ class SearchFigures:
 
 
 @dataclass(slots=True)
-class Timed:
+class TimedEvaluator:
     """An evaluator and the time spent in it."""
 
     evaluator: Evaluator
@@ -51,12 +51,12 @@ def bench_search(game: str, model: str, sims: list[int], slots: int, seed: int) 
     """Search positions from random games with each number of simulations; return the JSON report."""
     key = ConfigKey.parse(game)
     evaluator = load_evaluator(model, key)
-    measure(key, Timed(evaluator.evaluator), 1, 1, seed)  # the first calls of kernels and nets are slow
-    results = [asdict(measure(key, Timed(evaluator.evaluator), number, slots, seed)) for number in sims]
+    measure_search(key, TimedEvaluator(evaluator.evaluator), 1, 1, seed)  # the first calls of kernels and nets are slow
+    results = [asdict(measure_search(key, TimedEvaluator(evaluator.evaluator), number, slots, seed)) for number in sims]
     return {"game": game, "judge": evaluator.name, "slots": slots, "results": results, "cpu": cpu_name()}
 
 
-def measure(key: ConfigKey, evaluator: Timed, sims: int, slots: int, seed: int) -> SearchFigures:
+def measure_search(key: ConfigKey, evaluator: TimedEvaluator, sims: int, slots: int, seed: int) -> SearchBenchResult:
     """Measure one search in each of `slots` positions, with an empty cache."""
     batch = GameBatch.start(key, 2 * slots)
     batch.play_random(np.random.default_rng(seed).integers(1, 1 << 30, 2 * slots), PLIES)
@@ -71,7 +71,7 @@ def measure(key: ConfigKey, evaluator: Timed, sims: int, slots: int, seed: int) 
     seconds = perf_counter() - started
     counters = search.counters
     simulations = int(roots.visits.sum())
-    return SearchFigures(
+    return SearchBenchResult(
         sims=sims,
         decisions_per_s=round(len(batch) / seconds, 1),
         simulations_per_s=round(simulations / seconds, 1),
@@ -85,7 +85,7 @@ def measure(key: ConfigKey, evaluator: Timed, sims: int, slots: int, seed: int) 
     )
 
 
-def text_report(report: dict[str, object]) -> str:
+def format_search_report(report: dict[str, object]) -> str:
     """The report as a table."""
     results = report["results"]
     assert isinstance(results, list)

@@ -16,7 +16,7 @@ import numba
 import torch
 
 from config.net_sizes import NET_VERSION
-from ringrift_core.commands.bench_engine import cpu_name, share_of_bare
+from ringrift_core.commands.bench_engine import cpu_name, ratio_to_baseline
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Inputs, Net
 from ringrift_core.nn.net_evaluator import NetEvaluator, Traffic
@@ -34,7 +34,7 @@ OPENING_MAX = 60  # random first decisions at most, so that the games are at dif
 
 
 @dataclass(frozen=True, slots=True)
-class SelfplayFigures:
+class SelfplayBenchResult:
     """The figures of one net."""
 
     arch: str
@@ -56,7 +56,7 @@ class SelfplayFigures:
 
 
 @dataclass(slots=True)
-class Recorder:
+class RecordingEvaluator:
     """An evaluator that records some of the batches that it gets."""
 
     evaluator: NetEvaluator
@@ -78,15 +78,15 @@ def bench_selfplay(game: str, archs: list[str], sims: int, seconds: float, runs:
     key = ConfigKey.parse(game)
     numba.set_num_threads(1)
     torch.manual_seed(seed)
-    results = [asdict(measure(key, arch, sims, seconds, runs, seed)) for arch in map(normalize_keyword, archs)]
+    results = [asdict(measure_selfplay(key, arch, sims, seconds, runs, seed)) for arch in map(normalize_keyword, archs)]
     return {"game": game, "sims": sims, "seconds": seconds, "runs": runs, "results": results, "cpu": cpu_name()}
 
 
-def measure(key: ConfigKey, arch: str, sims: int, seconds: float, runs: int, seed: int) -> SelfplayFigures:
+def measure_selfplay(key: ConfigKey, arch: str, sims: int, seconds: float, runs: int, seed: int) -> SelfplayBenchResult:
     """Measure one net: bare forward, selfplay, bare forward, selfplay, ..."""
     net = Net(key, arch, NET_VERSION)
     evaluator = make_evaluator(net, choose_device("auto"))
-    recorder = Recorder(evaluator, [])
+    recorder = RecordingEvaluator(evaluator, [])
     selfplay = Selfplay(
         key, [recorder], SelfplaySettings(sims=sims, opening_max=OPENING_MAX), slots=evaluator.batch, seed=seed
     )
@@ -96,29 +96,29 @@ def measure(key: ConfigKey, arch: str, sims: int, seconds: float, runs: int, see
     inputs = [Inputs.of(evaluator.encode(positions), evaluator.device) for positions in recorder.batches]
     sizes = [len(positions) for positions in recorder.batches]
     evaluator.traffic = Traffic()
-    before = _snapshot(selfplay)
+    before = _read_counters(selfplay)
     rates: list[float] = []
     bare = torch.inference_mode()(deepcopy(net).to(evaluator.device, evaluator.float_type).freeze())
-    forwards = [_rate(bare, inputs, sizes, seconds)]
-    evaluates = [_rate(evaluator.evaluate, recorder.batches, sizes, seconds)]
+    forwards = [_positions_per_s(bare, inputs, sizes, seconds)]
+    evaluates = [_positions_per_s(evaluator.evaluate, recorder.batches, sizes, seconds)]
     played_s = 0.0
     for _ in range(runs):
-        rate, took = _play(playing, selfplay, seconds)
+        rate, took = _time_selfplay(playing, selfplay, seconds)
         rates.append(rate)
         played_s += took
-        forwards.append(_rate(bare, inputs, sizes, seconds))
-        evaluates.append(_rate(evaluator.evaluate, recorder.batches, sizes, seconds))
-    decisions, distinct, cached, positions = (a - b for a, b in zip(_snapshot(selfplay), before, strict=True))
+        forwards.append(_positions_per_s(bare, inputs, sizes, seconds))
+        evaluates.append(_positions_per_s(evaluator.evaluate, recorder.batches, sizes, seconds))
+    decisions, distinct, cached, positions = (a - b for a, b in zip(_read_counters(selfplay), before, strict=True))
     traffic = evaluator.traffic
-    return SelfplayFigures(
+    return SelfplayBenchResult(
         arch=arch,
         precision=str(evaluator.dtype).removeprefix("torch."),
         slots=evaluator.batch,
         judged_per_s=round(median(rates), 1),
         forward_per_s=round(median(forwards), 1),
         evaluate_per_s=round(median(evaluates), 1),
-        share_of_forward=share_of_bare(rates, forwards),
-        share_of_evaluate=share_of_bare(rates, evaluates),
+        share_of_forward=ratio_to_baseline(rates, forwards),
+        share_of_evaluate=ratio_to_baseline(rates, evaluates),
         batch_fill=round(selfplay.tally.fill, 4),
         cached_share=round(cached / max(1, cached + positions), 4),
         forced_judged=selfplay.search.counters.forced,
@@ -130,12 +130,12 @@ def measure(key: ConfigKey, arch: str, sims: int, seconds: float, runs: int, see
     )
 
 
-def _snapshot(selfplay: Selfplay) -> tuple[int, int, int, int]:
+def _read_counters(selfplay: Selfplay) -> tuple[int, int, int, int]:
     tally, counters = selfplay.tally, selfplay.search.counters
     return tally.decisions, tally.distinct, counters.cached, counters.evaluated
 
 
-def _play(playing: Iterator[list[PlayedGame]], selfplay: Selfplay, seconds: float) -> tuple[float, float]:
+def _time_selfplay(playing: Iterator[list[PlayedGame]], selfplay: Selfplay, seconds: float) -> tuple[float, float]:
     before = selfplay.search.counters.evaluated
     started = perf_counter()
     while perf_counter() - started < seconds:
@@ -144,7 +144,9 @@ def _play(playing: Iterator[list[PlayedGame]], selfplay: Selfplay, seconds: floa
     return (selfplay.search.counters.evaluated - before) / took, took
 
 
-def _rate(evaluate: Callable[[Batch], object], batches: list[Batch], sizes: list[int], seconds: float) -> float:
+def _positions_per_s(
+    evaluate: Callable[[Batch], object], batches: list[Batch], sizes: list[int], seconds: float
+) -> float:
     """Positions per second through `evaluate`, for half as long as a run of selfplay."""
     count = 0
     started = perf_counter()
@@ -155,7 +157,7 @@ def _rate(evaluate: Callable[[Batch], object], batches: list[Batch], sizes: list
     return count / (perf_counter() - started)
 
 
-def text_report(report: dict[str, object]) -> str:
+def format_selfplay_report(report: dict[str, object]) -> str:
     """The report as one column per net."""
     results = report["results"]
     assert isinstance(results, list)

@@ -22,8 +22,8 @@ import torch
 
 from config.net_sizes import NET_VERSION
 from ringrift_core.capacity import usable_cores
-from ringrift_core.commands.bench_engine import cpu_name, share_of_bare
-from ringrift_core.commands.bench_ways import choice_report, compare
+from ringrift_core.commands.bench_engine import cpu_name, ratio_to_baseline
+from ringrift_core.commands.bench_ways import measure_run_settings, tuning_report
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import SelfplaySpec
@@ -44,7 +44,7 @@ PRELOADED_BATCHES = 8  # batches that the bare loop uses in turn
 
 
 @dataclass(frozen=True, slots=True)
-class TrainFigures:
+class TrainBenchResult:
     """The figures of one net."""
 
     arch: str
@@ -55,7 +55,7 @@ class TrainFigures:
 
 
 @dataclass(slots=True)
-class Feed:
+class BatchFeed:
     """Assembles batches from shards in random order, as in a training run."""
 
     stream: SampleStream
@@ -83,9 +83,9 @@ def bench_train(
         store = ShardStore((folder,))
         window = commit_window(store, key, datetime.now(UTC), None)
         stream, device = SampleStream(store, window, batch, seed=1, root_share=0.2), choose_device("auto")
-        feed = Feed(stream, BatchBuilder(key, device))
+        feed = BatchFeed(stream, BatchBuilder(key, device))
         results = [
-            asdict(measure(Net(key, arch, NET_VERSION), device, feed, steps, runs))
+            asdict(measure_trainer(Net(key, arch, NET_VERSION), device, feed, steps, runs))
             | bench_run_settings(Net(key, arch, NET_VERSION), device, feed, runs)
             for arch in map(normalize_keyword, archs)
         ]
@@ -93,44 +93,44 @@ def bench_train(
     return {"game": game, "steps": steps, "runs": runs, "results": results, **machine}
 
 
-def bench_run_settings(net: Net, device: torch.device, feed: Feed, runs: int) -> dict[str, object]:
+def bench_run_settings(net: Net, device: torch.device, feed: BatchFeed, runs: int) -> dict[str, object]:
     """Measure all precisions and thread counts on this machine, and find what a job with all cores would choose."""
     cores, batch = usable_cores(), feed.stream.batch
     preloaded = list(itertools.islice(feed.batches(), PRELOADED_BATCHES))
     with tempfile.TemporaryDirectory(prefix="ringrift-") as folder:
         steps = StepTimer(net, device, batch, sample_of(feed.stream, feed.assembler))
         choice = fastest_steps(steps, TuningChoices("auto", cores), Path(folder) / TUNED)
-    speeds = compare(net, device, preloaded, cores, runs)
+    speeds = measure_run_settings(net, device, preloaded, cores, runs)
     torch.set_num_threads(1)
-    return choice_report(speeds, choice)
+    return tuning_report(speeds, choice)
 
 
-def measure(net: Net, device: torch.device, feed: Feed, steps: int, runs: int) -> TrainFigures:
+def measure_trainer(net: Net, device: torch.device, feed: BatchFeed, steps: int, runs: int) -> TrainBenchResult:
     """Measure one net: bare loop, trainer, bare loop, trainer, ..."""
     batch, batches = feed.stream.batch, feed.batches()
     preloaded = list(itertools.islice(batches, PRELOADED_BATCHES))
     trainer = Trainer(deepcopy(net), SETTINGS, device)
-    bare = Bare(net.to(device))
-    trained, bares = [], [bare.rate(preloaded, steps, batch)]
+    bare = BareTrainingLoop(net.to(device))
+    trained, bares = [], [bare.samples_per_s(preloaded, steps, batch)]
     for _ in range(runs):
         started = perf_counter()
         for inputs, targets in itertools.islice(batches, steps):
             trainer.step(inputs, targets)
         trained.append(batch * steps / (perf_counter() - started))
-        bares.append(bare.rate(preloaded, steps, batch))
-    return TrainFigures(
-        net.arch.name, batch, round(median(trained), 1), round(median(bares), 1), share_of_bare(trained, bares)
+        bares.append(bare.samples_per_s(preloaded, steps, batch))
+    return TrainBenchResult(
+        net.arch.name, batch, round(median(trained), 1), round(median(bares), 1), ratio_to_baseline(trained, bares)
     )
 
 
-class Bare:
+class BareTrainingLoop:
     """A minimal training loop."""
 
     def __init__(self, net: Net) -> None:
         self._net = net.train()
         self._optimiser = torch.optim.AdamW(net.parameters(), lr=SETTINGS.learning_rate)
 
-    def rate(self, batches: list[tuple[Inputs, Targets]], steps: int, batch: int) -> float:
+    def samples_per_s(self, batches: list[tuple[Inputs, Targets]], steps: int, batch: int) -> float:
         """Samples per second over some steps."""
         started = perf_counter()
         for inputs, targets in itertools.islice(itertools.cycle(batches), steps):
@@ -144,7 +144,7 @@ class Bare:
         return batch * steps / (perf_counter() - started)
 
 
-def text_report(report: dict[str, Any]) -> str:
+def format_train_report(report: dict[str, Any]) -> str:
     """A few lines per net."""
     lines = [f"{report['cpu']}: " + ", ".join(f"{name} uses {it}" for name, it in report["instructions"].items())]
     for it in report["results"]:

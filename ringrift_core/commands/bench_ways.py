@@ -32,24 +32,26 @@ class TrainingSpeed:
     samples_per_s: float
 
 
-def compare(net: Net, device: torch.device, batches: Batches, threads_max: int, runs: int) -> list[TrainingSpeed]:
+def measure_run_settings(
+    net: Net, device: torch.device, batches: Batches, threads_max: int, runs: int
+) -> list[TrainingSpeed]:
     """Measure all combinations in turns, `runs` times each."""
     precisions = PRECISIONS if device.type == "cpu" else GPU_PRECISIONS
-    modes = [(precision, threads) for threads in doubling(threads_max) for precision in precisions]
+    modes = [(precision, threads) for threads in doubling_counts(threads_max) for precision in precisions]
     trainers = {
         mode: Trainer(deepcopy(net), SETTINGS, device, bf16=mode[0] == "bf16", fp16=mode[0] == "fp16") for mode in modes
     }
     for mode in modes:
-        rate(trainers[mode], mode[1], batches[:1], 0.0)  # the first step also sets things up
-    first = {mode: rate(trainers[mode], mode[1], batches) for mode in modes}
+        measure_samples_per_s(trainers[mode], mode[1], batches[:1], 0.0)  # the first step also sets things up
+    first = {mode: measure_samples_per_s(trainers[mode], mode[1], batches) for mode in modes}
     quick = [mode for mode in modes if SLOW * first[mode] >= max(first.values())]
     turns: dict[tuple[str, int], list[float]] = {mode: [] for mode in modes}
     for mode in quick * runs:
-        turns[mode].append(rate(trainers[mode], mode[1], batches))
+        turns[mode].append(measure_samples_per_s(trainers[mode], mode[1], batches))
     return [TrainingSpeed(*mode, round(median(turns[mode] or [first[mode]]), 1)) for mode in modes]
 
 
-def doubling(most: int) -> Iterator[int]:
+def doubling_counts(most: int) -> Iterator[int]:
     """Yield 1, 2, 4, ... and finally `most`."""
     count = 1
     while count < most:
@@ -58,7 +60,7 @@ def doubling(most: int) -> Iterator[int]:
     yield most
 
 
-def rate(trainer: Trainer, threads: int, batches: Batches, turn_s: float = TURN_S) -> float:
+def measure_samples_per_s(trainer: Trainer, threads: int, batches: Batches, turn_s: float = TURN_S) -> float:
     """Samples per second in one turn of at least one step."""
     torch.set_num_threads(threads)
     samples, started = 0, perf_counter()
@@ -70,7 +72,7 @@ def rate(trainer: Trainer, threads: int, batches: Batches, turn_s: float = TURN_
     return samples / (perf_counter() - started)
 
 
-def choice_report(speeds: list[TrainingSpeed], choice: RunSettings) -> dict[str, object]:
+def tuning_report(speeds: list[TrainingSpeed], choice: RunSettings) -> dict[str, object]:
     """The JSON form: all speeds, the job's choice, and its speed relative to the fastest and to the other precision."""
     chosen = next(speed for speed in speeds if (speed.precision, speed.threads) == (choice.precision, choice.threads))
     best = max(speed.samples_per_s for speed in speeds)

@@ -10,7 +10,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.storage import make_folder, write_atomic
 
 
-def curve(results: list[Path], svg: str | None, game: str | None, *, as_json: bool) -> str:
+def show_learning_curve(results: list[Path], svg: str | None, game: str | None, *, as_json: bool) -> str:
     """The points of the curve as text or JSON; `svg` is a path to write the picture to, or "-" to return it instead."""
     found = learning_curve(read_tally(results, None if game is None else ConfigKey.parse_typed(game)))
     if svg == "-":

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from config.environment import promotion_win_rates
-from ringrift_core.commands.progress import progress
+from ringrift_core.commands.progress import progress_display
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.strength_gate import (
     CI_GAMES,
@@ -21,7 +21,7 @@ from ringrift_core.storage import fsync_folder, make_writable_folder, write_atom
 from ringrift_core.typed_text import normalize_keyword
 
 
-def gate(mode: str, game: str | None, model: Path | None, seed: int, output: Path | None) -> int:
+def run_gate_command(mode: str, game: str | None, model: Path | None, seed: int, output: Path | None) -> int:
     """Run the command; returns its exit code: 0 passed, 1 not passed. The report is written either way."""
     mode = normalize_keyword(mode)
     if mode not in list(Mode):
@@ -37,16 +37,16 @@ def gate(mode: str, game: str | None, model: Path | None, seed: int, output: Pat
     else:
         names = (game,) if game else CI_GAMES if how is Mode.CI else NIGHTLY_GAMES
         matches = [match for name in names for match in frozen_matches(ConfigKey.parse(name), how)]
-    with progress() as line:
+    with progress_display() as line:
         report = run_gate(matches, how, seed, agent, line.show)
     if output is not None:
         write_atomic(output, (report.model_dump_json(indent=1) + "\n").encode())
         fsync_folder(output.parent)
-    print(table(report))
+    print(format_gate_report(report))
     return 0 if report.passes else 1
 
 
-def table(report: GateReport) -> str:
+def format_gate_report(report: GateReport) -> str:
     """One line per match, and the verdict."""
     lines = []
     for match in report.matches:

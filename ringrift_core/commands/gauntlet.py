@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from config.environment import gauntlet_games_min, promotion_win_rates
-from ringrift_core.commands.progress import progress
-from ringrift_core.commands.workers import SIGNALLED
+from ringrift_core.commands.progress import progress_display
+from ringrift_core.commands.workers import SIGNAL_EXIT_BASE
 from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletSettings, MatchupProgress, opponents_of
 from ringrift_core.evaluation.gauntlet_result import GauntletResult
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH
@@ -39,10 +39,10 @@ class GauntletArguments:
     deterministic: bool
 
 
-def gauntlet(arguments: GauntletArguments, *, as_json: bool) -> int:
+def run_gauntlet_command(arguments: GauntletArguments, *, as_json: bool) -> int:
     """Run the command; returns its exit code: 0 passed, 1 not passed."""
     key = ConfigKey.parse(arguments.game)
-    settings = settings_of(arguments)
+    settings = build_settings(arguments)
 
     def agent(text: str) -> Agent:
         return agent_of(text, key, net_sims=arguments.sims, deterministic=arguments.deterministic)
@@ -51,23 +51,23 @@ def gauntlet(arguments: GauntletArguments, *, as_json: bool) -> int:
     runner = GameGauntlet(key, replace(settings, book=BOOK_BY_SEARCH[candidate.identity.search]), arguments.out)
     champion = agent(arguments.champion) if arguments.champion else None
     opponents = opponents_of(key, champion, [agent(text) for text in arguments.anchors])
-    with progress() as line:
+    with progress_display() as line:
         try:
             result = runner.run(
                 candidate,
                 opponents,
                 datetime.now(UTC),
-                lambda matchup: line.show(progress_line(arguments.candidate, matchup)),
+                lambda matchup: line.show(format_progress(arguments.candidate, matchup)),
             )
         except KeyboardInterrupt:
             line.print_warning("stopped without a result; finished matches are saved")
-            return SIGNALLED + signal.SIGINT
+            return SIGNAL_EXIT_BASE + signal.SIGINT
     path = runner.save_result(result)
-    print(result.model_dump_json() if as_json else f"{table(result)}\n{path}")
+    print(result.model_dump_json() if as_json else f"{format_result_table(result)}\n{path}")
     return 0 if result.verdict is SprtOutcome.PASSED else 1
 
 
-def settings_of(arguments: GauntletArguments) -> GauntletSettings:
+def build_settings(arguments: GauntletArguments) -> GauntletSettings:
     """The settings of a gauntlet: from the arguments, else from the environment, else the defaults."""
     games = gauntlet_games_min() if arguments.games is None else arguments.games
     if arguments.games is None and games is not None and arguments.games_max is not None:
@@ -81,7 +81,7 @@ def settings_of(arguments: GauntletArguments) -> GauntletSettings:
     )
 
 
-def progress_line(candidate: str, progress: MatchupProgress) -> str:
+def format_progress(candidate: str, progress: MatchupProgress) -> str:
     """Describe the progress of a row in one line."""
     low, high = progress.bounds
     return (
@@ -90,7 +90,7 @@ def progress_line(candidate: str, progress: MatchupProgress) -> str:
     )
 
 
-def table(result: GauntletResult) -> str:
+def format_result_table(result: GauntletResult) -> str:
     """The result row by row, and the verdict."""
     lines = [f"{result.candidate.name} on {result.config_key}, seed {result.seed}, {result.book.name}", TABLE_HEADER]
     for matchup in result.rows:

@@ -1,4 +1,4 @@
-"""Human: asks a person at the terminal for a ply, and answers the commands typed in between."""
+"""HumanPlayer: asks a person at the terminal for a ply, and answers the commands typed in between."""
 
 import json
 from collections.abc import Callable, Iterable, Sequence
@@ -24,7 +24,7 @@ from ringrift_core.typed_text import normalize_keyword
 UNDO = "undo"
 RESIGN = "resign"
 SEAT_STYLES = {seat: f"bold {style.fill}" for seat, style in SEAT_COLOURS.items()}
-LISTED = 40  # legal plies in one list
+LISTED_PLIES_MAX = 40  # legal plies in one list
 MENU_MAX = 12  # legal plies that are listed without being asked for
 HELP = """\
 Type a number from the list, a move in notation, or just some of its cells:
@@ -43,7 +43,7 @@ Or one of:
   quit       end the session"""
 
 
-class Human:
+class HumanPlayer:
     """A person at the terminal, who is asked until the input is a legal ply."""
 
     def __init__(self, console: Console, read: Callable[[str], str]) -> None:
@@ -59,19 +59,24 @@ class Human:
         """
         show_board(self._console, game)
         plies = game.legal_plies()
-        say(self._console, task or turn_prompt(game, plies), "bold")
+        print_plain(self._console, task or turn_prompt(game, plies), "bold")
         self._menu = ()
-        say(self._console, self._listed(game, plies) if len(plies) <= MENU_MAX else _how_to_type(plies))
-        while (line := self.line(f"seat {game.player}, {game.phase.replace('_', ' ')}> ")) is not None:
+        print_plain(
+            self._console, self._build_ply_menu(game, plies) if len(plies) <= MENU_MAX else _input_instructions(plies)
+        )
+        while (line := self.prompt_line(f"seat {game.player}, {game.phase.replace('_', ' ')}> ")) is not None:
             if normalize_keyword(line) in {UNDO, RESIGN}:
                 return normalize_keyword(line)
-            meant = self._meant(line, plies)
-            if len(meant) == 1:
-                return meant[0]
-            say(self._console, self._listed(game, meant) if meant else self._handle_command(game, line, hint))
+            matches = self._match_plies(line, plies)
+            if len(matches) == 1:
+                return matches[0]
+            print_plain(
+                self._console,
+                self._build_ply_menu(game, matches) if matches else self._handle_command(game, line, hint),
+            )
         return None
 
-    def line(self, prompt: str) -> str | None:
+    def prompt_line(self, prompt: str) -> str | None:
         """What the person types; None if that ends the session."""
         try:
             line = self._read(prompt).strip()
@@ -82,17 +87,17 @@ class Human:
             raise StorageError("the input is not UTF-8; save the ply file as UTF-8") from None
         return None if normalize_keyword(line) in {"quit", "exit", "q"} else line
 
-    def _meant(self, line: str, plies: Sequence[str]) -> list[str]:
+    def _match_plies(self, line: str, plies: Sequence[str]) -> list[str]:
         text = normalise_ply(line)
         if text in plies:
             return [text]
         numbered = [ply for number, ply in enumerate(self._menu, 1) if text == str(number)]
         return numbered or plies_meant(line, plies)
 
-    def _listed(self, game: Game, plies: Sequence[str]) -> str:
-        self._menu, state = plies[:LISTED], game.row
+    def _build_ply_menu(self, game: Game, plies: Sequence[str]) -> str:
+        self._menu, state = plies[:LISTED_PLIES_MAX], game.row
         lines = [f"{number:4}  {describe(game.board, state, ply)}" for number, ply in enumerate(self._menu, 1)]
-        return "\n".join(lines) + _more(plies)
+        return "\n".join(lines) + _truncation_note(plies)
 
     def _handle_command(self, game: Game, line: str, hint: str) -> str:
         first, rest = [*line.split(maxsplit=1), "", ""][:2]
@@ -104,11 +109,11 @@ class Human:
                 case "" | "help":
                     return HELP
                 case "rules":
-                    return _rules(LESSONS)
+                    return _format_rules(LESSONS)
                 case "hint":
                     return hint or hint_in(game, self._engine, EXPERT).says
                 case "svg" | "save":
-                    return write_file(Path(rest or f"game.{'svg' if command == 'svg' else 'json'}"), command, game)
+                    return save_game_file(Path(rest or f"game.{'svg' if command == 'svg' else 'json'}"), command, game)
             if command.lstrip("-")[:1].isdigit():
                 return f"No legal move matches {line!r}. Type ? to see the rule and the legal moves."
             game.play(line)
@@ -117,7 +122,7 @@ class Human:
         raise AssertionError("a ply that is not in the legal list was played")
 
 
-def say(console: Console, text: str, style: str | None = None) -> None:
+def print_plain(console: Console, text: str, style: str | None = None) -> None:
     """Print a string as it is; in a terminal, long lines break between words."""
     console.print(text, style=style, highlight=False, markup=False, emoji=False, soft_wrap=not console.is_terminal)
 
@@ -127,13 +132,17 @@ def explain_phase(game: Game, prefix: str) -> str:
     plies = game.legal_plies()
     if prefix:
         found = [ply for ply in plies if ply.startswith(prefix)]
-        return "\n".join(found[:LISTED]) + _more(found) if found else f"no legal move begins with {prefix!r}"
+        return (
+            "\n".join(found[:LISTED_PLIES_MAX]) + _truncation_note(found)
+            if found
+            else f"no legal move begins with {prefix!r}"
+        )
     kinds = []
     for letter in ply_letters(plies):
         of_kind = [ply for ply in plies if ply.split(" ", 1)[0] == letter]
         examples = "; ".join(of_kind[:4]) + ("; ..." if len(of_kind) > 4 else "")
         kinds.append(f"  {letter:4}{MEANINGS[letter]} ({len(of_kind)}): {examples}")
-    return "\n".join([_rules(lessons_about(plies)), *kinds, f"Board: {LEGEND}", HELP])
+    return "\n".join([_format_rules(lessons_about(plies)), *kinds, f"Board: {LEGEND}", HELP])
 
 
 def show_board(console: Console, game: Game) -> None:
@@ -151,7 +160,7 @@ def show_board(console: Console, game: Game) -> None:
     console.print(text, soft_wrap=not console.is_terminal)
 
 
-def write_file(path: Path, kind: str, game: Game) -> str:
+def save_game_file(path: Path, kind: str, game: Game) -> str:
     """Write a picture (`kind` svg) or the record of a game, and say so; StorageError if that fails."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -162,16 +171,16 @@ def write_file(path: Path, kind: str, game: Game) -> str:
     return f"wrote {path}"
 
 
-def _how_to_type(plies: Sequence[str]) -> str:
+def _input_instructions(plies: Sequence[str]) -> str:
     letters = ply_letters(plies)
     how = "a cell and the number of rings, such as 0,0 2" if "P" in letters else "the cell to move from or to, or both"
     passes = "".join(f"; {letter} to {MEANINGS[letter]}" for letter in letters if letter in plies)
     return f"Type {how}{passes}; ? for help."
 
 
-def _rules(lessons: Iterable[Lesson]) -> str:
+def _format_rules(lessons: Iterable[Lesson]) -> str:
     return "\n".join(f"{lesson.title}. {lesson.rule}\n" for lesson in lessons)
 
 
-def _more(plies: Sequence[str]) -> str:
-    return f"\n... and {len(plies) - LISTED} more" if len(plies) > LISTED else ""
+def _truncation_note(plies: Sequence[str]) -> str:
+    return f"\n... and {len(plies) - LISTED_PLIES_MAX} more" if len(plies) > LISTED_PLIES_MAX else ""

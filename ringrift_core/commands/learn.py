@@ -4,8 +4,8 @@ from collections.abc import Callable
 
 from rich.console import Console
 
-from ringrift_core.commands.human import RESIGN, UNDO, Human, say, show_board
-from ringrift_core.commands.play import TerminalTable, make_agents
+from ringrift_core.commands.human import RESIGN, UNDO, HumanPlayer, print_plain, show_board
+from ringrift_core.commands.play import TerminalGame, make_agents
 from ringrift_core.game import Game
 from ringrift_core.game.text_board import LEGEND
 from ringrift_core.game.words import PASSES, describe
@@ -13,25 +13,27 @@ from ringrift_core.play.attempt import Attempt
 from ringrift_core.play.lessons import FIRST_OPPONENT, GAME, LESSONS, Lesson
 
 
-def learn(first: Lesson, console: Console, read: Callable[[str], str]) -> None:
+def run_tutorial(first: Lesson, console: Console, read: Callable[[str], str]) -> None:
     """Teach the lessons from `first` on, until the learner quits."""
-    learner = Human(console, read)
-    say(console, f"You are seat 1. Each cell has its name below it. Type hint to see a solution.\nBoard: {LEGEND}")
+    learner = HumanPlayer(console, read)
+    print_plain(
+        console, f"You are seat 1. Each cell has its name below it. Type hint to see a solution.\nBoard: {LEGEND}"
+    )
     for number in range(LESSONS.index(first) + 1, len(LESSONS) + 1):
         lesson = LESSONS[number - 1]
-        say(console, f"\nLesson {number} of {len(LESSONS)}: {lesson.title}", "bold")
+        print_plain(console, f"\nLesson {number} of {len(LESSONS)}: {lesson.title}", "bold")
         console.print(lesson.rule, highlight=False, markup=False)
-        if not _solve(lesson, learner, console):
-            say(console, f"To continue later: ringrift learn {number}")
+        if not _run_lesson(lesson, learner, console):
+            print_plain(console, f"To continue later: ringrift learn {number}")
             return
-        if learner.line("Press Enter to continue, or type quit> ") is None:
+        if learner.prompt_line("Press Enter to continue, or type quit> ") is None:
             return
-    say(console, f"\nThat was the last lesson. Now play a whole game against {FIRST_OPPONENT}.", "bold")
+    print_plain(console, f"\nThat was the last lesson. Now play a whole game against {FIRST_OPPONENT}.", "bold")
     game = Game.start(GAME)
-    TerminalTable(game, make_agents(["human", FIRST_OPPONENT], game.config_key, 0, console, read), console).run()
+    TerminalGame(game, make_agents(["human", FIRST_OPPONENT], game.config_key, 0, console, read), console).run()
 
 
-def _solve(lesson: Lesson, learner: Human, console: Console) -> bool:
+def _run_lesson(lesson: Lesson, learner: HumanPlayer, console: Console) -> bool:
     """Ask for plies until the lesson is solved; False if the learner stops."""
     attempt = Attempt(lesson)
     while attempt.verdict != "solved":
@@ -44,11 +46,11 @@ def _solve(lesson: Lesson, learner: Human, console: Console) -> bool:
             attempt.play(choice)
         for ply in attempt.replay.plies[played:]:
             if ply.text not in PASSES:
-                say(console, f"Seat {ply.seat} {ply.says}.")
+                print_plain(console, f"Seat {ply.seat} {ply.says}.")
         if attempt.verdict == "wrong":
-            say(console, f"Not quite. {attempt.says} Try again.", "bold")
+            print_plain(console, f"Not quite. {attempt.says} Try again.", "bold")
         if choice == UNDO or attempt.verdict == "wrong":
             attempt = Attempt(lesson)
     show_board(console, attempt.replay.game)
-    say(console, f"Correct. {attempt.says}", "bold")
+    print_plain(console, f"Correct. {attempt.says}", "bold")
     return True

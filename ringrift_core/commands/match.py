@@ -5,7 +5,7 @@ from dataclasses import asdict
 
 import numpy as np
 
-from ringrift_core.commands.play import agent_names
+from ringrift_core.commands.play import parse_agent_names
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.match import MatchResult, play_match
 from ringrift_core.evaluation.openings import openings_for
@@ -13,49 +13,55 @@ from ringrift_core.evaluation.verdict import Comparison, compare_players
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import player_of
 
-PLAYERS = 1  # added to the seed of the players, so that it differs from the seed of the openings
+PLAYER_SEED_SALT = 1  # added to the seed of the players, so that it differs from the seed of the openings
 
 
-def match(game: str, agents: str, games: int, seed: int, *, as_json: bool) -> str:
+def run_match_command(game: str, agents: str, games: int, seed: int, *, as_json: bool) -> str:
     """Play a match and report it; copies of the last agent named fill the remaining seats."""
     key = ConfigKey.parse(game)
-    names = agent_names(agents)
+    names = parse_agent_names(agents)
     if not 1 < len(names) <= key.players:
         seats = f"2 to {key.players}" if key.players > 2 else "two"
         raise InvalidArgumentError(f"a match of {key} needs {seats} agents, not {len(names)}")
     names += names[-1:] * (key.players - len(names))
-    rngs = map(np.random.default_rng, np.random.SeedSequence([seed, PLAYERS]).spawn(len(names)))
+    rngs = map(np.random.default_rng, np.random.SeedSequence([seed, PLAYER_SEED_SALT]).spawn(len(names)))
     players = [player_of(name, key, rng) for name, rng in zip(names, rngs, strict=True)]
     openings, _ = openings_for(key, games, seed)
     result = play_match(key, players, openings)
-    return json.dumps(report(result, names)) if as_json else text_report(result, names)
+    return json.dumps(result_to_dict(result, names)) if as_json else format_result(result, names)
 
 
-def report(result: MatchResult, names: list[str]) -> dict[str, object]:
+def result_to_dict(result: MatchResult, names: list[str]) -> dict[str, object]:
     """The JSON form."""
     players = [
-        {"agent": name, "player": player, "wins": wins, "mean_rank": round(rank, 4), **_bounds(result, number)}
+        {
+            "agent": name,
+            "player": player,
+            "wins": wins,
+            "mean_rank": round(rank, 4),
+            **_win_rate_interval(result, number),
+        }
         for number, (name, player, wins, rank) in enumerate(
             zip(names, result.names, result.wins, result.mean_ranks, strict=True)
         )
     ]
-    comparison = asdict(_compare(result))
+    comparison = asdict(_compare_first_player(result))
     return {"game": result.key, "games": len(result.games), "players": players, "comparison": comparison}
 
 
-def text_report(result: MatchResult, names: list[str]) -> str:
+def format_result(result: MatchResult, names: list[str]) -> str:
     """One line per player, and the verdict on the first."""
     lines = [f"{result.key}, {len(result.games)} games; each opening is played once per seat rotation"]
     for number, name in enumerate(names):
         share, low, high = result.share(number)
         lines.append(f"{name:24} wins {result.wins[number]:5}  {share:6.1%}  [{low:.1%}, {high:.1%}]")
     base = names[1] if len(set(names[1:])) == 1 else "its average opponent"
-    return "\n".join([*lines, _compare(result).describe(names[0], base)])
+    return "\n".join([*lines, _compare_first_player(result).describe(names[0], base)])
 
 
-def _compare(result: MatchResult) -> Comparison:
+def _compare_first_player(result: MatchResult) -> Comparison:
     return compare_players(result.blocks())
 
 
-def _bounds(result: MatchResult, number: int) -> dict[str, float]:
+def _win_rate_interval(result: MatchResult, number: int) -> dict[str, float]:
     return dict(zip(("share", "low", "high"), (round(value, 4) for value in result.share(number)), strict=True))

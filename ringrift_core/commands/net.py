@@ -22,7 +22,7 @@ from ringrift_core.players.names import expert_net
 from ringrift_core.typed_text import normalize_keyword
 
 
-def new_net(
+def create_net_file(
     path: Path, game: str, size: str | None, seed: int, start: Path | None = None, *, version: int | None = None
 ) -> str:
     """Write a net with random weights, or with those of the net in `start`; refuses to overwrite a file.
@@ -34,24 +34,24 @@ def new_net(
     if path.exists():
         raise StorageError(f"{path} already exists; choose another name")
     torch.manual_seed(seed)
-    known = None if start is None else load_checkpoint(start)
-    if known is None:
+    source = None if start is None else load_checkpoint(start)
+    if source is None:
         net = Net(key, normalize_keyword(size or "nano"), version or 1)
-    elif version is not None and version < known.net.arch.version:
+    elif version is not None and version < source.net.arch.version:
         raise InvalidArgumentError(
-            f"{start} has net version {known.net.arch.version} and cannot be converted to an older one"
+            f"{start} has net version {source.net.arch.version} and cannot be converted to an older one"
         )
     else:
-        net = convert_net(adapted(known.net, key), version or 1)
+        net = convert_net(adapted(source.net, key), version or 1)
         net = grown(net, normalize_keyword(size)) if size else net
     metadata = CheckpointMetadata(
         version=0,
         trained_at=datetime.now(UTC).isoformat(timespec="seconds"),
-        parent=None if known is None else known.sha256,
+        parent=None if source is None else source.sha256,
         train={"steps": 0, "seed": seed},
     )
     digest = save_checkpoint(path, net, metadata)
-    made = "random weights" if known is None else f"the weights of a net for {known.net.key}"
+    made = "random weights" if source is None else f"the weights of a net for {source.net.key}"
     count = weights_of(str(key), net.arch.name, net.arch.version)
     return f"wrote {path}: {net.arch.name} net for {key} with {made}, {count} parameters, sha256 {digest}"
 
@@ -72,7 +72,7 @@ def show_net(path: Path, *, as_json: bool) -> str:
     return "\n".join(f"{name:12} {value}" for name, value in summary.items())
 
 
-def export(path: Path, source: Path | None, game: str | None) -> str:
+def export_net_file(path: Path, source: Path | None, game: str | None) -> str:
     """Export the net in `source`, which must be for `game` if that is given; without a source, the game's expert."""
     key = None if game is None else ConfigKey.parse_typed(game)
     if source is None:

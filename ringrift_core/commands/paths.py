@@ -6,7 +6,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.storage import walk_files
 
 
-def files_below(paths: list[Path], suffixes: tuple[str, ...]) -> list[Path]:
+def find_input_files(paths: list[Path], suffixes: tuple[str, ...]) -> list[Path]:
     """The files themselves, and those with one of the suffixes below each folder, sorted by name."""
     found: list[Path] = []
     for path in paths:

@@ -9,7 +9,7 @@ from typing import Protocol
 import numpy as np
 from rich.console import Console
 
-from ringrift_core.commands.human import RESIGN, UNDO, Human, say, show_board, write_file
+from ringrift_core.commands.human import RESIGN, UNDO, HumanPlayer, print_plain, save_game_file, show_board
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
@@ -27,7 +27,7 @@ class MoveChooser(Protocol):
         """Choose one of `game.legal_plies()`, UNDO, RESIGN or None."""
 
 
-class Computer:
+class ComputerPlayer:
     """A player of the roster, asked decision by decision until a ply is complete."""
 
     def __init__(self, player: Player) -> None:
@@ -48,7 +48,7 @@ class Computer:
 
 
 @dataclass(frozen=True, slots=True)
-class TerminalTable:
+class TerminalGame:
     """A game in the terminal and the agents that play it."""
 
     game: Game
@@ -57,15 +57,15 @@ class TerminalTable:
 
     def run(self) -> None:
         """Play until the game is over or a person stops."""
-        if any(isinstance(agent, Human) for agent in self.agents):
+        if any(isinstance(agent, HumanPlayer) for agent in self.agents):
             limits = limits_of(self.game)
-            say(
+            print_plain(
                 self.console,
                 f"To win, eliminate {limits.eliminated} rings, or own at least {limits.territory} cells and more than "
                 "all your opponents together. New to the game? Type rules, or run: ringrift learn",
             )
         while not self.game.over:
-            self._note_forced()
+            self._play_forced_plies()
             if self.game.over:
                 break
             seat = self.game.player
@@ -75,19 +75,19 @@ class TerminalTable:
                 self.console.print(f"stopped after {len(self.game.plies)} plies")
                 return
             if choice == RESIGN:
-                say(self.console, f"Seat {seat} resigns on turn {self.game.turn}.")
+                print_plain(self.console, f"Seat {seat} resigns on turn {self.game.turn}.")
                 return
             if choice == UNDO:
                 self._undo()
                 continue
             before = self.game.row
             self.game.play(choice)
-            say(self.console, f"Seat {seat} {told(self.game.board, choice, before, self.game.row)}.")
+            print_plain(self.console, f"Seat {seat} {told(self.game.board, choice, before, self.game.row)}.")
             if choice == "SW":
-                say(self.console, "The players have swapped seats, along with their rings. Seat 2 moves next.")
-        self._finish()
+                print_plain(self.console, "The players have swapped seats, along with their rings. Seat 2 moves next.")
+        self._print_outcome()
 
-    def _note_forced(self) -> None:
+    def _play_forced_plies(self) -> None:
         """Play the forced plies; those that change nothing share a line."""
         game, passed = self.game, []
         while len(game.legal_decisions()) == 1 and len(legal := game.legal_plies()) == 1:
@@ -96,23 +96,25 @@ class TerminalTable:
             if text in PASSES:
                 passed.append(f"{PASSES[text]} ({text})")
             else:
-                say(self.console, f"Seat {seat} {told(game.board, text, before, game.row)} (the only legal move).")
+                print_plain(
+                    self.console, f"Seat {seat} {told(game.board, text, before, game.row)} (the only legal move)."
+                )
         if passed:
-            say(self.console, f"      automatic: {'; '.join(passed)}", "dim")
+            print_plain(self.console, f"      automatic: {'; '.join(passed)}", "dim")
 
     def _undo(self) -> None:
         """Go back to the last position in which a person had a choice."""
         while self.game.plies:
             self.game.undo()
             agent = self.game.agent_of_seat[self.game.player - 1]
-            if isinstance(self.agents[agent - 1], Human) and len(self.game.legal_decisions()) > 1:
+            if isinstance(self.agents[agent - 1], HumanPlayer) and len(self.game.legal_decisions()) > 1:
                 return
 
-    def _finish(self) -> None:
+    def _print_outcome(self) -> None:
         outcome = self.game.outcome
         assert outcome is not None
         show_board(self.console, self.game)
-        people = [number for number, agent in enumerate(self.agents, 1) if isinstance(agent, Human)]
+        people = [number for number, agent in enumerate(self.agents, 1) if isinstance(agent, HumanPlayer)]
         who = "You win" if people == [outcome.winner_agent] else f"Seat {outcome.winner} wins"
         places = "" if len(self.agents) == 2 else f" Places: {', '.join(_format_ranking(outcome.ranks))}."
         self.console.print(f"{who} {ending(self.game)}, after {self.game.turn} turns.{places}", soft_wrap=True)
@@ -133,22 +135,22 @@ def make_agents(
     chosen = names + ["random"] * (key.players - len(names))
     rngs = map(np.random.default_rng, np.random.SeedSequence(seed).spawn(key.players))
     return [
-        Human(console, read) if name == "human" else Computer(player_of(name, key, rng))
+        HumanPlayer(console, read) if name == "human" else ComputerPlayer(player_of(name, key, rng))
         for name, rng in zip(chosen, rngs, strict=True)
     ]
 
 
-def play(game: Game, agents: list[str], seed: int, record: Path | None, console: Console) -> None:
+def play_in_terminal(game: Game, agents: list[str], seed: int, record: Path | None, console: Console) -> None:
     """Run a whole session; at its end the record is written, even if the game is not over."""
-    table = TerminalTable(game, make_agents(agents, game.config_key, seed, console, input), console)
+    session = TerminalGame(game, make_agents(agents, game.config_key, seed, console, input), console)
     try:
-        table.run()
+        session.run()
     finally:
         if record is not None:
-            say(console, write_file(record, "save", game))
+            print_plain(console, save_game_file(record, "save", game))
 
 
-def agent_names(text: str) -> list[str]:
+def parse_agent_names(text: str) -> list[str]:
     """Split a list of players at commas or spaces, and write each name as the roster does."""
     joined = re.sub(r"\s*([:\uff1a])\s*", r"\1", text)
     return [player_name(name) for name in re.split(r"[,\s]+", joined) if name]

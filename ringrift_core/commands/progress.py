@@ -26,7 +26,7 @@ class ProgressLine:
 
 
 @contextmanager
-def progress() -> Iterator[ProgressLine]:
+def progress_display() -> Iterator[ProgressLine]:
     """Show progress within the block."""
     with Live(console=Console(stderr=True), refresh_per_second=REWRITES_PER_S, transient=True) as live:
         yield ProgressLine(live)

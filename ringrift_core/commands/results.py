@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from ringrift_core.commands.paths import files_below
+from ringrift_core.commands.paths import find_input_files
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.check import check_gauntlet, check_match
 from ringrift_core.evaluation.gauntlet_result import FOLDER, read_gauntlet
@@ -19,7 +19,7 @@ STEM = re.compile(f"[0-9a-f]{{{STEM_DIGITS}}}")
 
 def check_results(paths: list[Path], echo: Callable[[str], None], *, as_json: bool) -> int:
     """Check the given files and, below folders, all files named by a digest; return the exit code (1: one is wrong)."""
-    files = [path for path in files_below(paths, (".json",)) if path in paths or STEM.fullmatch(path.stem)]
+    files = [path for path in find_input_files(paths, (".json",)) if path in paths or STEM.fullmatch(path.stem)]
     if not files:
         raise StorageError(f"no matches or gauntlets under {', '.join(map(str, paths))}")
     reports: list[dict[str, object]] = []
@@ -28,9 +28,9 @@ def check_results(paths: list[Path], echo: Callable[[str], None], *, as_json: bo
         try:
             if path.parent.name == FOLDER:
                 absent = _absent_matches(path)
-                text = _gauntlet(path, absent)
+                text = _verify_gauntlet(path, absent)
             else:
-                text = _match(path)
+                text = _verify_match(path)
         except StorageError as error:
             fault = text = str(error)
         reports.append({"path": str(path), "fault": fault, "absent_matches": absent})
@@ -41,17 +41,17 @@ def check_results(paths: list[Path], echo: Callable[[str], None], *, as_json: bo
     return 1 if wrong else 0
 
 
-def _match(path: Path) -> str:
+def _verify_match(path: Path) -> str:
     match = read_match(path)
-    with _naming(path):
+    with _errors_with_path(path):
         check_match(match)
     names = " v ".join(dict.fromkeys(agent.name for agent in match.agents))
     return printable(f"{match.config_key} {match.purpose}, {names}, {len(match.games)} games")
 
 
-def _gauntlet(path: Path, absent: list[str]) -> str:
+def _verify_gauntlet(path: Path, absent: list[str]) -> str:
     result = read_gauntlet(path)
-    with _naming(path):
+    with _errors_with_path(path):
         check_gauntlet(result, path.parent.parent, absent)
     note = f"; matches not on this node and not replayed: {len(absent)} of {len(result.rows)}" if absent else ""
     return printable(f"{result.config_key} gauntlet of {result.candidate.name}: {result.verdict}{note}")
@@ -68,7 +68,7 @@ def _absent_matches(gauntlet: Path) -> list[str]:
 
 
 @contextmanager
-def _naming(path: Path) -> Iterator[None]:
+def _errors_with_path(path: Path) -> Iterator[None]:
     """Add the path of the file to a StorageError that is raised in the block."""
     try:
         yield

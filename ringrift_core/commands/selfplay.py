@@ -12,9 +12,9 @@ from typing import Any
 from pydantic import ValidationError
 
 from ringrift_core.capacity import usable_cores
-from ringrift_core.commands.progress import progress
-from ringrift_core.commands.worker_gpus import NUMBERED, worker_gpus
-from ringrift_core.commands.workers import SIGNALLED, Workers
+from ringrift_core.commands.progress import progress_display
+from ringrift_core.commands.worker_gpus import CUDA_DEVICE, worker_gpus
+from ringrift_core.commands.workers import SIGNAL_EXIT_BASE, WorkerProcesses
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import OpponentSpec, SelfplaySpec, reasons
@@ -23,7 +23,7 @@ from ringrift_core.players.roster import load_evaluator
 from ringrift_core.storage import make_writable_folder
 
 SEED_BITS = 48
-SUMS = (
+SUMMED_FIELDS = (
     "games", "decisions", "samples", "simulations", "distinct", "judged", "cached", "forced",
     "shards", "written_games", "written_samples", "written_bytes",
 )  # fmt: skip
@@ -37,16 +37,16 @@ class WorkerTotals:
     started: float = field(default_factory=perf_counter)
     devices: set[str] = field(default_factory=set)  # that have computed nets
 
-    def take(self, number: int, report: dict[str, Any]) -> None:
+    def record_report(self, number: int, report: dict[str, Any]) -> None:
         """Store a report of worker `number`."""
         if report["event"] in {"progress", "done"}:
             self.latest[number] = report
         elif report["event"] == "device":
             self.devices.add(report["device"])
 
-    def sums(self) -> dict[str, Any]:
+    def combined_report(self) -> dict[str, Any]:
         """Combine the reports of all workers into one."""
-        total: dict[str, Any] = {name: sum(report[name] for report in self.latest.values()) for name in SUMS}
+        total: dict[str, Any] = {name: sum(report[name] for report in self.latest.values()) for name in SUMMED_FIELDS}
         seconds = perf_counter() - self.started
         decisions = max(1, total["decisions"])
         total["batch_fill"] = min((report["batch_fill"] for report in self.latest.values()), default=0.0)
@@ -57,7 +57,7 @@ class WorkerTotals:
         return total
 
 
-def shares(spec: SelfplaySpec, processes: int) -> list[SelfplaySpec]:
+def split_among_processes(spec: SelfplaySpec, processes: int) -> list[SelfplaySpec]:
     """The spec divided among processes: process p plays the games p, p + processes, ..."""
     count = min(processes, spec.games) if spec.games else processes
     parts = []
@@ -67,22 +67,22 @@ def shares(spec: SelfplaySpec, processes: int) -> list[SelfplaySpec]:
     return parts
 
 
-def selfplay(
+def run_selfplay_command(
     options: dict[str, Any], *, seed: int | None, opponents: list[str], processes: int | None, as_json: bool
 ) -> int:
     """Run the command; returns its exit code."""
     device = str(options.get("device", "auto")).strip().lower()
-    if NUMBERED.fullmatch(device):  # a worker sees only the GPU that it is to use
+    if CUDA_DEVICE.fullmatch(device):  # a worker sees only the GPU that it is to use
         options = {**options, "device": "cuda"}
     try:
         spec = SelfplaySpec(
             **options,
             seed=secrets.randbits(SEED_BITS) if seed is None else seed,
-            opponents=tuple(opponent_of(text) for text in opponents),
+            opponents=tuple(parse_opponent(text) for text in opponents),
         )
     except ValidationError as error:
         raise InvalidArgumentError(reasons(error)) from None
-    device, key = device if NUMBERED.fullmatch(device) else spec.device, ConfigKey.parse(spec.game)
+    device, key = device if CUDA_DEVICE.fullmatch(device) else spec.device, ConfigKey.parse(spec.game)
     # refuse bad names before anything starts, and tune nets before the workers compete for the cores
     evaluators = [
         load_evaluator(name, key, device=device, deterministic=spec.deterministic)
@@ -92,12 +92,12 @@ def selfplay(
     default = 1 if spec.deterministic else usable_cores()
     gpus = worker_gpus(device) if any(evaluator.sha256 not in NET_FREE_DIGESTS for evaluator in evaluators) else ()
     del evaluators  # the workers need the memory
-    workers, totals = Workers(shares(spec, processes or default), gpus=gpus), WorkerTotals()
-    with progress() as line:
+    workers, totals = WorkerProcesses(split_among_processes(spec, processes or default), gpus=gpus), WorkerTotals()
+    with progress_display() as line:
 
         def show(number: int, report: dict[str, Any]) -> None:
-            totals.take(number, report)
-            line.show(progress_line(totals.sums(), spec))
+            totals.record_report(number, report)
+            line.show(format_progress(totals.combined_report(), spec))
 
         workers.run(show)
     result = {
@@ -107,13 +107,13 @@ def selfplay(
         "seed": spec.seed,
         "out": str(spec.out),
         "devices": sorted(totals.devices),
-        **totals.sums(),
+        **totals.combined_report(),
     }
-    print(json.dumps(result) if as_json else summary(result))
-    return SIGNALLED + workers.signal if workers.signal else 0
+    print(json.dumps(result) if as_json else format_summary(result))
+    return SIGNAL_EXIT_BASE + workers.signal if workers.signal else 0
 
 
-def opponent_of(text: str) -> OpponentSpec:
+def parse_opponent(text: str) -> OpponentSpec:
     """Parse an opponent written as MODEL=SHARE."""
     model, sign, share = text.rpartition("=")
     try:
@@ -126,7 +126,7 @@ def opponent_of(text: str) -> OpponentSpec:
     )
 
 
-def progress_line(sums: dict[str, Any], spec: SelfplaySpec) -> str:
+def format_progress(sums: dict[str, Any], spec: SelfplaySpec) -> str:
     """Describe the progress of a run in one line."""
     of = f" of {spec.games}" if spec.games else ""
     return (
@@ -135,7 +135,7 @@ def progress_line(sums: dict[str, Any], spec: SelfplaySpec) -> str:
     )
 
 
-def summary(result: dict[str, Any]) -> str:
+def format_summary(result: dict[str, Any]) -> str:
     """Describe a finished run in a few lines."""
     return (
         f"{result['game']}: {result['written_games']} games, {result['written_samples']} samples in "

@@ -26,15 +26,15 @@ def snapshot_shards(folders: Sequence[Path], run: Path, notify: Callable[[str], 
             notify(f"note: copying the node's games to {snapshot}; an --out on the same disk needs no copy")
         for folder in folders:
             for arrays in shards_in(folder):
-                if _link(arrays, snapshot):
-                    _link(arrays.with_suffix(MANIFEST), snapshot)
+                if _link_or_copy(arrays, snapshot):
+                    _link_or_copy(arrays.with_suffix(MANIFEST), snapshot)
         yield (snapshot,)
     finally:
         if (run / CANDIDATE).exists() or not (run / WINDOW).exists():
             shutil.rmtree(snapshot)
 
 
-def _link(source: Path, folder: Path) -> bool:
+def _link_or_copy(source: Path, folder: Path) -> bool:
     """False if the source has vanished."""
     target = folder / source.name
     try:

@@ -33,7 +33,7 @@ def list_shards(folder: Path | list[Path], now_s: float, write: Write, *, as_jso
     folders = [folder] if isinstance(folder, Path) else folder
     reject_original_data([path for path in folders if not path.is_dir()])
     shards = {path.name: path for parent in folders for path in shards_in(parent)}
-    rows = [_row(path) for path in shards.values()]
+    rows = [_listing_row(path) for path in shards.values()]
     unfinished = [str(path) for parent in folders for path in leftovers(parent, now_s)]
     if as_json:
         write(json.dumps({"shards": rows, "leftovers": unfinished}))
@@ -51,7 +51,7 @@ def list_shards(folder: Path | list[Path], now_s: float, write: Write, *, as_jso
     write(f"shards={len(good)} games={sum(row['games'] for row in good)} samples={sum(row['samples'] for row in good)}")
 
 
-def _row(path: Path) -> dict[str, Any]:
+def _listing_row(path: Path) -> dict[str, Any]:
     try:
         manifest = read_manifest(path)
     except StorageError as error:
@@ -80,7 +80,7 @@ def _manifest_to_dict(manifest: Manifest) -> dict[str, Any]:
 
 def check_shards(paths: list[Path], now_s: float, write: Write, *, move: bool, as_json: bool) -> int:
     """Check folders and files, with `move` put bad shards into quarantine, and return the exit code."""
-    checks = [_check(path, now_s) for path in paths]
+    checks = [_check_path(path, now_s) for path in paths]
     verdicts = [verdict for check in checks for verdict in check.verdicts]
     if not verdicts:
         reject_original_data(paths)
@@ -97,11 +97,11 @@ def check_shards(paths: list[Path], now_s: float, write: Write, *, move: bool, a
     if as_json:
         write(json.dumps(report))
     else:
-        _write_report(report, write)
+        _print_check_report(report, write)
     return 1 if report["wrong"] else 0
 
 
-def _check(path: Path, now_s: float) -> FolderCheck:
+def _check_path(path: Path, now_s: float) -> FolderCheck:
     if path.is_dir():
         return check_folder(path, now_s)
     reject_original_data([path, path.with_suffix(".npz")])
@@ -121,7 +121,7 @@ def _verdict_to_dict(verdict: Verdict) -> dict[str, Any]:
     }
 
 
-def _write_report(report: dict[str, Any], write: Write) -> None:
+def _print_check_report(report: dict[str, Any], write: Write) -> None:
     games = 0
     for shard in report["shards"]:
         if shard["fault"] is not None:
@@ -141,7 +141,7 @@ def _write_report(report: dict[str, Any], write: Write) -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class ShownChoice:
+class DecisionDetails:
     """One choice of a game, with the best entries of its policy target."""
 
     choice: int
@@ -163,7 +163,7 @@ def show_shard(path: Path, number: int | None, write: Write, *, as_json: bool) -
         return
     if not 0 <= number < len(shard):
         raise StorageError(f"{path}: no such game; the shard has {len(shard)} games, numbered 0 to {len(shard) - 1}")
-    game, before, choices = _shown_choices(shard, number)
+    game, before, choices = _replay_decisions(shard, number)
     assert game.outcome is not None
     fields = {
         "shard": shard.manifest.stem,
@@ -177,10 +177,10 @@ def show_shard(path: Path, number: int | None, write: Write, *, as_json: bool) -
         "outcome": asdict(game.outcome),
         "hash": f"{game.hash():016x}",
     }
-    write(json.dumps(fields) if as_json else _game_text(fields))
+    write(json.dumps(fields) if as_json else _format_game(fields))
 
 
-def _shown_choices(shard: Shard, number: int) -> tuple[Game, list[str], list[ShownChoice]]:
+def _replay_decisions(shard: Shard, number: int) -> tuple[Game, list[str], list[DecisionDetails]]:
     """The game played to its end, the plies before its first choice, and its choices."""
     samples = shard.samples(number, number + 1)
     sample_at = {int(choice): sample for sample, (_, choice) in enumerate(samples.row_of)}
@@ -204,11 +204,11 @@ def _shown_choices(shard: Shard, number: int) -> tuple[Game, list[str], list[Sho
             best = np.argsort(-policy, kind="stable")[:BEST_SHOWN]
             targets = [(int(ids[i]), round(float(policy[i]), 4)) for i in best]
         names = [name for bit, name in FLAG_NAMES.items() if flags & bit]
-        choices.append(ShownChoice(choice, seat, agent, action, names, targets, game.plies[plies:]))
+        choices.append(DecisionDetails(choice, seat, agent, action, names, targets, game.plies[plies:]))
     return game, before, choices
 
 
-def _game_text(fields: dict[str, Any]) -> str:
+def _format_game(fields: dict[str, Any]) -> str:
     header = f"{fields['config_key']}, game {fields['game']} of {fields['shard']}, id {fields['id']}"
     players = ", ".join(f"agent {i} {name}" for i, name in enumerate(fields["players"], 1))
     lines = [header, players, f"{'':>4} {'; '.join(fields['forced_before'])}".rstrip()]

@@ -12,10 +12,10 @@ from ringrift_core.play.tape import GameReplay
 MATCH_FORMAT = "ringrift.match/1"
 
 
-def show(target: str, svg: str | None) -> str:
+def show_position(target: str, svg: str | None) -> str:
     """The position FILE[:GAME[:PLY]] as text; with `svg`, write a picture there instead ("-": return it)."""
-    path, game_id, ply = split_target(target)
-    game = Game.from_json(find_record(path, game_id), plies=ply)
+    path, game_id, ply = parse_position_target(target)
+    game = Game.from_json(find_game_record(path, game_id), plies=ply)
     if svg is None:
         last = f"last ply: {game.plies[-1]}\n" if game.plies else ""
         status = f"{game.config_key}, turn {game.turn}, ply {len(game.plies)}, {game.phase}\n"
@@ -34,32 +34,32 @@ def show(target: str, svg: str | None) -> str:
     return f"{game.config_key} after ply {len(game.plies)}: {out}"
 
 
-def split_target(target: str) -> tuple[Path, str | None, int | None]:
+def parse_position_target(target: str) -> tuple[Path, str | None, int | None]:
     """Split FILE[:GAME[:PLY]]; a colon in the name of an existing file is part of the name."""
     parts = target.split(":")
     for used in range(len(parts), 0, -1):
         path = Path(":".join(parts[:used]))
         rest = parts[used:]
         if path.is_file() and len(rest) <= 2:
-            ply = _number(rest[1]) if len(rest) > 1 else None
+            ply = _parse_ply_number(rest[1]) if len(rest) > 1 else None
             return path, rest[0] or None if rest else None, ply
     raise StorageError(f"{target}: this file does not exist (use FILE, FILE:GAME or FILE:GAME:PLY)")
 
 
-def _number(text: str) -> int:
+def _parse_ply_number(text: str) -> int:
     if not text.isdecimal():
         raise InvalidArgumentError(f"{text!r} is not a ply number; 0 is the start")
     return int(text)
 
 
-def find_record(path: Path, game_id: str | None) -> GameRecord:
+def find_game_record(path: Path, game_id: str | None) -> GameRecord:
     """The game of a file with this id (in a match: number), or its first; StorageError lists the ids otherwise."""
     ids = []
     for _, record in read_records(path):
         if record.get("form") == MATCH_FORMAT:
-            return match_record(path, game_id or "0")
+            return load_match_game(path, game_id or "0")
         if record.get("form") == GAME_FORMAT:
-            return recorded_game(path)
+            return load_recorded_game(path)
         if game_id is None or str(record.get("id")) == game_id:
             return record
         ids.append(str(record.get("id")))
@@ -69,7 +69,7 @@ def find_record(path: Path, game_id: str | None) -> GameRecord:
     raise StorageError(f"{path} has no game {game_id!r}; it contains {', '.join(ids[:5])}{more}")
 
 
-def recorded_game(path: Path) -> GameRecord:
+def load_recorded_game(path: Path) -> GameRecord:
     """The game of a file with search data; StorageError when it cannot be played."""
     game = read_game(path)
     replay = GameReplay(game.config_key)
@@ -77,7 +77,7 @@ def recorded_game(path: Path) -> GameRecord:
     return replay.game.to_json(path.name.partition(".")[0])
 
 
-def match_record(path: Path, game: str) -> GameRecord:
+def load_match_game(path: Path, game: str) -> GameRecord:
     """Game number `game` of a stored match; StorageError when there is none or it cannot be played."""
     match = read_match(path)
     if not (game.isdecimal() and len(game) < 10) or int(game) >= len(match.games):

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from ringrift_core.commands.play import agent_names
+from ringrift_core.commands.play import parse_agent_names
 from ringrift_core.evaluation.leaderboard import (
     NAME_COLUMNS_MAX,
     leaderboard,
@@ -22,7 +22,7 @@ from ringrift_core.players.roster import Agent, agent_of
 from ringrift_core.registry import ModelRegistry
 
 BASELINES = ("random", "heuristic")
-NEWEST = 3  # nets that play besides the champion
+NEWEST_NETS = 3  # nets that play besides the champion
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,10 +37,10 @@ class TournamentArguments:
     nets: tuple[str, ...] = ()  # files of nets that play too
 
 
-def tournament(arguments: TournamentArguments, out: Path, report: Callable[[str], None]) -> None:
+def run_tournament_command(arguments: TournamentArguments, out: Path, report: Callable[[str], None]) -> None:
     """Play the games that the folder lacks; StorageError or RulesError says what is wrong."""
     key = ConfigKey.parse(arguments.game)
-    names = [*(agent_names(arguments.agents) if arguments.agents else ()), *arguments.nets]
+    names = [*(parse_agent_names(arguments.agents) if arguments.agents else ()), *arguments.nets]
     entrants: dict[str, Agent] = {}
     typed: dict[str, str] = {}
     for name in [*names, *(BASELINES if arguments.baselines else ())]:
@@ -53,14 +53,14 @@ def tournament(arguments: TournamentArguments, out: Path, report: Callable[[str]
                 "only once"
             )
     play_tournament(
-        Tournament(key, _name_distinctly(entrants, typed), arguments.games, arguments.seed),
+        Tournament(key, _disambiguate_names(entrants, typed), arguments.games, arguments.seed),
         out,
         lambda: datetime.now(UTC),
         report,
     )
 
 
-def _name_distinctly(entrants: dict[str, Agent], typed: dict[str, str]) -> list[Agent]:
+def _disambiguate_names(entrants: dict[str, Agent], typed: dict[str, str]) -> list[Agent]:
     """Agents that share a name, as all nets of `ringrift train` do, are named as they were typed; both are by id."""
     counts = Counter(agent.identity.name for agent in entrants.values())
     agents = dict(entrants)
@@ -76,11 +76,11 @@ def newest_nets(models: Path, game: str) -> tuple[str, ...]:
     registry, key = ModelRegistry(models), ConfigKey.parse(game)
     champion = registry.production(key)
     others = [it for it in registry.versions(key) if champion is None or it.sha256 != champion.sha256]
-    chosen = [*([] if champion is None else [champion]), *others[-NEWEST:]]
+    chosen = [*([] if champion is None else [champion]), *others[-NEWEST_NETS:]]
     return tuple(str(registry.files.blob(it.sha256)) for it in chosen)
 
 
-def standings(game: str, out: Path, *, as_json: bool) -> str:
+def format_standings(game: str, out: Path, *, as_json: bool) -> str:
     """The leaderboard of all stored games; StorageError if there are none."""
     board = leaderboard(read_tally([out], ConfigKey.parse(game)))
     return json.dumps(leaderboard_to_json(board)) if as_json else text_table(board)

@@ -11,8 +11,8 @@ from pydantic import ValidationError
 from config.hyperparameters import Hyperparameters
 from config.loading import parse_override
 from ringrift_core.capacity import usable_cores
-from ringrift_core.commands.progress import progress
-from ringrift_core.commands.workers import JOBS, SIGNALLED, Workers
+from ringrift_core.commands.progress import progress_display
+from ringrift_core.commands.workers import JOB_ARGUMENTS, SIGNAL_EXIT_BASE, WorkerProcesses
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.jobs.spec import TrainingSpec, reasons
 from ringrift_core.training.run_folder import RUN, begun_settings
@@ -29,40 +29,42 @@ SPEC_FIELDS = {  # by the name of the setting in the section `training`
 }
 
 
-def train(options: dict[str, Any], *, seed: int | None, processes: int, as_json: bool) -> int:
+def run_train_command(options: dict[str, Any], *, seed: int | None, processes: int, as_json: bool) -> int:
     """Run the command; returns its exit code."""
-    begun = begun_settings(options["out"] / RUN)
+    previous = begun_settings(options["out"] / RUN)
     if seed is None:
-        seed = begun.get("seed", secrets.randbits(SEED_BITS))
+        seed = previous.get("seed", secrets.randbits(SEED_BITS))
     options |= {"data": shard_folders(options["data"], str(options["game"]))}
     options["threads"] = min(processes * options["threads"], THREADS_MAX)  # a spec has those of all processes
     # a run that is continued keeps what the command does not set, even if the defaults have changed
-    inherited = {name: begun[name] for name in ("ema", *Hyperparameters.model_fields) if name in begun.keys() - options}
+    inherited = {
+        name: previous[name] for name in ("ema", *Hyperparameters.model_fields) if name in previous.keys() - options
+    }
     try:
         spec = TrainingSpec(**options, **inherited, seed=seed)
     except ValidationError as error:
         raise InvalidArgumentError(reasons(error)) from None
     if processes > 1 and spec.batch % processes:
         raise InvalidArgumentError(f"a batch of {spec.batch} cannot be divided among {processes} processes")
-    workers = Workers([spec], JOBS if processes == 1 else [*JOBS, f"--processes={processes}"])
+    workers = WorkerProcesses([spec], JOB_ARGUMENTS if processes == 1 else [*JOB_ARGUMENTS, f"--processes={processes}"])
     reports: dict[str, dict[str, Any]] = {}
-    with progress() as line:
+    with progress_display() as line:
 
         def show(_number: int, report: dict[str, Any]) -> None:
             reports[report["event"]] = report
             if report["event"] == "window":
                 for refused in report["refused"]:
                     line.print_warning(f"left out {refused['file']}: {refused['reason']}")
-            line.show(progress_line(spec, reports))
+            line.show(format_progress(spec, reports))
 
         workers.run(show)
     result = {"game": spec.game, "seed": spec.seed, "out": str(spec.out), "window": reports.get("window")}
     result |= reports.get("done") or reports.get("stopped") or {}
-    print(json.dumps(result) if as_json else summary(result))
-    return SIGNALLED + workers.signal if workers.signal else 0
+    print(json.dumps(result) if as_json else format_summary(result))
+    return SIGNAL_EXIT_BASE + workers.signal if workers.signal else 0
 
 
-def parse_settings(assignments: Sequence[str]) -> dict[str, Any]:
+def parse_training_overrides(assignments: Sequence[str]) -> dict[str, Any]:
     """The fields of a spec that `--set` options change; RulesError for settings that do not describe one run."""
     options = {}
     for path, value in map(parse_override, assignments):
@@ -86,7 +88,7 @@ def default_threads(processes: int) -> int:
     return max(1, usable_cores() // (2 * processes))
 
 
-def progress_line(spec: TrainingSpec, reports: dict[str, dict[str, Any]]) -> str:
+def format_progress(spec: TrainingSpec, reports: dict[str, dict[str, Any]]) -> str:
     """Describe the progress of a run in one line."""
     window, progress = reports.get("window"), reports.get("progress")
     if window is None:
@@ -100,7 +102,7 @@ def progress_line(spec: TrainingSpec, reports: dict[str, dict[str, Any]]) -> str
     )
 
 
-def summary(result: dict[str, Any]) -> str:
+def format_summary(result: dict[str, Any]) -> str:
     """Describe the end of a run in a few lines."""
     if "candidate" not in result:
         step = f" at step {result['step']} of {result['steps']}" if "step" in result else ""

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from ringrift_core.commands.paths import files_below
+from ringrift_core.commands.paths import find_input_files
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.record import GameRecord, read_records
@@ -44,7 +44,7 @@ class TraceCounts:
 def verify_traces(paths: list[Path], write: Callable[[str], None]) -> int:
     """Verify all recorded games, one line per file, the first mismatch in full; return the exit code."""
     total = TraceCounts()
-    for path in files_below(paths, (".jsonl", ".jsonl.gz")):
+    for path in find_input_files(paths, (".jsonl", ".jsonl.gz")):
         if RAW in path.name:
             write(
                 f"{path.name}: skipped: it was recorded with the unpatched reference engine, which does not find "
@@ -99,12 +99,12 @@ def _verify_ply(game: Game, ply: object) -> None:
         raise MismatchError(f"not an object: {ply!r}")
     if game.over:
         raise MismatchError("this ply is recorded after the end of the game")
-    _same("player p", ply.get("p"), game.player)
-    _same("phase f", ply.get("f"), PHASE_CODES[PHASE_NAMES.index(game.phase)])
+    _require_equal("player p", ply.get("p"), game.player)
+    _require_equal("phase f", ply.get("f"), PHASE_CODES[PHASE_NAMES.index(game.phase)])
     legal = game.legal()
     listed = ply.get("l")
     if listed != sorted(legal):
-        raise MismatchError(f"legal list: {_list_difference(listed, set(legal))}")
+        raise MismatchError(f"legal list: {_describe_legal_diff(listed, set(legal))}")
     index = ply.get("i")
     if type(index) is not int or not 0 <= index < len(listed):
         raise MismatchError(f"invalid ply index: i is {index!r}, but the list has only {len(listed)} legal plies")
@@ -112,34 +112,34 @@ def _verify_ply(game: Game, ply: object) -> None:
         game.decide_legal(action_id)
     after = game.state()
     if ply.get("a") != after:
-        raise MismatchError(f"state after {listed[index]!r}: {_state_difference(ply.get('a'), after)}")
+        raise MismatchError(f"state after {listed[index]!r}: {_describe_state_diff(ply.get('a'), after)}")
 
 
 def _verify_end(game: Game, end: object) -> None:
     if not isinstance(end, dict):
         raise MismatchError("end: missing")
     outcome = game.outcome
-    _same("end: plies n", end.get("n"), len(game.plies))
-    _same("end: turns tn", end.get("tn"), game.turn)
+    _require_equal("end: plies n", end.get("n"), len(game.plies))
+    _require_equal("end: turns tn", end.get("tn"), game.turn)
     if outcome is None:
-        _same("end: reason r", end.get("r"), "truncated")
-        _same("end: winner w", end.get("w", ""), None)
-        _same("end: ranking values sc", end.get("sc"), _final_values(game))
+        _require_equal("end: reason r", end.get("r"), "truncated")
+        _require_equal("end: winner w", end.get("w", ""), None)
+        _require_equal("end: ranking values sc", end.get("sc"), _final_seat_counts(game))
         return
-    _same("end: reason r", end.get("r"), outcome.reason)
-    _same("end: winner w", end.get("w"), outcome.winner)
-    _same("end: ranking rk", end.get("rk"), outcome.ranks)
-    _same("end: reason string ts", end.get("ts"), TRACE_REASONS[outcome.reason])
-    _same("end: ranking values sc", end.get("sc"), {**_final_values(game), "e": outcome.eliminated})
+    _require_equal("end: reason r", end.get("r"), outcome.reason)
+    _require_equal("end: winner w", end.get("w"), outcome.winner)
+    _require_equal("end: ranking rk", end.get("rk"), outcome.ranks)
+    _require_equal("end: reason string ts", end.get("ts"), TRACE_REASONS[outcome.reason])
+    _require_equal("end: ranking values sc", end.get("sc"), {**_final_seat_counts(game), "e": outcome.eliminated})
     if outcome.reason.startswith("stalemate"):
-        _same(
+        _require_equal(
             "end: stalemate leaders wx (rule R173)",
             end.get("wx"),
-            _leaders(outcome.territory, outcome.eliminated, outcome.markers),
+            _stalemate_leaders(outcome.territory, outcome.eliminated, outcome.markers),
         )
 
 
-def _final_values(game: Game) -> dict[str, list[Any]]:
+def _final_seat_counts(game: Game) -> dict[str, list[Any]]:
     """Territory, eliminated rings, markers and turn of permanent elimination by seat."""
     blocks = {"t": at.TERRITORY, "e": at.ELIMINATED, "m": at.MARKERS, "x": at.OUT_TURN}
     values: dict[str, list[Any]] = {key: list(per_seat(game.row, block)) for key, block in blocks.items()}
@@ -150,18 +150,18 @@ def _final_values(game: Game) -> dict[str, list[Any]]:
     return values
 
 
-def _leaders(*rungs: list[int]) -> list[int]:
+def _stalemate_leaders(*rungs: list[int]) -> list[int]:
     """Seats that lead by the first list of values, ties decided by the next lists."""
     keys = list(zip(*rungs, strict=True))
     return [seat for seat, key in enumerate(keys, 1) if key == max(keys)]
 
 
-def _same(what: str, recorded: object, computed: object) -> None:
+def _require_equal(what: str, recorded: object, computed: object) -> None:
     if type(recorded) is not type(computed) or recorded != computed:
         raise MismatchError(f"{what}: recorded {recorded!r}, computed {computed!r}")
 
 
-def _list_difference(listed: object, legal: set[str]) -> str:
+def _describe_legal_diff(listed: object, legal: set[str]) -> str:
     if not isinstance(listed, list) or not all(isinstance(ply, str) for ply in listed):
         return f"not a list of strings: {listed!r}"
     missing, extra = sorted(legal - set(listed)), sorted(set(listed) - legal)
@@ -170,7 +170,7 @@ def _list_difference(listed: object, legal: set[str]) -> str:
     return "not sorted by code point, or contains duplicates"
 
 
-def _state_difference(recorded: object, computed: dict[str, Any]) -> str:
+def _describe_state_diff(recorded: object, computed: dict[str, Any]) -> str:
     if not isinstance(recorded, dict):
         return f"recorded {recorded!r}"
     parts = []

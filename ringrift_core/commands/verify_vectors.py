@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from config.text_file import decode_text
-from ringrift_core.commands.paths import files_below
+from ringrift_core.commands.paths import find_input_files
 from ringrift_core.commands.verify_traces import TRACE_REASONS, MismatchError
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.actions import ActionKind, GameAction, Special
@@ -37,13 +37,13 @@ from ringrift_core.game.state import (
 
 STATUS_FILE = "ts-status.json"
 SKIPPED_STATUS = ("rejected", "chain-illegal")
-CHECKED = re.compile(
+CHECKED_ASSERTIONS = re.compile(
     r"current(Player|Phase)|gameStatus|(stack|marker|collapsed|extraction)Count|victory(Winner|Reason)|noLineCollapse"
     r"|player[1-4](RingsInHand|EliminatedRings|TerritorySpaces)|totalCapturesInChain|finalStack(Height|Controller)"
     r"|targetStacksRemaining|markersCreated"
 )
 NO_EFFECT = {"choose_territory_option": "disconnectedRegions", "choose_line_option": "formedLines"}
-SIMPLE = {
+PASS_PLIES = {
     "skip_placement": "SP",
     "no_placement_action": "NP",
     "swap_sides": "SW",
@@ -56,7 +56,7 @@ SIMPLE = {
 }
 
 
-class Skip(Exception):  # noqa: N818 - not an error: the vector is left out, the message says why
+class SkipVector(Exception):  # noqa: N818 - not an error: the vector is left out, the message says why
     """The vector cannot be used as a test."""
 
 
@@ -68,7 +68,7 @@ class VectorCounts:
     passed: int = 0
     mismatches: int = 0
     effects: int = 0  # passed, but not legal by the rules page
-    unchecked: Counter[str] = field(default_factory=Counter)  # assertions that CHECKED does not match
+    unchecked: Counter[str] = field(default_factory=Counter)  # assertions that CHECKED_ASSERTIONS does not match
     skips: Counter[str] = field(default_factory=Counter)
 
     def add(self, other: "VectorCounts") -> None:
@@ -84,7 +84,7 @@ class VectorCounts:
 def verify_vectors(paths: list[Path], write: Callable[[str], None]) -> int:
     """Check all vectors, one line per file, the first mismatch in full; return the exit code."""
     total = VectorCounts()
-    for path in files_below(paths, (".vectors.json",)):
+    for path in find_input_files(paths, (".vectors.json",)):
         tally, first = verify_file(path)
         notes = "".join(f"; skipped {count}: {reason}" for reason, count in tally.skips.items())
         if tally.effects:
@@ -101,9 +101,9 @@ def verify_vectors(paths: list[Path], write: Callable[[str], None]) -> int:
 
 def verify_file(path: Path) -> tuple[VectorCounts, str]:
     """The tally of one file and its first mismatch."""
-    statuses = _load(path.parent / STATUS_FILE) if (path.parent / STATUS_FILE).exists() else {}
+    statuses = _load_json(path.parent / STATUS_FILE) if (path.parent / STATUS_FILE).exists() else {}
     tally, first = VectorCounts(), ""
-    document = _load(path)
+    document = _load_json(path)
     if not isinstance(document.get("vectors"), list):
         raise StorageError(f"{path} has no 'vectors' list")
     for vector in document["vectors"]:
@@ -113,9 +113,9 @@ def verify_file(path: Path) -> tuple[VectorCounts, str]:
             tally.effects += not verify_vector(vector, str(statuses.get(name, {}).get("ts", "")))
             tally.passed += 1
             tally.unchecked += Counter(
-                key for key in vector["expectedOutput"]["assertions"] if not CHECKED.fullmatch(key)
+                key for key in vector["expectedOutput"]["assertions"] if not CHECKED_ASSERTIONS.fullmatch(key)
             )
-        except Skip as skip:
+        except SkipVector as skip:
             tally.skips[str(skip)] += 1
         except (MismatchError, RulesError, KeyError, TypeError, AttributeError) as error:
             tally.mismatches += 1
@@ -123,7 +123,7 @@ def verify_file(path: Path) -> tuple[VectorCounts, str]:
     return tally, first
 
 
-def _load(path: Path) -> dict[str, Any]:
+def _load_json(path: Path) -> dict[str, Any]:
     try:
         document = json.loads(decode_text(path.read_bytes(), str(path)))
     except (OSError, json.JSONDecodeError, RecursionError) as error:
@@ -141,16 +141,19 @@ def verify_vector(vector: dict[str, Any], status: str) -> bool:
     True when all its moves are legal, False when only their effect could be checked.
     """
     if status.startswith(SKIPPED_STATUS):
-        raise Skip(status.split(":", maxsplit=1)[0])
+        raise SkipVector(status.split(":", maxsplit=1)[0])
     move = vector["input"].get("move") or vector["input"]["initialMove"]
     try:
         position = read_position(vector["input"]["state"], move)
     except RulesError as error:
         if vector.get("skip"):
-            raise Skip(f"not a position: {error}") from None
+            raise SkipVector(f"not a position: {error}") from None
         raise
     if move["type"] == "process_line" and not move.get("formedLines"):
-        move = {**move, "formedLines": [line_of(position, vector["input"]["state"], move.get("lineIndex", 0))]}
+        move = {
+            **move,
+            "formedLines": [find_line_by_index(position, vector["input"]["state"], move.get("lineIndex", 0))],
+        }
     before = position.state.copy()
     moves = [move] + [
         {**segment, "type": "continue_capture_segment", "to": segment["landing"]}
@@ -160,16 +163,16 @@ def verify_vector(vector: dict[str, Any], status: str) -> bool:
     legal = [play_move(position, segment) for segment in moves]
     if status == "after-bookkeeping":
         finish_turn(position)
-    wrong = differences(position, before, vector, moves)
+    wrong = failed_assertions(position, before, vector, moves)
     if wrong and not status and vector["expectedOutput"].get("status") == "complete":
         finish_turn(position)  # the vector does not say when the assertions hold: the end of the turn also counts
-        wrong = differences(position, before, vector, moves)
+        wrong = failed_assertions(position, before, vector, moves)
     if wrong:
         raise MismatchError("; ".join(wrong))
     return all(legal)
 
 
-def cell_of(board: Board, value: Any) -> int:  # noqa: ANN401 - a cell as the vectors write it, checked here
+def parse_vector_cell(board: Board, value: Any) -> int:  # noqa: ANN401 - a cell as the vectors write it, checked here
     """Cell of {"x", "y"[, "z"]} or of a key "x,y[,z]"."""
     if isinstance(value, str):
         return board.parse_cell(",".join(value.split(",")[:2]))
@@ -188,7 +191,7 @@ def read_position(state: dict[str, Any], move: dict[str, Any]) -> Position:
     }
 
     def text(key: str) -> str:
-        return board.cell_text[cell_of(board, key)]
+        return board.cell_text[parse_vector_cell(board, key)]
 
     array = initial_state(board, Variant(players, board.line_length(players), swap=False))
     phase = PHASE_CODES[PHASE_NAMES.index(state["currentPhase"])]
@@ -202,22 +205,22 @@ def read_position(state: dict[str, Any], move: dict[str, Any]) -> Position:
     }
     write_state(board, array, document, complete=False)
     if phase in {"cp", "cc"}:
-        array[at.ACTIVE] = cell_of(board, move["from"])
+        array[at.ACTIVE] = parse_vector_cell(board, move["from"])
     if move["type"] == "eliminate_rings_from_stack":  # the state lacks what is due; the move implies it
         array[at.LINE_DUE] = phase == "lp"
         array[at.REGION_DUE] = phase == "tp"
         array[at.RECOVERY_TURN] = move.get("eliminationContext") == "recovery"
-    shift_thresholds(board, array, state)
+    shift_victory_counters(board, array, state)
     return Position(board, array)
 
 
-def line_of(position: Position, state: dict[str, Any], index: int) -> dict[str, Any]:
+def find_line_by_index(position: Position, state: dict[str, Any], index: int) -> dict[str, Any]:
     """The mover's line with this index, in the form of an entry of `formedLines`.
 
     The reference numbers lines by the first of their markers in the state, those of one marker by their axes.
     """
     board = position.board
-    order = [cell_of(board, key) for key in state["board"]["markers"]]
+    order = [parse_vector_cell(board, key) for key in state["board"]["markers"]]
     found = []
     for action in map(board.decode, position.legal()):
         if action.kind is ActionKind.LINE_ALL:
@@ -228,7 +231,7 @@ def line_of(position: Position, state: dict[str, Any], index: int) -> dict[str, 
     return {"positions": [board.cell_text[cell] for cell in sorted(found)[index][-1]]}
 
 
-def shift_thresholds(board: Board, array: StateVector, state: dict[str, Any], sign: int = 1) -> None:
+def shift_victory_counters(board: Board, array: StateVector, state: dict[str, Any], sign: int = 1) -> None:
     """Shift the counters that decide victory, so that a threshold given in the state replaces the normal one.
 
     Territory is compared between seats as well, where an equal shift cancels out with two seats only.
@@ -260,23 +263,23 @@ def play_move(position: Position, move: dict[str, Any]) -> bool:
     return False
 
 
-def _claim(position: Position, move: dict[str, Any]) -> None:
-    cells = [cell_of(position.board, cell) for cell in move["disconnectedRegions"][0]["spaces"]]
+def _force_region_claim(position: Position, move: dict[str, Any]) -> None:
+    cells = [parse_vector_cell(position.board, cell) for cell in move["disconnectedRegions"][0]["spaces"]]
     for i, cell in enumerate(cells):
         position.w[i] = cell
     entries.claim_cells(position.g, position.s, position.w, len(cells))
 
 
-def _pay(position: Position, move: dict[str, Any]) -> None:
-    cell = cell_of(position.board, move["to"])
+def _force_elimination(position: Position, move: dict[str, Any]) -> None:
+    cell = parse_vector_cell(position.board, move["to"])
     if position.read[at.CODE + cell] != at.STACK + position.read[at.PLAYER]:
         raise MismatchError(f"the player to move does not control a stack on {position.board.cell_text[cell]}")
     position.apply(position.board.encode(GameAction(ActionKind.ELIM, cell, 0)))
 
 
-def _capture(position: Position, move: dict[str, Any]) -> None:
+def _force_capture(position: Position, move: dict[str, Any]) -> None:
     board = position.board
-    source, target, landing = (cell_of(board, move[key]) for key in ("from", "captureTarget", "to"))
+    source, target, landing = (parse_vector_cell(board, move[key]) for key in ("from", "captureTarget", "to"))
     ray = board.actions.ray_number(source, landing)
     controlled = position.read[at.CODE + source] == at.STACK + position.read[at.PLAYER]
     if ray is None or not controlled or position.target(ray) != target:
@@ -287,24 +290,24 @@ def _capture(position: Position, move: dict[str, Any]) -> None:
 
 
 _EFFECTS: dict[str, Callable[[Position, dict[str, Any]], None]] = {
-    "choose_territory_option": _claim,
-    "eliminate_rings_from_stack": _pay,
-    "overtaking_capture": _capture,
-    "continue_capture_segment": _capture,
+    "choose_territory_option": _force_region_claim,
+    "eliminate_rings_from_stack": _force_elimination,
+    "overtaking_capture": _force_capture,
+    "continue_capture_segment": _force_capture,
 }
 
 
 def _ply_prefixes(position: Position, move: dict[str, Any]) -> tuple[str, ...]:
     """The texts with which the ply of a move may begin."""
     board, kind = position.board, move["type"]
-    if kind in SIMPLE:
-        return (SIMPLE[kind],)
+    if kind in PASS_PLIES:
+        return (PASS_PLIES[kind],)
 
     def text(key: str) -> str:
-        return board.cell_text[cell_of(board, move[key])]
+        return board.cell_text[parse_vector_cell(board, move[key])]
 
     def texts(cells: list[Any]) -> str:
-        return " ".join(board.cell_text[cell] for cell in sorted(cell_of(board, cell) for cell in cells))
+        return " ".join(board.cell_text[cell] for cell in sorted(parse_vector_cell(board, cell) for cell in cells))
 
     if kind == "place_ring":
         return (f"P {text('to')} {move.get('placementCount', 1)}",)
@@ -341,16 +344,16 @@ def finish_turn(position: Position) -> None:
         position.apply(position.legal()[0])
 
 
-def differences(
+def failed_assertions(
     position: Position, before: StateVector, vector: dict[str, Any], moves: list[dict[str, Any]]
 ) -> list[str]:
     """Describe the assertions that do not hold."""
     before, after = before.copy(), Position(position.board, position.state.copy())
     for array in (before, after.state):
-        shift_thresholds(position.board, array, vector["input"]["state"], sign=-1)
-    values = _values(after, before)
+        shift_victory_counters(position.board, array, vector["input"]["state"], sign=-1)
+    values = _assertion_values(after, before)
     if "captureTarget" in moves[0]:
-        values |= _chain_values(position, moves)
+        values |= _capture_chain_values(position, moves)
     return [
         f"{key}: expected {want!r}, computed {values[key]!r}"
         for key, want in vector["expectedOutput"]["assertions"].items()
@@ -358,11 +361,11 @@ def differences(
     ]
 
 
-def _values(position: Position, before: StateVector) -> dict[str, Any]:
+def _assertion_values(position: Position, before: StateVector) -> dict[str, Any]:
     array, board = position.state, position.board
     over = bool(array[at.REASON])
-    stacks, markers, collapsed = _counts(board, array)
-    _, markers_before, collapsed_before = _counts(board, before)
+    stacks, markers, collapsed = _count_cell_kinds(board, array)
+    _, markers_before, collapsed_before = _count_cell_kinds(board, before)
     values: dict[str, Any] = {
         "currentPlayer": int(array[at.PLAYER]),
         "currentPhase": "game_over" if over else PHASE_NAMES[array[at.PHASE]],
@@ -386,7 +389,7 @@ def _values(position: Position, before: StateVector) -> dict[str, Any]:
     return values
 
 
-def _counts(board: Board, array: StateVector) -> tuple[int, int, int]:
+def _count_cell_kinds(board: Board, array: StateVector) -> tuple[int, int, int]:
     """Stacks, markers and collapsed cells."""
     kinds = codes(board, array)
     return (
@@ -396,11 +399,11 @@ def _counts(board: Board, array: StateVector) -> tuple[int, int, int]:
     )
 
 
-def _chain_values(position: Position, moves: list[dict[str, Any]]) -> dict[str, Any]:
+def _capture_chain_values(position: Position, moves: list[dict[str, Any]]) -> dict[str, Any]:
     """Computed values for the assertions about a capture chain."""
     board, array = position.board, position.state
-    rings = rings_at(board, array, cell_of(board, moves[-1]["to"]))
-    targets = {cell_of(board, move["captureTarget"]) for move in moves}
+    rings = rings_at(board, array, parse_vector_cell(board, moves[-1]["to"]))
+    targets = {parse_vector_cell(board, move["captureTarget"]) for move in moves}
     return {
         "totalCapturesInChain": len(moves),
         "finalStackHeight": len(rings),

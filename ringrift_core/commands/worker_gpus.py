@@ -4,7 +4,7 @@ import re
 
 from config.environment import visible_gpus
 
-NUMBERED = re.compile(r"cuda:[0-9]+")  # one device, as PyTorch names it
+CUDA_DEVICE = re.compile(r"cuda:[0-9]+")  # one device, as PyTorch names it
 
 
 def worker_gpus(device: str) -> tuple[str, ...]:
@@ -16,11 +16,11 @@ def worker_gpus(device: str) -> tuple[str, ...]:
         return ()
     from ringrift_core.nn import cards  # noqa: PLC0415 - torch takes seconds to import
 
-    names = gpu_names(visible_gpus(), cards.count())
-    return (names[int(device.partition(":")[2])],) if NUMBERED.fullmatch(device) else names
+    names = visible_gpu_names(visible_gpus(), cards.count())
+    return (names[int(device.partition(":")[2])],) if CUDA_DEVICE.fullmatch(device) else names
 
 
-def gpu_names(visible: str | None, count: int) -> tuple[str, ...]:
+def visible_gpu_names(visible: str | None, count: int) -> tuple[str, ...]:
     """The names for a child process of the `count` GPUs that this process sees; `visible` is its CUDA_VISIBLE_DEVICES.
 
     Without that variable the numbers of this process hold in the child too, since both count in the same order.

@@ -17,9 +17,9 @@ from pydantic import BaseModel
 from config.environment import process_environment
 from ringrift_core.errors import RingriftError
 
-SIGNALLED = 128  # plus the number of the signal: the usual exit code of a command that a signal ended
-STOP_S = 60.0  # how long a worker may take to write what it has finished
-JOBS = ["-m", "ringrift_core.jobs"]
+SIGNAL_EXIT_BASE = 128  # plus the number of the signal: the usual exit code of a command that a signal ended
+STOP_TIMEOUT_S = 60.0  # how long a worker may take to write what it has finished
+JOB_ARGUMENTS = ["-m", "ringrift_core.jobs"]
 OnReport = Callable[[int, dict[str, Any]], None]
 
 
@@ -35,7 +35,7 @@ class SignalReceived(BaseException):
         self.number = number
 
 
-def end(number: int, _frame: FrameType | None) -> NoReturn:
+def raise_on_signal(number: int, _frame: FrameType | None) -> NoReturn:
     """Handle a signal by raising `SignalReceived`."""
     raise SignalReceived(number)
 
@@ -45,10 +45,12 @@ def worker_environment(gpu: str | None) -> dict[str, str]:
     return process_environment() | ({} if gpu is None else {"CUDA_VISIBLE_DEVICES": gpu})
 
 
-class Workers:
+class WorkerProcesses:
     """The processes of one run, one per spec."""
 
-    def __init__(self, specs: Sequence[BaseModel], arguments: Sequence[str] = JOBS, gpus: Sequence[str] = ()) -> None:
+    def __init__(
+        self, specs: Sequence[BaseModel], arguments: Sequence[str] = JOB_ARGUMENTS, gpus: Sequence[str] = ()
+    ) -> None:
         """`arguments` are passed to Python before the path of the spec; the workers take one of `gpus` each, in turn.
 
         Without `gpus` every worker sees the same devices as this process.
@@ -68,23 +70,23 @@ class Workers:
         SIGINT and SIGTERM end the run early: the workers write what they have finished.
         """
         for signal_number in (signal.SIGINT, signal.SIGTERM):
-            signal.signal(signal_number, end)
+            signal.signal(signal_number, raise_on_signal)
         reports: Queue[tuple[int, str | None]] = Queue()
         with tempfile.TemporaryDirectory(prefix="ringrift-") as folder:
             for number, spec in enumerate(self._specs):
                 path = Path(folder) / f"job-{number}.json"
                 path.write_text(spec.model_dump_json(), encoding="utf-8")
-                self._start(number, path, reports)
+                self._start_worker(number, path, reports)
             try:
-                self._listen(reports, on_report)
+                self._forward_reports(reports, on_report)
             except SignalReceived as ended:
                 self.signal = ended.number
                 for again in (signal.SIGINT, signal.SIGTERM):
                     signal.signal(again, signal.SIG_DFL)  # a second signal ends this process at once
-                self._terminate()
-                self._listen(reports, on_report)
+                self._terminate_all()
+                self._forward_reports(reports, on_report)
             finally:
-                self._stop()
+                self._stop_and_join()
         failed = [number for number, process in enumerate(self._processes) if process.returncode != 0]
         stopped = {it for it in failed if ended_by_signal(self._processes[it].returncode, self._errors.get(it, ""))}
         if self.signal:
@@ -94,7 +96,7 @@ class Workers:
             who = f"worker {cause}: " if len(self._processes) > 1 else ""
             raise WorkerError(f"{who}{failure_reason(self._errors.get(cause, ''), self._processes[cause].returncode)}")
 
-    def _start(self, number: int, spec: Path, reports: "Queue[tuple[int, str | None]]") -> None:
+    def _start_worker(self, number: int, spec: Path, reports: "Queue[tuple[int, str | None]]") -> None:
         process = subprocess.Popen(  # noqa: S603 - our own module
             [sys.executable, "-P", *self._arguments, str(spec)],
             stdout=subprocess.PIPE,
@@ -119,32 +121,32 @@ class Workers:
             self._readers.append(Thread(target=target, args=(pipe,), daemon=True))
             self._readers[-1].start()
 
-    def _listen(self, reports: "Queue[tuple[int, str | None]]", on_report: OnReport) -> None:
+    def _forward_reports(self, reports: "Queue[tuple[int, str | None]]", on_report: OnReport) -> None:
         """Pass on reports until every worker has closed its pipe; if one fails, stop the others."""
         while self._closed < len(self._processes):
             number, line = reports.get()
             if line is None:
                 self._closed += 1
-                if self._processes[number].wait(timeout=STOP_S) != 0:
-                    self._terminate()
+                if self._processes[number].wait(timeout=STOP_TIMEOUT_S) != 0:
+                    self._terminate_all()
             elif line.startswith("{"):  # libraries of a rank print too
                 on_report(number, json.loads(line))
 
-    def _terminate(self) -> None:
+    def _terminate_all(self) -> None:
         for process in self._processes:
             if process.poll() is None:
                 process.terminate()
 
-    def _stop(self) -> None:
-        self._terminate()
+    def _stop_and_join(self) -> None:
+        self._terminate_all()
         for process in self._processes:
             try:
-                process.wait(timeout=STOP_S)
+                process.wait(timeout=STOP_TIMEOUT_S)
             except subprocess.TimeoutExpired:
                 process.kill()
                 process.wait()
         for reader in self._readers:
-            reader.join(STOP_S)
+            reader.join(STOP_TIMEOUT_S)
 
 
 def ended_by_signal(code: int, errors: str) -> bool:

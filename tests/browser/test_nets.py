@@ -13,7 +13,7 @@ from p2p.cli.main import app
 from p2p.cli.node import app as node_app
 from p2p.client.nets import NetClient
 from p2p.client.node_http import NodeHttp
-from ringrift_core.commands.net import new_net
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.errors import RingriftError
 from ringrift_core.registry.model_files import SIZE_MAX, digest_of
 from tests.browser.test_dashboard import STRANGER, browse, go
@@ -47,7 +47,7 @@ def cluster(tmp_path_factory):
 def uploaded(cluster):
     """A net of several chunks that only the leader has."""
     path = cluster.folder / "candidate.pth"
-    new_net(path, GAME, "small", 1, None)
+    create_net_file(path, GAME, "small", 1, None)
     assert path.stat().st_size > CHUNK_BYTES_MAX
     net = json.loads(run(node_app, "models", "upload", path, "--data-dir", cluster.folder / "a", "--json").stdout)
     assert (net["sha256"], net["name"], net["role"]) == (digest_of(path), "candidate", None)
@@ -101,7 +101,7 @@ def test_names_and_notes_are_text_and_can_be_removed(cluster, uploaded):
 
 
 def test_promote_uploads_a_local_file_for_a_dry_run_and_for_a_promotion(cluster, tmp_path):
-    new_net(path := tmp_path / "mine.pth", GAME, "nano", 2, None)
+    create_net_file(path := tmp_path / "mine.pth", GAME, "nano", 2, None)
     with proxy("nginx", cluster, tmp_path, "client_max_body_size 100k;") as url:
         command = ("promote", "--model", path, "--url", url, "--json")
         dry_run = run(app, *command, "--dry-run", "--games", 2)
@@ -182,7 +182,7 @@ async def check_rights(page, url, sha256):
 
 @pytest.mark.usefixtures("uploaded")
 def test_an_admin_uploads_names_and_downloads_a_net_and_others_change_nothing(cluster, tmp_path):
-    new_net(path := tmp_path / "my net.pth", GAME, "small", 3, None)
+    create_net_file(path := tmp_path / "my net.pth", GAME, "small", 3, None)
 
     async def use(page, _prepared):
         await sign_in(page, url, ADMIN_TOKEN, "models")

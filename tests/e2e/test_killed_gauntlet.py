@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from ringrift_core.commands.net import new_net
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.evaluation.check import check_gauntlet
 from ringrift_core.evaluation.gauntlet_result import read_gauntlet
 from ringrift_core.evaluation.stored_match import matches_in
@@ -23,7 +23,7 @@ from ringrift_core.jobs.spec import GauntletSpec
 def spec(tmp_path: Path) -> dict[str, Any]:
     """Two nets with random weights: a first look, then up to 8 games against random and 8 against the heuristic."""
     for seed in (1, 2):
-        new_net(tmp_path / f"{seed}.pth", "hex8_2p", "nano", seed)
+        create_net_file(tmp_path / f"{seed}.pth", "hex8_2p", "nano", seed)
     return {
         "kind": "gauntlet", "game": "hex8_2p", "candidate": str(tmp_path / "1.pth"),
         "champion": str(tmp_path / "2.pth"),

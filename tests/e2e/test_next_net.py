@@ -18,7 +18,7 @@ import pytest
 
 from managers.jobs.local_launcher import JOB_COMMAND, SLURM_COMMAND
 from managers.jobs.next_nets import repoint_symlink
-from ringrift_core.commands.net import new_net
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.selfplay.check import check_folder
@@ -38,7 +38,7 @@ def net(folder: Path, number: int) -> Path:
     """The file of a net, made when it is first asked for."""
     path = folder / f"{number}.pth"
     if not path.exists():
-        new_net(path, GAME, "nano", number)
+        create_net_file(path, GAME, "nano", number)
     return path
 
 

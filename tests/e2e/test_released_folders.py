@@ -135,7 +135,7 @@ def test_a_stopped_training_run_goes_on_from_its_step(folders: Path, monkeypatch
     run, games = folders / "run", [folders / "cluster" / node / "data" / "shards" / GAME for node in NODES[:2]]
     journal = (run / "train.jsonl").read_text()
     assert read_state(run / "state.pt").trainer["step"] == STOPPED_AT
-    monkeypatch.setattr("ringrift_core.commands.train.Workers", ThisProcess)
+    monkeypatch.setattr("ringrift_core.commands.train.WorkerProcesses", ThisProcess)
     words = ("--steps", STEPS, "--batch", 16, "--size", "nano", "--precision", "fp32", "--max-age-hours", 0)
     assert typed("train", *games, "--game", GAME, "--out", run, "--threads", 1, *words).returncode == 0
     assert (run / "candidate.pth").exists()

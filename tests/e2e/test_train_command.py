@@ -14,7 +14,7 @@ import psutil
 import pytest
 import torch
 
-from ringrift_core.commands.net import new_net
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.checkpoint import load_checkpoint
@@ -174,7 +174,7 @@ def test_two_ranks_make_the_net_of_one_process_and_ctrl_c_stops_both(tmp_path: P
 
 def test_two_ranks_enlarge_a_parent_as_one_process_does(tmp_path: Path, data: Path):
     parent = tmp_path / "parent.pth"
-    new_net(parent, KEY, "nano", 1)
+    create_net_file(parent, KEY, "nano", 1)
     straight = spec(data, tmp_path / "straight", parent=parent, size="micro", steps=2, learning_rate=1e-5)
     train(straight)
     options = ("--parent", str(parent), "--size", "micro", "--steps", "2", "--learning-rate", "1e-5")

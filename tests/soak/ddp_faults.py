@@ -16,7 +16,7 @@ from time import monotonic
 
 import psutil
 
-from ringrift_core.commands.net import new_net
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.jobs.ddp.protocol import ENDPOINT
 from ringrift_core.training.run_folder import WINDOW
 from tests import ddp_runs
@@ -131,7 +131,7 @@ def slow(folder):
 
 
 def contest(folder):
-    new_net(folder / "parent.pth", KEY, "nano", 1)
+    create_net_file(folder / "parent.pth", KEY, "nano", 1)
     with running_group(folder, "ab") as group:
         group.start("a", steps=1000, parent=folder / "parent.pth", rival={"size": "micro", "kept": folder / "kept.pth"})
         group.join(b=1)

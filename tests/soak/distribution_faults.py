@@ -17,7 +17,7 @@ from time import monotonic, sleep
 
 from benchmarks.many_shards import ShardMaker
 from managers.runtime.node_folder import NodeFolder
-from ringrift_core.commands.net import new_net
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.registry.model_files import digest_of
 from ringrift_core.selfplay.fault import ShardError
 from ringrift_core.selfplay.shard import read_shard
@@ -95,7 +95,7 @@ def run(cluster: Servers) -> list[str]:
     said(f"five nodes agree; {MAKER} has {SHARDS} shards, of which the others may keep a part", began)
     filler = fill(cluster.folder / FULL)
     net = cluster.folder / "big.pth"
-    new_net(net, GAME, "base", 1)
+    create_net_file(net, GAME, "base", 1)
     champion = digest_of(net)
     leader = str(cluster.until(agreed)[0]["leader_id"])
     source, *others = [name for name in NAMES if name not in {leader, FULL}]  # `source` has trained it

@@ -26,7 +26,7 @@ from time import monotonic, sleep, time
 from managers.runtime.node_folder import NodeFolder
 from p2p.exchange.byte_planes import encode_frame
 from p2p.exchange.refs import NET_CHUNK_BYTES
-from ringrift_core.commands.net import new_net
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.registry.model_files import digest_of
 from tests.soak.servers import GAME, Servers, agreed, hindered, hosts, servers
 
@@ -126,7 +126,7 @@ def deliver(cluster: Servers, label: str, *, restart: bool = False, **fields: st
     """Make a new net the champion, and wait until every node has installed it."""
     leader, seed = str(cluster.until(agreed)[0]["leader_id"]), next(SEEDS)
     net, models = cluster.folder / f"net-{seed}.pth", NodeFolder(cluster.folder / leader).models
-    new_net(net, GAME, SIZE, seed)
+    create_net_file(net, GAME, SIZE, seed)
     models.mkdir(exist_ok=True)
     shutil.copy(net, models)
     content, sha256 = net.read_bytes(), digest_of(net)

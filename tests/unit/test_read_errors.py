@@ -19,7 +19,7 @@ from p2p.exchange.withdrawn_guests import WithdrawnGuests
 from p2p.net.node_client import NodeNotRunningError, fetch_blocking
 from p2p.net.node_socket import RECORD, socket_file_name, write_socket_record
 from p2p.node.data_folder import has_raft_log, has_single_node_log
-from ringrift_core.commands.paths import files_below
+from ringrift_core.commands.paths import find_input_files
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.unrated import read_unrated
 from ringrift_core.game.config_key import ConfigKey
@@ -157,7 +157,7 @@ def test_a_contest_does_not_start_over_when_its_net_is_unreadable(tmp_path):
 def test_a_check_does_not_pass_by_skipping_an_unreadable_folder(tmp_path):
     write(tmp_path / "a.json")
     with unreadable(write(tmp_path / "more" / "b.json").parent), pytest.raises(UnreadableError):
-        files_below([tmp_path], (".json",))
+        find_input_files([tmp_path], (".json",))
 
 
 def test_the_node_of_another_user_is_not_said_to_be_stopped(tmp_path):

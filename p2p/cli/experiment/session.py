@@ -25,7 +25,7 @@ from p2p.cli.table import TerminalTable
 from p2p.client.experiments import ExperimentClient
 from p2p.client.nets import NetClient
 from p2p.net.node_client import NodeNotRunningError, fetch_blocking
-from ringrift_core.commands.progress import progress
+from ringrift_core.commands.progress import progress_display
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.players.names import existing_net, parse_player
 
@@ -91,7 +91,7 @@ class ExperimentSession:
 
     def _wait_for_verdict(self, number: int) -> ExperimentReport:
         try:
-            with progress() as line:
+            with progress_display() as line:
                 return self.client.wait(number, lambda report: line.show(report.summary))
         except KeyboardInterrupt:
             state = "is paused; resume" if self._is_temporary else "continues; follow"

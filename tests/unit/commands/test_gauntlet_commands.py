@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from ringrift_core.commands.gauntlet import GauntletArguments, gauntlet, settings_of
+from ringrift_core.commands.gauntlet import GauntletArguments, build_settings, run_gauntlet_command
 from ringrift_core.commands.results import check_results
-from ringrift_core.commands.show import show
+from ringrift_core.commands.show import show_position
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletSettings
 from ringrift_core.evaluation.gauntlet_result import read_gauntlet
@@ -43,28 +43,28 @@ def wish(out: Path) -> GauntletArguments:
 
 def test_the_exit_code_is_the_verdict(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys):
     asked = replace(wish(tmp_path), games_max=120)
-    assert gauntlet(asked, as_json=False) == 1
+    assert run_gauntlet_command(asked, as_json=False) == 1
     said = capsys.readouterr().out.splitlines()
     assert said[0] == "heuristic-v1 on hex8_2p, seed 1, hex8_2p v1"
     assert [line.split()[0] for line in said[2:4]] == ["random", "heuristic"]
     kept = read_gauntlet(Path(said[-1]))
     assert said[-2] == f"{kept.verdict}: {kept.reason}"
     monkeypatch.setenv("RINGRIFT_PROMOTION_HEURISTIC_WIN_RATE", "0.05")
-    assert gauntlet(replace(asked, anchors=("random",)), as_json=True) == 0
+    assert run_gauntlet_command(replace(asked, anchors=("random",)), as_json=True) == 0
     result = json.loads(capsys.readouterr().out)
     assert (result["verdict"], [row["h0"] for row in result["rows"]]) == ("passed", [0.85, 0.05])
 
 
 def test_options_go_before_variables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     asked = replace(wish(tmp_path), games=None, games_max=None)
-    assert settings_of(asked) == GauntletSettings()
+    assert build_settings(asked) == GauntletSettings()
     monkeypatch.setenv("RINGRIFT_GAUNTLET_GAMES", "30")
     monkeypatch.setenv("RINGRIFT_PROMOTION_VS_PREVIOUS_WIN_RATE", "0.6")
-    assert settings_of(asked) == GauntletSettings(games=30, thresholds=Thresholds(champion=0.6))
-    assert settings_of(replace(asked, games=7)).games == 7
-    assert settings_of(replace(asked, games_max=20)).games_min == 20
+    assert build_settings(asked) == GauntletSettings(games=30, thresholds=Thresholds(champion=0.6))
+    assert build_settings(replace(asked, games=7)).games == 7
+    assert build_settings(replace(asked, games_max=20)).games_min == 20
     with pytest.raises(RulesError, match="is below the minimum"):
-        settings_of(replace(asked, games=30, games_max=20))
+        build_settings(replace(asked, games=30, games_max=20))
 
 
 def test_ctrl_c_gives_no_verdict(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys):
@@ -72,14 +72,14 @@ def test_ctrl_c_gives_no_verdict(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
         raise KeyboardInterrupt
 
     monkeypatch.setattr(GameGauntlet, "run", interrupted)
-    assert gauntlet(wish(tmp_path), as_json=True) == 130
+    assert run_gauntlet_command(wish(tmp_path), as_json=True) == 130
     captured = capsys.readouterr()
     assert captured.out == ""
     assert "stopped without a result" in captured.err
 
 
 def test_results_are_checked_with_the_matches_they_name(tmp_path: Path, capsys):
-    gauntlet(wish(tmp_path), as_json=False)
+    run_gauntlet_command(wish(tmp_path), as_json=False)
     (tmp_path / "gate.json").write_text("{}")
     said: list[str] = []
     assert check_results([tmp_path], said.append, as_json=False) == 0
@@ -103,7 +103,7 @@ def test_results_are_checked_with_the_matches_they_name(tmp_path: Path, capsys):
 
 def test_a_node_may_hold_a_gauntlet_without_its_matches_but_not_with_damaged_ones(tmp_path: Path, capsys):
     results, lines = tmp_path / "data" / "results" / "hex8_2p", []
-    gauntlet(wish(results), as_json=False)
+    run_gauntlet_command(wish(results), as_json=False)
     (tmp_path / "data" / "node.sqlite").touch()
     match = next(results.glob("*.json"))
     match.write_text("{}")
@@ -126,16 +126,16 @@ def test_a_game_of_a_match_is_shown_at_any_ply(tmp_path: Path):
     replayed = Game.start("hex8_2p")
     for decision in game.decisions:
         replayed.decide(decision)
-    text = show(f"{path}:3", None)
+    text = show_position(f"{path}:3", None)
     assert f"won by {game.reason}" in text
     assert replayed.text() in text
-    assert "ply 6, " in show(f"{path}:3:6", None)
-    assert show(str(path), None) == show(f"{path}:0", None)
+    assert "ply 6, " in show_position(f"{path}:3:6", None)
+    assert show_position(str(path), None) == show_position(f"{path}:0", None)
     for suffix in ("6", "x", "-1", "9" * 100):
         with pytest.raises(StorageError, match="its 6 games are numbered from 0"):
-            show(f"{path}:{suffix}", None)
+            show_position(f"{path}:{suffix}", None)
     with pytest.raises(RulesError, match="plies, not 9999"):
-        show(f"{path}:3:9999", None)
+        show_position(f"{path}:3:9999", None)
 
 
 def test_a_match_with_an_illegal_decision_is_not_shown(tmp_path: Path):
@@ -143,7 +143,7 @@ def test_a_match_with_an_illegal_decision_is_not_shown(tmp_path: Path):
     broken = match.games[0].model_copy(update={"decisions": (65_535,)})
     path = write_match(tmp_path, match.model_copy(update={"games": (broken, *match.games[1:])}))
     with pytest.raises(StorageError, match="cannot replay game 0"):
-        show(str(path), None)
+        show_position(str(path), None)
     path = path.rename(path.with_name("0123456789abcdef.json"))
     with pytest.raises(StorageError, match="damaged or renamed"):
-        show(str(path), None)
+        show_position(str(path), None)

@@ -4,7 +4,7 @@ import io
 
 from rich.console import Console
 
-from ringrift_core.commands.learn import learn
+from ringrift_core.commands.learn import run_tutorial
 from ringrift_core.play.lessons import LESSONS, lesson_named
 
 SOLUTIONS = (
@@ -15,7 +15,7 @@ SOLUTIONS = (
 
 def session(first: str, lines: list[str]) -> str:
     out, typed = io.StringIO(), iter([*lines, "quit"])
-    learn(lesson_named(first), Console(file=out, width=1000, color_system=None), lambda _: next(typed))
+    run_tutorial(lesson_named(first), Console(file=out, width=1000, color_system=None), lambda _: next(typed))
     return out.getvalue()
 
 

@@ -14,7 +14,7 @@ import torch
 from config.environment import ConfigError
 from config.loading import load_settings
 from ringrift_core.commands.shards import check_shards
-from ringrift_core.commands.show import show
+from ringrift_core.commands.show import show_position
 from ringrift_core.database import connect
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
@@ -61,7 +61,7 @@ def check_and_quarantine(path: Path) -> None:
     check_shards([path], 0, print, move=True, as_json=False)
 
 
-@pytest.mark.parametrize("read", [lambda path: show(str(path), None), load_checkpoint, check_and_quarantine])
+@pytest.mark.parametrize("read", [lambda path: show_position(str(path), None), load_checkpoint, check_and_quarantine])
 def test_each_reader_names_each_kind_and_changes_nothing(folder, read):
     before = snapshot(folder)
     for name, kind in KINDS.items():
@@ -73,7 +73,7 @@ def test_each_reader_names_each_kind_and_changes_nothing(folder, read):
 def test_games_are_recognized_in_any_layout(tmp_path):
     (tmp_path / "games.json").write_text(json.dumps([GAME], indent=1), "utf-16")
     with pytest.raises(StorageError, match="original AI service"):
-        show(str(tmp_path / "games.json"), None)
+        show_position(str(tmp_path / "games.json"), None)
 
 
 def test_training_and_the_registry_name_the_format(folder):

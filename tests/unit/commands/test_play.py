@@ -10,7 +10,7 @@ from rich.console import Console
 
 from ringrift_core.commands import play as play_command
 from ringrift_core.commands.human import show_board
-from ringrift_core.commands.play import TerminalTable, make_agents
+from ringrift_core.commands.play import TerminalGame, make_agents
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
@@ -32,7 +32,7 @@ def session(game: Game, names: list[str], lines: list[str]) -> str:
         console.print(line)
         return line
 
-    TerminalTable(game, make_agents(names, game.config_key, 1, console, read), console).run()
+    TerminalGame(game, make_agents(names, game.config_key, 1, console, read), console).run()
     return out.getvalue()
 
 
@@ -84,7 +84,7 @@ def test_plies_and_commands_may_be_typed_in_other_ways():
 def test_a_file_of_plies_in_another_encoding_is_refused_with_the_cause(monkeypatch):
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO("P 0,0 1\n".encode("utf-16")), encoding="utf-8"))
     with pytest.raises(StorageError, match="not UTF-8; save the ply file as UTF-8"):
-        play_command.play(Game.start("hex8_2p"), ["human"], 1, None, Console(file=io.StringIO()))
+        play_command.play_in_terminal(Game.start("hex8_2p"), ["human"], 1, None, Console(file=io.StringIO()))
 
 
 def test_undo_goes_back_to_the_persons_last_choice():
@@ -107,13 +107,13 @@ def test_pictures_and_records_are_written_in_the_middle(tmp_path: Path):
 def test_computers_play_a_whole_game_and_the_record_replays(tmp_path: Path):
     game = Game.start("square8_3p")
     out = io.StringIO()
-    play_command.play(game, ["random"] * 3, 5, tmp_path / "game.json", Console(file=out, width=150))
+    play_command.play_in_terminal(game, ["random"] * 3, 5, tmp_path / "game.json", Console(file=out, width=150))
     record = json.loads((tmp_path / "game.json").read_text())
     assert record["end"]["n"] == len(game.plies)
     assert Game.from_json(record).outcome == game.outcome
     assert "wins by" in out.getvalue()
     again = Game.start("square8_3p")
-    play_command.play(again, ["random"] * 3, 5, None, Console(file=io.StringIO()))
+    play_command.play_in_terminal(again, ["random"] * 3, 5, None, Console(file=io.StringIO()))
     assert again.plies == game.plies
 
 
@@ -153,7 +153,7 @@ def test_after_a_swap_the_agents_sit_elsewhere():
 
     game = Game.start("hex8_2p")
     people = make_agents(["human"], game.config_key, 1, console, read)
-    TerminalTable(game, [people[0], Swapper()], console).run()
+    TerminalGame(game, [people[0], Swapper()], console).run()
     assert game.agent_of_seat == [2, 1]
     assert asked[-1].startswith("seat 2, ring placement")
 

@@ -9,59 +9,64 @@ from rich.console import Console
 
 from ringrift_core.commands import bench_selfplay as selfplay_bench
 from ringrift_core.commands.bench_search import bench_search
-from ringrift_core.commands.bench_search import text_report as search_text
-from ringrift_core.commands.bench_selfplay import bench_selfplay, text_report
-from ringrift_core.commands.match import match
-from ringrift_core.commands.net import new_net, show_net
-from ringrift_core.commands.play import play
+from ringrift_core.commands.bench_search import format_search_report as search_text
+from ringrift_core.commands.bench_selfplay import bench_selfplay, format_selfplay_report
+from ringrift_core.commands.match import run_match_command
+from ringrift_core.commands.net import create_net_file, show_net
+from ringrift_core.commands.play import play_in_terminal
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
 
 
 def test_a_match_reports_every_player_with_bounds():
-    report = json.loads(match("hex8_3p", "heuristic:2,random", 6, 1, as_json=True))
+    report = json.loads(run_match_command("hex8_3p", "heuristic:2,random", 6, 1, as_json=True))
     assert [player["agent"] for player in report["players"]] == ["heuristic:2", "random", "random"]
     assert sum(player["wins"] for player in report["players"]) == report["games"] == 6
     assert all(player["low"] <= player["share"] <= player["high"] for player in report["players"])
-    assert match("hex8_3p", "heuristic:2,random", 6, 1, as_json=True) == json.dumps(report)
-    assert "[" in match("hex8_2p", "greedy,random", 2, 1, as_json=False)
+    assert run_match_command("hex8_3p", "heuristic:2,random", 6, 1, as_json=True) == json.dumps(report)
+    assert "[" in run_match_command("hex8_2p", "greedy,random", 2, 1, as_json=False)
 
 
 def test_a_match_ends_with_a_verdict():
-    assert "\nheuristic is better than random: " in match("hex8_2p", "heuristic,random", 40, 1, as_json=False)
-    assert json.loads(match("hex8_3p", "random,heuristic", 90, 1, as_json=True))["comparison"]["verdict"] == "worse"
+    assert "\nheuristic is better than random: " in run_match_command(
+        "hex8_2p", "heuristic,random", 40, 1, as_json=False
+    )
+    assert (
+        json.loads(run_match_command("hex8_3p", "random,heuristic", 90, 1, as_json=True))["comparison"]["verdict"]
+        == "worse"
+    )
 
 
 @pytest.mark.parametrize("agents", ["random", "random,random,random", ""])
 def test_a_match_needs_two_agents_or_as_many_as_seats(agents):
     with pytest.raises(RulesError, match="two agents"):
-        match("hex8_2p", agents, 2, 1, as_json=False)
+        run_match_command("hex8_2p", agents, 2, 1, as_json=False)
 
 
 def test_a_net_is_made_once_and_shown(tmp_path: Path):
     path = tmp_path / "models" / "nano.pth"
-    assert "nano net for square8_3p" in new_net(path, "square8_3p", "nano", 4)
+    assert "nano net for square8_3p" in create_net_file(path, "square8_3p", "nano", 4)
     with pytest.raises(StorageError, match="already exists"):
-        new_net(path, "square8_3p", "nano", 4)
+        create_net_file(path, "square8_3p", "nano", 4)
     form = json.loads(show_net(path, as_json=True))
     assert (form["config_key"], form["arch"], form["version"]) == ("square8_3p", "nano", 0)
     assert form["sha256"] in show_net(path, as_json=False)
     with pytest.raises(RulesError, match="unknown net size 'pico'"):
-        new_net(tmp_path / "x.pth", "square8_3p", "pico", 4)
+        create_net_file(tmp_path / "x.pth", "square8_3p", "pico", 4)
 
 
 def test_a_net_grows_from_a_smaller_one(tmp_path: Path):
-    new_net(tmp_path / "nano.pth", "hex8_2p", None, 1)
-    assert "micro net for hexagonal_2p" in new_net(
+    create_net_file(tmp_path / "nano.pth", "hex8_2p", None, 1)
+    assert "micro net for hexagonal_2p" in create_net_file(
         tmp_path / "micro.pth", "hexagonal_2p", "Micro", 1, tmp_path / "nano.pth"
     )
-    assert "nano net for hex8_3p" in new_net(tmp_path / "same.pth", "hex8_3p", None, 1, tmp_path / "nano.pth")
+    assert "nano net for hex8_3p" in create_net_file(tmp_path / "same.pth", "hex8_3p", None, 1, tmp_path / "nano.pth")
 
 
 @pytest.mark.parametrize("agents", [["heuristic", "greedy"], ["heuristic:4", "random:2"]])
 def test_computers_of_all_kinds_play_whole_games(agents):
     game = Game.start("square8_2p")
-    play(game, agents, 3, None, Console(file=io.StringIO(), width=120))
+    play_in_terminal(game, agents, 3, None, Console(file=io.StringIO(), width=120))
     assert game.over
     again = Game.from_json(game.to_json("again"))
     assert again.hash() == game.hash()
@@ -69,12 +74,12 @@ def test_computers_of_all_kinds_play_whole_games(agents):
 
 def test_a_net_plays_with_and_without_search(tmp_path: Path):
     path = tmp_path / "nano.pth"
-    new_net(path, "hex8_3p", "nano", 1)
+    create_net_file(path, "hex8_3p", "nano", 1)
     game = Game.start("hex8_3p")
-    play(game, [f"{path}:2", f"{path}:0", "random"], 3, None, Console(file=io.StringIO(), width=120))
+    play_in_terminal(game, [f"{path}:2", f"{path}:0", "random"], 3, None, Console(file=io.StringIO(), width=120))
     assert game.over
     with pytest.raises(StorageError, match="config_key is 'hex8_3p'"):
-        match("hex8_2p", f"{path},random", 2, 1, as_json=False)
+        run_match_command("hex8_2p", f"{path},random", 2, 1, as_json=False)
 
 
 def test_the_search_benchmark_counts_no_forced_position():
@@ -98,4 +103,4 @@ def test_the_selfplay_benchmark_compares_with_the_bare_net(monkeypatch: pytest.M
     assert figures["forced_judged"] == 0
     assert figures["forward_per_s"] > 0 < figures["share_of_forward"]
     assert figures["batch_fill"] > 0.9
-    assert "share_of_forward" in text_report(report)
+    assert "share_of_forward" in format_selfplay_report(report)

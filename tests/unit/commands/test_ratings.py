@@ -6,9 +6,9 @@ from xml.etree import ElementTree
 
 import pytest
 
-from ringrift_core.commands.curve import curve
-from ringrift_core.commands.net import new_net
-from ringrift_core.commands.tournament import TournamentArguments, newest_nets, standings, tournament
+from ringrift_core.commands.curve import show_learning_curve
+from ringrift_core.commands.net import create_net_file
+from ringrift_core.commands.tournament import TournamentArguments, format_standings, newest_nets, run_tournament_command
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.stored_match import write_match
 from ringrift_core.registry import ModelRegistry
@@ -18,43 +18,45 @@ from tests.unit.registry.nets import KEY, NOW, saved_net
 
 def test_a_tournament_is_played_stored_and_rated(tmp_path: Path):
     lines: list[str] = []
-    tournament(
+    run_tournament_command(
         TournamentArguments("hex8_2p", "greedy,greedy", 2, 1, baselines=True), tmp_path / "results", lines.append
     )
     assert lines[0] == "greedy is the same agent as greedy, so it plays only once"
     assert len(lines) == 1 + 3
-    form = json.loads(standings("hex8_2p", tmp_path / "results", as_json=True))
+    form = json.loads(format_standings("hex8_2p", tmp_path / "results", as_json=True))
     assert {row["name"] for row in form["agents"]} == {"random", "greedy", "heuristic-v1"}
     assert form["games"] == 6
-    assert "heuristic-v1 has 1200 Elo" in standings("hex8_2p", tmp_path / "results", as_json=False)
+    assert "heuristic-v1 has 1200 Elo" in format_standings("hex8_2p", tmp_path / "results", as_json=False)
 
 
 def test_without_baselines_only_those_named_play(tmp_path: Path):
-    tournament(TournamentArguments("hex8_2p", "greedy,random", 2, 1, baselines=False), tmp_path, lambda _: None)
+    run_tournament_command(
+        TournamentArguments("hex8_2p", "greedy,random", 2, 1, baselines=False), tmp_path, lambda _: None
+    )
     assert len(list(tmp_path.iterdir())) == 1
     with pytest.raises(RulesError, match="at least two different agents, not 0"):
-        tournament(TournamentArguments("hex8_2p", "", 2, 1, baselines=False), tmp_path, lambda _: None)
+        run_tournament_command(TournamentArguments("hex8_2p", "", 2, 1, baselines=False), tmp_path, lambda _: None)
 
 
 def test_nets_with_the_same_file_name_get_distinct_rows(tmp_path: Path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     for seed in (1, 2):
         Path(str(seed)).mkdir()
-        new_net(Path(f"{seed}/net.pth"), "hex8_2p", "nano", seed, None)
-        tournament(
+        create_net_file(Path(f"{seed}/net.pth"), "hex8_2p", "nano", seed, None)
+        run_tournament_command(
             TournamentArguments("hex8_2p", f"{seed}/net.pth:0,random", 2, 1, baselines=False), Path("apart"), print
         )
-    assert standings("hex8_2p", Path("apart"), as_json=False).count("net v0:0 (") == 2
-    tournament(
+    assert format_standings("hex8_2p", Path("apart"), as_json=False).count("net v0:0 (") == 2
+    run_tournament_command(
         TournamentArguments("hex8_2p", "1/net.pth:0,2/net.pth:0", 2, 1, baselines=False), Path("together"), print
     )
-    rows = json.loads(standings("hex8_2p", Path("together"), as_json=True))["agents"]
+    rows = json.loads(format_standings("hex8_2p", Path("together"), as_json=True))["agents"]
     assert {row["name"] for row in rows} == {"1/net.pth:0", "2/net.pth:0"}
 
 
 def test_a_leaderboard_of_nothing_is_an_error(tmp_path: Path):
     with pytest.raises(StorageError, match="no stored matches"):
-        standings("hex8_2p", tmp_path, as_json=False)
+        format_standings("hex8_2p", tmp_path, as_json=False)
 
 
 def test_a_curve_is_text_json_and_a_picture(tmp_path: Path):
@@ -62,26 +64,26 @@ def test_a_curve_is_text_json_and_a_picture(tmp_path: Path):
         agent = net(version, version=version, evaluations=1000 * version)
         write_match(tmp_path / "results", stored([agent, HEURISTIC], [0] * 5 * version + [1] * (20 - 5 * version)))
     picture = tmp_path / "pictures" / "curve.svg"
-    text = curve([tmp_path / "results"], str(picture), None, as_json=False)
+    text = show_learning_curve([tmp_path / "results"], str(picture), None, as_json=False)
     assert "v2" in text
     assert "heuristic-v1 25.0% of 20" in text
     assert ElementTree.parse(picture).getroot().tag.endswith("svg")
-    assert curve([tmp_path / "results"], "-", None, as_json=False) == picture.read_text()
-    form = json.loads(curve([tmp_path / "results"], None, "hex8_2p", as_json=True))
+    assert show_learning_curve([tmp_path / "results"], "-", None, as_json=False) == picture.read_text()
+    form = json.loads(show_learning_curve([tmp_path / "results"], None, "hex8_2p", as_json=True))
     assert [(point["version"], point["x"], point["games"]) for point in form["points"]] == [
         (1, 1000, 20),
         (2, 2000, 20),
     ]
     assert form["points"][0]["against"]["heuristic-v1"]["won"] == 5
     with pytest.raises(StorageError, match="no stored matches of hex8_3p"):
-        curve([tmp_path / "results"], None, "hex8_3p", as_json=True)
+        show_learning_curve([tmp_path / "results"], None, "hex8_3p", as_json=True)
 
 
 def test_a_picture_that_cannot_be_written_is_an_error(tmp_path: Path):
     write_match(tmp_path, stored([net(1, version=1), HEURISTIC], [0, 1]))
     (tmp_path / "file").write_text("")
     with pytest.raises(StorageError, match="the path is a file, not a folder"):
-        curve([tmp_path], str(tmp_path / "file" / "curve.svg"), None, as_json=False)
+        show_learning_curve([tmp_path], str(tmp_path / "file" / "curve.svg"), None, as_json=False)
 
 
 def test_the_champion_and_the_newest_nets_of_a_folder_are_found(tmp_path: Path):

@@ -2,12 +2,12 @@
 
 from typing import Any
 
-from ringrift_core.commands.selfplay import SUMS, WorkerTotals
+from ringrift_core.commands.selfplay import SUMMED_FIELDS, WorkerTotals
 
 
 def test_signs_of_life_and_shards_do_not_take_the_place_of_counts():
     totals = WorkerTotals()
-    progress: dict[str, Any] = {"event": "progress", "batch_fill": 1.0, **dict.fromkeys(SUMS, 3)}
+    progress: dict[str, Any] = {"event": "progress", "batch_fill": 1.0, **dict.fromkeys(SUMMED_FIELDS, 3)}
     for report in (progress, {"event": "alive", "beats": 9}, {"event": "shard", "name": "0.npz", "games": 256}):
-        totals.take(0, report)
-    assert totals.sums()["games"] == 3
+        totals.record_report(0, report)
+    assert totals.combined_report()["games"] == 3

@@ -12,8 +12,8 @@ from p2p.cli.main import app
 from ringrift_core.commands import bench_train as bench
 from ringrift_core.commands import bench_ways
 from ringrift_core.commands import train as command
-from ringrift_core.commands.bench_ways import TrainingSpeed, choice_report, doubling
-from ringrift_core.commands.train import default_threads, progress_line, summary, train
+from ringrift_core.commands.bench_ways import TrainingSpeed, doubling_counts, tuning_report
+from ringrift_core.commands.train import default_threads, format_progress, format_summary, run_train_command
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.nn.fastest import RunSettings
 from ringrift_core.nn.instructions import instruction_sets
@@ -58,7 +58,7 @@ STOPPED = {"event": "stopped", "step": 3, "steps": 6}
 
 @pytest.fixture
 def workers(monkeypatch: pytest.MonkeyPatch) -> type[FakeWorkers]:
-    monkeypatch.setattr(command, "Workers", FakeWorkers)
+    monkeypatch.setattr(command, "WorkerProcesses", FakeWorkers)
     monkeypatch.setattr(FakeWorkers, "reports", (WINDOW, DONE))
     monkeypatch.setattr(FakeWorkers, "signalled", 0)
     return FakeWorkers
@@ -72,13 +72,13 @@ def asked(tmp_path: Path, **changes: Any) -> dict[str, Any]:
 def test_the_shards_of_a_node_are_found_in_the_folder_of_their_game(tmp_path, workers, capsys):
     (tmp_path / KEY).mkdir()
     (tmp_path / "square8_4p").mkdir()
-    train(asked(tmp_path), seed=1, processes=1, as_json=True)
+    run_train_command(asked(tmp_path), seed=1, processes=1, as_json=True)
     ((given,), _) = FakeWorkers.last
     assert given.data == (tmp_path, tmp_path / KEY)
 
 
 def test_the_result_is_one_json_object(tmp_path, workers, capsys):
-    assert train(asked(tmp_path), seed=7, processes=1, as_json=True) == 0
+    assert run_train_command(asked(tmp_path), seed=7, processes=1, as_json=True) == 0
     found = capsys.readouterr()
     result = json.loads(found.out)
     assert (result["game"], result["seed"], result["out"]) == (KEY, 7, str(tmp_path / "run"))
@@ -89,20 +89,20 @@ def test_the_result_is_one_json_object(tmp_path, workers, capsys):
 def test_a_stopped_run_ends_with_the_signal_and_says_how_to_go_on(tmp_path, workers, monkeypatch, capsys):
     monkeypatch.setattr(FakeWorkers, "reports", (WINDOW, STOPPED))
     monkeypatch.setattr(FakeWorkers, "signalled", 2)
-    assert train(asked(tmp_path), seed=7, processes=1, as_json=False) == 130
+    assert run_train_command(asked(tmp_path), seed=7, processes=1, as_json=False) == 130
     assert capsys.readouterr().out == f"{KEY}: stopped at step 3 of 6; run the same command to continue\n"
 
 
 def test_a_run_that_goes_on_has_the_seed_that_it_began_with(tmp_path, workers, capsys):
     (tmp_path / "run").mkdir()
     (tmp_path / "run" / "run.json").write_text('{"spec": {"seed": 1234}}')
-    train(asked(tmp_path), seed=None, processes=1, as_json=False)
+    run_train_command(asked(tmp_path), seed=None, processes=1, as_json=False)
     assert workers.last[0][0].seed == 1234
-    train(asked(tmp_path), seed=5, processes=1, as_json=False)
+    run_train_command(asked(tmp_path), seed=5, processes=1, as_json=False)
     assert workers.last[0][0].seed == 5
     (tmp_path / "run" / "run.json").write_text("{")
     with pytest.raises(StorageError, match="choose another folder"):
-        train(asked(tmp_path), seed=None, processes=1, as_json=False)
+        run_train_command(asked(tmp_path), seed=None, processes=1, as_json=False)
 
 
 @pytest.mark.parametrize(("options", "expected"), [([], 0.3), (["--root-share", "0"], 0)])
@@ -116,7 +116,7 @@ def test_a_run_keeps_its_root_share_unless_one_is_given(tmp_path, workers, optio
 def test_a_new_run_draws_a_seed(tmp_path, workers, capsys):
     seeds = set()
     for _ in range(3):
-        train(asked(tmp_path), seed=None, processes=1, as_json=False)
+        run_train_command(asked(tmp_path), seed=None, processes=1, as_json=False)
         seeds.add(workers.last[0][0].seed)
     assert len(seeds) == 3
     assert all(0 <= seed < 1 << 48 for seed in seeds)
@@ -136,33 +136,35 @@ def test_a_new_run_draws_a_seed(tmp_path, workers, capsys):
 )
 def test_bad_numbers_are_refused_before_anything_starts(tmp_path, workers, changes, processes, message):
     with pytest.raises(RulesError, match=message):
-        train(asked(tmp_path, **changes), seed=1, processes=processes, as_json=False)
+        run_train_command(asked(tmp_path, **changes), seed=1, processes=processes, as_json=False)
 
 
 def test_several_processes_are_asked_of_the_job_with_the_threads_of_all(tmp_path, workers, capsys):
-    train(asked(tmp_path, threads=2), seed=1, processes=4, as_json=False)
+    run_train_command(asked(tmp_path, threads=2), seed=1, processes=4, as_json=False)
     assert workers.last[1] == ["-m", "ringrift_core.jobs", "--processes=4"]
     assert workers.last[0][0].threads == 8
-    train(asked(tmp_path), seed=1, processes=1, as_json=False)
+    run_train_command(asked(tmp_path), seed=1, processes=1, as_json=False)
     assert workers.last[1] == ["-m", "ringrift_core.jobs"]
 
 
 def test_the_line_of_a_run_under_way(tmp_path):
     run = spec(tmp_path, tmp_path)
     reports: dict[str, dict[str, Any]] = {}
-    assert str(progress_line(run, reports)) == "hex8_2p: checking the shards"
+    assert str(format_progress(run, reports)) == "hex8_2p: checking the shards"
     reports["window"] = WINDOW
-    assert str(progress_line(run, reports)) == "hex8_2p: 90 of 100 rows, starting"
+    assert str(format_progress(run, reports)) == "hex8_2p: 90 of 100 rows, starting"
     reports["progress"] = {"step": 3, "steps": 6, "policy": 1.23456, "value": 0.5, "samples_per_s": 99.6}
     line = "hex8_2p: 90 of 100 rows, step 3 of 6, policy 1.235, value 0.500, 100 samples/s"
-    assert str(progress_line(run, reports)) == line
+    assert str(format_progress(run, reports)) == line
 
 
 def test_the_summary_names_the_candidate_and_its_losses():
     result = {"game": KEY, "seed": 3, **DONE}
-    assert summary(result) == (f"{KEY}: c.pth, sha256 {'cd' * 32}\n6 steps, seed 3; on validation games: policy 1.5000")
-    assert summary({**result, "validation": {}}).endswith("6 steps, seed 3")
-    assert summary({"game": KEY}) == f"{KEY}: stopped; run the same command to continue"
+    assert format_summary(result) == (
+        f"{KEY}: c.pth, sha256 {'cd' * 32}\n6 steps, seed 3; on validation games: policy 1.5000"
+    )
+    assert format_summary({**result, "validation": {}}).endswith("6 steps, seed 3")
+    assert format_summary({"game": KEY}) == f"{KEY}: stopped; run the same command to continue"
 
 
 def test_threads_are_shared_among_processes():
@@ -172,7 +174,7 @@ def test_threads_are_shared_among_processes():
 
 def test_the_benchmark_compares_with_a_bare_loop_and_says_which_way_is_fastest(tmp_path, monkeypatch):
     monkeypatch.setattr(bench, "fastest_steps", lambda *_asked: RunSettings("bf16", 16, 1.0))
-    monkeypatch.setattr(bench_ways, "rate", lambda trainer, *_rest: 1.0 + trainer.step_number)
+    monkeypatch.setattr(bench_ways, "measure_samples_per_s", lambda trainer, *_rest: 1.0 + trainer.step_number)
     monkeypatch.setattr(bench, "usable_cores", lambda: 1)
     monkeypatch.setattr(bench, "instruction_sets", lambda: {"torch": "AVX2"})
     shard(tmp_path, games(count=16))
@@ -185,23 +187,23 @@ def test_the_benchmark_compares_with_a_bare_loop_and_says_which_way_is_fastest(t
     assert [(way["precision"], way["threads"]) for way in figures["ways"]] == [("fp32", 1), ("bf16", 1)]
     assert figures["choice"] == {"precision": "bf16", "threads": 1}
     assert 0 < figures["choice_share"] <= 1
-    text = bench.text_report(report)
+    text = bench.format_train_report(report)
     assert "hex8_2p nano: trainer" in text
     assert "torch uses AVX2" in text
 
 
 def test_the_share_of_a_choice_is_that_of_the_fastest_way():
     ways = [TrainingSpeed("fp32", 1, 100.0), TrainingSpeed("bf16", 1, 10.0), TrainingSpeed("fp32", 2, 160.0)]
-    found = choice_report(ways, RunSettings("fp32", 256, 99.0, 1))
+    found = tuning_report(ways, RunSettings("fp32", 256, 99.0, 1))
     assert (found["choice"], found["choice_share"]) == ({"precision": "fp32", "threads": 1}, 0.625)
-    assert (found["precision_share"], choice_report(ways, RunSettings("bf16", 256, 9.0))["precision_share"]) == (
+    assert (found["precision_share"], tuning_report(ways, RunSettings("bf16", 256, 9.0))["precision_share"]) == (
         1.0,
         0.1,
     )
 
 
 def test_threads_are_doubled_up_to_all_cores():
-    assert [list(doubling(most)) for most in (1, 2, 6, 8)] == [[1], [1, 2], [1, 2, 4, 6], [1, 2, 4, 8]]
+    assert [list(doubling_counts(most)) for most in (1, 2, 6, 8)] == [[1], [1, 2], [1, 2, 4, 6], [1, 2, 4, 8]]
 
 
 @pytest.mark.skipif(platform.machine() != "x86_64", reason="the variables name instructions of x86")

@@ -9,9 +9,9 @@ import pytest
 import torch
 from pydantic import BaseModel
 
-from ringrift_core.commands.selfplay import WorkerTotals, selfplay
-from ringrift_core.commands.worker_gpus import gpu_names, worker_gpus
-from ringrift_core.commands.workers import Workers
+from ringrift_core.commands.selfplay import WorkerTotals, run_selfplay_command
+from ringrift_core.commands.worker_gpus import visible_gpu_names, worker_gpus
+from ringrift_core.commands.workers import WorkerProcesses
 from ringrift_core.nn import cards, tuning
 from tests.e2e.card_job import UUIDS
 from tests.unit.commands.test_workers import own_handlers
@@ -37,7 +37,7 @@ class Nothing(BaseModel):
     ],
 )
 def test_only_gpus_that_the_user_has_left_visible_are_used(visible: str | None, count: int, names: tuple[str, ...]):
-    assert gpu_names(visible, count) == names
+    assert visible_gpu_names(visible, count) == names
 
 
 @pytest.mark.parametrize(
@@ -53,7 +53,9 @@ def test_a_numbered_device_is_one_of_the_visible_gpus(monkeypatch: pytest.Monkey
 def test_workers_take_the_gpus_in_turn(monkeypatch: pytest.MonkeyPatch, gpus: tuple[str, ...], seen: list[str]):
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "x")
     found: dict[int, Any] = {}
-    Workers([Nothing()] * 3, ["-c", TELLS], gpus).run(lambda number, report: found.update({number: report["it"]}))
+    WorkerProcesses([Nothing()] * 3, ["-c", TELLS], gpus).run(
+        lambda number, report: found.update({number: report["it"]})
+    )
     assert [found[number] for number in range(3)] == seen
 
 
@@ -66,8 +68,8 @@ def test_selfplay_computes_on_every_gpu_and_says_so(
     monkeypatch.setenv("PYTHONPATH", os.getcwd(), prepend=os.pathsep)
     monkeypatch.setattr(cards, "count", lambda: 2)
     monkeypatch.setattr(tuning, "choose_device", lambda _name: torch.device("cpu"))  # of this process
-    monkeypatch.setattr(Workers.__init__, "__defaults__", (["-m", "tests.e2e.card_job"], ()))
-    take, reported = WorkerTotals.take, set()
+    monkeypatch.setattr(WorkerProcesses.__init__, "__defaults__", (["-m", "tests.e2e.card_job"], ()))
+    take, reported = WorkerTotals.record_report, set()
 
     def until_both_have_computed(totals: WorkerTotals, number: int, report: dict[str, Any]) -> None:
         take(totals, number, report)
@@ -76,8 +78,8 @@ def test_selfplay_computes_on_every_gpu_and_says_so(
             if len(reported) == 2:
                 signal.raise_signal(signal.SIGINT)  # a whole game takes a minute on these cards
 
-    monkeypatch.setattr(WorkerTotals, "take", until_both_have_computed)
+    monkeypatch.setattr(WorkerTotals, "record_report", until_both_have_computed)
     asked = {"game": "hex8_2p", "model": str(saved_net(tmp_path, 1).path), "sims": 2, "games": 2, "slots": 1}
-    code = selfplay({**asked, "out": tmp_path / "out"}, seed=1, opponents=[], processes=2, as_json=False)
+    code = run_selfplay_command({**asked, "out": tmp_path / "out"}, seed=1, opponents=[], processes=2, as_json=False)
     assert code == 128 + signal.SIGINT
     assert capsys.readouterr().out.splitlines()[-1] == f"nets computed on {', '.join(names)}"

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from pydantic import BaseModel
 
-from ringrift_core.commands.workers import WorkerError, Workers, ended_by_signal, failure_reason
+from ringrift_core.commands.workers import WorkerError, WorkerProcesses, ended_by_signal, failure_reason
 
 LISTENING = "import signal, sys, time; {handler}; print('{{}}', flush=True); time.sleep(60)"
 
@@ -27,12 +27,12 @@ def own_handlers() -> Iterator[None]:
         signal.signal(number, handler)
 
 
-def workers(*programs: str) -> Workers:
+def workers(*programs: str) -> WorkerProcesses:
     """One worker, running a program in place of a job."""
-    return Workers([Nothing()], ["-c", *programs])
+    return WorkerProcesses([Nothing()], ["-c", *programs])
 
 
-def interrupted(handler: str, number: int) -> Workers:
+def interrupted(handler: str, number: int) -> WorkerProcesses:
     """A worker whose command gets a signal once it has reported."""
     asked = workers(LISTENING.format(handler=handler))
 
@@ -105,4 +105,4 @@ def test_one_of_several_workers_is_named():
     """And it is the one that failed, not one that was stopped for that."""
     program = "import sys, time; time.sleep(60 * ('job-0' in sys.argv[1])); sys.exit('error: no disk')"
     with pytest.raises(WorkerError, match=r"^worker 1: no disk$"):
-        Workers([Nothing(), Nothing()], ["-c", program]).run(lambda _number, _report: None)
+        WorkerProcesses([Nothing(), Nothing()], ["-c", program]).run(lambda _number, _report: None)

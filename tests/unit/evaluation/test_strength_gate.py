@@ -108,7 +108,7 @@ def test_the_report_is_written_when_the_gate_fails_too(tmp_path: Path, monkeypat
     monkeypatch.setattr(strength_gate, "SEARCH_GAMES", dict.fromkeys(Mode, 4))
     monkeypatch.setattr(strength_gate, "SEARCH_RATES", {"hex8_2p": 1.01})
     path = tmp_path / "new" / "gate.json"
-    assert command.gate("ci", "hex8_2p", None, 1, path) == 1
+    assert command.run_gate_command("ci", "hex8_2p", None, 1, path) == 1
     report = json.loads(path.read_text())
     assert (report["form"], report["passes"], len(report["matches"])) == ("ringrift.gate/1", False, 3)
     assert set(report["matches"][0]) >= {
@@ -121,9 +121,9 @@ def test_the_report_is_written_when_the_gate_fails_too(tmp_path: Path, monkeypat
 
 def test_what_the_gate_cannot_do_is_said_before_it_plays(tmp_path: Path):
     with pytest.raises(RulesError, match="unknown mode 'weekly'; choose from ci, nightly"):
-        command.gate("weekly", None, None, 1, None)
+        command.run_gate_command("weekly", None, None, 1, None)
     with pytest.raises(StorageError, match="this file does not exist"):
-        command.gate("ci", "hex8_2p", tmp_path / "none.pth", 1, None)
+        command.run_gate_command("ci", "hex8_2p", tmp_path / "none.pth", 1, None)
     (tmp_path / "file").touch()
     with pytest.raises(StorageError, match="the path is a file, not a folder"):
-        command.gate("ci", None, None, 1, tmp_path / "file" / "gate.json")
+        command.run_gate_command("ci", None, None, 1, tmp_path / "file" / "gate.json")

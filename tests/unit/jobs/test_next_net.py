@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from ringrift_core.commands.net import new_net
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import next_net
 from ringrift_core.jobs import selfplay as job
@@ -38,7 +38,7 @@ class Nets:
         self.folder = folder
         self.link = folder / "player.pth"
         for name, size in (("a", "nano"), ("b", "nano"), ("c", "micro")):
-            new_net(folder / f"{name}.pth", str(KEY), size, ord(name))
+            create_net_file(folder / f"{name}.pth", str(KEY), size, ord(name))
         (folder / "broken.pth").write_bytes((folder / "b.pth").read_bytes()[:-9])
         self.give("a")
 

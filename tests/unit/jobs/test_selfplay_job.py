@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 from pydantic import ValidationError
 
-from ringrift_core.commands.net import new_net
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.rules import layout as at
 from ringrift_core.jobs import selfplay as job
@@ -56,7 +56,7 @@ def test_counts_agree_between_reports_shards_and_samples(tmp_path: Path, game, m
 
 
 def test_nets_search_with_other_settings_than_the_heuristic_and_the_shard_has_them(tmp_path: Path):
-    new_net(tmp_path / "net.pth", "hex8_2p", "nano", 1)
+    create_net_file(tmp_path / "net.pth", "hex8_2p", "nano", 1)
     for model, sims, search in (("heuristic", 4, (16, 1.0)), (str(tmp_path / "net.pth"), 4, (2, 4.0))):
         play(spec(tmp_path / str(sims) / Path(model).stem, model=model, sims=sims, games=2))
         found = only_shard(tmp_path / str(sims) / Path(model).stem).manifest.header.search["search"]

@@ -14,7 +14,7 @@ import pytest
 import torch
 from pydantic import ValidationError
 
-from ringrift_core.commands.net import new_net
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.errors import RulesError, StorageError, TrainingError
 from ringrift_core.jobs import training as job
 from ringrift_core.jobs.spec import TrainingSpec, read_spec
@@ -169,7 +169,7 @@ def test_a_run_with_the_size_of_its_parent_begins_with_its_weights_and_a_smaller
     for asked in runs:
         train(asked)
     assert same_weights(runs[0].out, runs[1].out)
-    new_net(tmp_path / "micro.pth", KEY, "micro", 1)
+    create_net_file(tmp_path / "micro.pth", KEY, "micro", 1)
     smaller = spec(data, tmp_path / "smaller", parent=tmp_path / "micro.pth", size="nano")
     with pytest.raises(RulesError, match="choose micro, small, base, large, huge"):
         train(smaller)
@@ -187,7 +187,7 @@ def test_what_ancestors_have_drawn_counts_against_the_rows(tmp_path, data):
 
 def test_a_net_from_elsewhere_begins_with_the_rows_here(tmp_path, data):
     """Its samples do not count, nor for the nets that follow it."""
-    new_net(tmp_path / "new.pth", KEY, "nano", 1)
+    create_net_file(tmp_path / "new.pth", KEY, "nano", 1)
     plain = load_checkpoint(tmp_path / "new.pth")
     save_checkpoint(tmp_path / "old.pth", plain.net, replace(plain.head, train={"samples_total": 10**7}))
     asked = spec(data, tmp_path / "run", parent=tmp_path / "old.pth", batch=64, steps=5)
@@ -198,7 +198,7 @@ def test_a_net_from_elsewhere_begins_with_the_rows_here(tmp_path, data):
 def test_the_cost_of_selfplay_grows_from_the_parents_by_what_was_made_since(tmp_path, data):
     """Half of the rows ever made are not here; the parent was trained when there were these."""
     rows = window_of(data).sample_count
-    new_net(tmp_path / "new.pth", KEY, "nano", 1)
+    create_net_file(tmp_path / "new.pth", KEY, "nano", 1)
     plain = load_checkpoint(tmp_path / "new.pth")
     past = {"rows_total": rows, "evaluations": 10**6}
     save_checkpoint(tmp_path / "parent.pth", plain.net, replace(plain.head, data=past))
@@ -371,7 +371,7 @@ def test_a_run_with_other_settings_does_not_go_on_in_the_same_folder(tmp_path, d
             StorageError, match=r"run\.json: the run in this folder has different settings, a different"
         ):
             train(asked.model_copy(update=change))
-    new_net(tmp_path / "net.pth", KEY, "nano", 1)
+    create_net_file(tmp_path / "net.pth", KEY, "nano", 1)
     with pytest.raises(StorageError, match="different settings, a different parent or a different data window"):
         train(asked.model_copy(update={"size": None, "parent": tmp_path / "net.pth"}))
     assert listing(asked.out) == before
@@ -445,7 +445,7 @@ def test_another_game_in_the_same_folder_is_refused(tmp_path, data):
 
 
 def truncated(path: Path) -> None:
-    new_net(path, KEY, "nano", 1)
+    create_net_file(path, KEY, "nano", 1)
     path.write_bytes(path.read_bytes()[:-100])
 
 
@@ -455,8 +455,11 @@ def truncated(path: Path) -> None:
         (lambda path: None, r"parent\.pth: this file does not exist"),
         (truncated, r"parent\.pth: damaged"),
         (lambda path: path.write_text("no net"), r"parent\.pth: damaged"),
-        (lambda path: new_net(path, "square8_2p", "nano", 1), "config_key is 'square8_2p', but it must be 'hex8_2p'"),
-        (lambda path: new_net(path, "hex8_3p", "nano", 1), "config_key is 'hex8_3p'"),
+        (
+            lambda path: create_net_file(path, "square8_2p", "nano", 1),
+            "config_key is 'square8_2p', but it must be 'hex8_2p'",
+        ),
+        (lambda path: create_net_file(path, "hex8_3p", "nano", 1), "config_key is 'hex8_3p'"),
     ],
 )
 def test_a_parent_that_does_not_fit_is_refused_before_any_work(tmp_path, data, make, message):
@@ -737,7 +740,7 @@ def test_a_spec_comes_back_from_its_file(tmp_path):
 
 
 def test_samples_of_ancestors_are_a_number_or_none(tmp_path):
-    new_net(tmp_path / "net.pth", KEY, "nano", 1)
+    create_net_file(tmp_path / "net.pth", KEY, "nano", 1)
     plain = load_checkpoint(tmp_path / "net.pth")
     assert job.samples_before(None) == job.samples_before(plain) == 0
     for recorded, expected in ((7, 7), ("7", 0), (-7, 0), (True, 0), (None, 0)):

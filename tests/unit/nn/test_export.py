@@ -11,7 +11,7 @@ import torch
 from safetensors import safe_open
 
 from benchmarks.onnx_export import TOLERANCE, compare
-from ringrift_core.commands.net import export, new_net
+from ringrift_core.commands.net import create_net_file, export_net_file
 from ringrift_core.errors import RingriftError
 from ringrift_core.game import Board, Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
@@ -34,7 +34,7 @@ KEY = ConfigKey.parse("hex8_2p")
     ("game", "count"), [("square8_2p", 700), ("hex8_3p", 700), ("square19_3p", 32), ("hexagonal_2p", 32)]
 )
 def test_onnx_runtime_gives_the_same_numbers(tmp_path: Path, game: str, count: int):
-    export(tmp_path / "net.onnx", None, game)
+    export_net_file(tmp_path / "net.onnx", None, game)
     onnx.checker.check_model(tmp_path / "net.onnx", full_check=True)
     found = compare(expert_net(ConfigKey.parse(game)), tmp_path / "net.onnx", count)
     assert max(found["logits"], found["chances"]) < TOLERANCE
@@ -52,14 +52,14 @@ def test_a_larger_net_for_four_players_too_and_the_comparison_can_fail(tmp_path:
             for weight in net.parameters():
                 weight.add_(0.02 * torch.randn_like(weight))
         save_checkpoint(tmp_path / name, net, head)
-    export(tmp_path / "a.onnx", tmp_path / "a.pth", None)
+    export_net_file(tmp_path / "a.onnx", tmp_path / "a.pth", None)
     same, other = (compare(tmp_path / name, tmp_path / "a.onnx", 64) for name in ("a.pth", "b.pth"))
     assert max(same["logits"], same["chances"]) < TOLERANCE < min(other["logits"], other["chances"])
 
 
 def test_the_program_on_the_page_feeds_what_our_encoder_does(tmp_path: Path, monkeypatch, capsys):
-    new_net(tmp_path / "net.pth", "hex8_2p", None, 1, version=1)
-    export(tmp_path / "hex8.onnx", tmp_path / "net.pth", None)
+    create_net_file(tmp_path / "net.pth", "hex8_2p", None, 1, version=1)
+    export_net_file(tmp_path / "hex8.onnx", tmp_path / "net.pth", None)
     monkeypatch.chdir(tmp_path)
     names: dict = {}
     exec(re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)[0], names)
@@ -79,7 +79,7 @@ def test_the_page_has_each_field_at_its_index():
 
 
 def test_safetensors_have_the_weights_and_say_whose_they_are(tmp_path: Path):
-    export(tmp_path / "net.safetensors", expert_net(KEY), "Hex8-2P")
+    export_net_file(tmp_path / "net.safetensors", expert_net(KEY), "Hex8-2P")
     checkpoint = load_checkpoint(expert_net(KEY))
     with safe_open(tmp_path / "net.safetensors", "pt") as file:
         assert (file.metadata()["sha256"], file.metadata()["config_key"]) == (checkpoint.sha256, "hex8_2p")
@@ -98,5 +98,5 @@ def test_safetensors_have_the_weights_and_say_whose_they_are(tmp_path: Path):
 def test_what_cannot_be_exported_is_explained(tmp_path: Path, monkeypatch, name, source, game, message):
     monkeypatch.setitem(sys.modules, "safetensors.numpy", None)
     with pytest.raises(RingriftError, match=message):
-        export(tmp_path / name, source, game)
+        export_net_file(tmp_path / name, source, game)
     assert list(tmp_path.iterdir()) == []

@@ -12,7 +12,7 @@ import pytest
 import safetensors.torch
 import torch
 
-from ringrift_core.commands.net import export
+from ringrift_core.commands.net import export_net_file
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.nn.checkpoint import SIZE_MAX, load_checkpoint, parse_checkpoint, save_checkpoint
@@ -50,7 +50,7 @@ def serialize(content: object, save=torch.save) -> bytes:
 @pytest.mark.parametrize("prefix", ["module.", "_orig_mod.", "module._orig_mod.", "_orig_mod.module.", None])
 def test_another_form_is_read_and_registered_as_a_standard_checkpoint(tmp_path: Path, prefix: str | None):
     if prefix is None:
-        export(path := tmp_path / "net.safetensors", EXPERT, None)
+        export_net_file(path := tmp_path / "net.safetensors", EXPERT, None)
     else:
         path = write_wrapped(tmp_path / "net.pth", prefix)
     torch.testing.assert_close(load_checkpoint(path, KEY).net.state_dict(), WEIGHTS, rtol=0, atol=0)
@@ -98,7 +98,7 @@ def test_a_refused_file_is_named_for_what_it_is(kind: str):
     [("onnx", None, "an ONNX model"), ("safetensors", -4, "truncated"), ("safetensors", 100, "damaged header")],
 )
 def test_an_unusable_export_is_named(tmp_path: Path, suffix: str, length: int | None, kind: str):
-    export(path := tmp_path / f"net.{suffix}", EXPERT, None)
+    export_net_file(path := tmp_path / f"net.{suffix}", EXPERT, None)
     with pytest.raises(StorageError, match=kind):
         parse_checkpoint(Path("net.pth"), path.read_bytes()[:length])
 
@@ -134,7 +134,10 @@ def test_neither_a_small_nor_an_oversized_file_takes_the_memory_of_the_limit(tmp
 )
 def test_a_net_that_overflows_is_neither_registered_nor_exported(tmp_path: Path, write):
     path, registry = write(tmp_path / "net.pth"), ModelRegistry(tmp_path / "models")
-    for use in (lambda: registry.register(path, NOW), lambda: export(tmp_path / "net.safetensors", path, None)):
+    for use in (
+        lambda: registry.register(path, NOW),
+        lambda: export_net_file(tmp_path / "net.safetensors", path, None),
+    ):
         with pytest.raises(StorageError, match="outputs overflow"):
             use()
     assert registry.versions(KEY) == ()

@@ -10,7 +10,7 @@ import torch
 from managers.promotion.net_intake import NetImporter
 from managers.runtime.node_folder import NodeFolder
 from managers.state.schema import NotFinalizedError
-from ringrift_core.commands.net import export, new_net
+from ringrift_core.commands.net import create_net_file, export_net_file
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint import load_checkpoint
@@ -63,17 +63,17 @@ def test_value_units_far_below_zero_still_learn():
 @pytest.mark.parametrize("version", [1, 2])
 def test_files_keep_the_version_of_their_net(tmp_path, version):
     saved, resaved, exported = (tmp_path / name for name in ("a.pth", "b.pth", "c.safetensors"))
-    new_net(saved, GAME, "2x20", 1, version=version)
+    create_net_file(saved, GAME, "2x20", 1, version=version)
     torch.save(torch.load(saved), resaved)  # drops the ZIP comment
-    export(exported, saved, None)
+    export_net_file(exported, saved, None)
     assert torch.load(saved)["format"] == f"ringrift.checkpoint/{version}"
     assert read_net_version(saved) == read_net_version(resaved) == load_checkpoint(exported).net.arch.version == version
 
 
 def test_there_is_no_way_back_and_a_small_file_cannot_claim_the_largest_size(tmp_path):
-    new_net(tmp_path / "a.pth", GAME, None, 1, version=2)
+    create_net_file(tmp_path / "a.pth", GAME, None, 1, version=2)
     with pytest.raises(RulesError, match="cannot be converted to an older one"):
-        new_net(tmp_path / "b.pth", GAME, None, 1, tmp_path / "a.pth", version=1)
+        create_net_file(tmp_path / "b.pth", GAME, None, 1, tmp_path / "a.pth", version=1)
     torch.save(torch.load(tmp_path / "a.pth") | {"arch": "60x384"}, tmp_path / "b.pth")
     with pytest.raises(StorageError, match="too few for a net of size 60x384"):
         load_checkpoint(tmp_path / "b.pth")
@@ -84,7 +84,7 @@ def test_until_it_is_finalized_a_cluster_takes_only_nets_that_earlier_releases_r
 
     def submit(size, version, schema):
         path = tmp_path / f"{size}-{version}-{schema}.pth"
-        new_net(path, GAME, size, 1, version=version)
+        create_net_file(path, GAME, size, 1, version=version)
         net = admit(folder.models, path, None, datetime.now(UTC))
         asyncio.run(NetImporter(folder, float).require_readable(net, Commanded(schema=schema).state))
 

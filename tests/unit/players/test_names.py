@@ -2,7 +2,7 @@
 
 import pytest
 
-from ringrift_core.commands.play import agent_names
+from ringrift_core.commands.play import parse_agent_names
 from ringrift_core.players.names import player_name
 
 
@@ -30,4 +30,4 @@ def test_a_file_that_is_called_like_a_player_is_that_file(tmp_path, monkeypatch)
 
 
 def test_a_list_of_players_may_have_spaces_and_capitals():
-    assert agent_names(" Human, heuristic : 64 ,\u00a0Greedy") == ["human", "heuristic:64", "greedy"]
+    assert parse_agent_names(" Human, heuristic : 64 ,\u00a0Greedy") == ["human", "heuristic:64", "greedy"]

@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from ringrift_core.commands.net import new_net
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.selfplay import run_selfplay
@@ -42,7 +42,7 @@ HEAD = ShardHeader(
 def spec(folder: Path, **changes: Any) -> SelfplaySpec:
     """A job without an end by a net, which may take over games."""
     if not (folder / "net.pth").exists():
-        new_net(folder / "net.pth", "hex8_2p", "nano", 1)
+        create_net_file(folder / "net.pth", "hex8_2p", "nano", 1)
     asked = {"game": "hex8_2p", "model": str(folder / "net.pth"), "out": folder / "shards", "seed": 3, "sims": 2}
     return SelfplaySpec(**{**asked, "slots": 6, "unfinished": folder / "left", **changes})
 

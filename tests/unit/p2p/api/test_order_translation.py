@@ -19,7 +19,7 @@ from p2p.api.forwarding import FORWARDED_BY, BodyTranslation
 from p2p.api.order_translation import NOT_HERE_YET, OLD_LEADER_MESSAGE, NetPathTranslator
 from p2p.exchange.catalogue import FileCatalogue
 from p2p.net.errors import RequestError
-from ringrift_core.commands.net import export
+from ringrift_core.commands.net import export_net_file
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 from tests.commanded import GAME
@@ -160,7 +160,7 @@ def test_a_dry_run_needs_its_file_on_the_node_that_was_called(tmp_path: Path, ne
 
 
 def test_an_export_is_forwarded_and_promoted_as_a_standard_checkpoint(tmp_path: Path, nets: list[SavedNet]):
-    export(tmp_path / "models/mine.safetensors", nets[1].path, None)
+    export_net_file(tmp_path / "models/mine.safetensors", nets[1].path, None)
 
     async def scenario(client: Client, pipeline: Pipeline) -> None:
         body = {"model_path": "mine.safetensors", **HEX8, "force": True}

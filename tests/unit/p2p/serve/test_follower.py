@@ -24,7 +24,7 @@ from p2p.serve import champion_folder, sources
 from p2p.serve.champion_folder import ChampionCache
 from p2p.serve.follower import DEADLINE_S, ChampionUpdater
 from p2p.serve.sources import ChampionUpstream, FolderSource, NodeSource
-from ringrift_core.commands.net import new_net
+from ringrift_core.commands.net import create_net_file
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.players.names import expert_net
@@ -99,7 +99,7 @@ class Node:
 
 def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     cluster, files = Commanded(), ModelFiles(NodeFolder(tmp_path / "node").models)
-    new_net(tmp_path / "new.pth", GAME, None, 0, EXPERT)
+    create_net_file(tmp_path / "new.pth", GAME, None, 0, EXPERT)
     nets = {hashlib.sha256(it.read_bytes()).hexdigest(): it.read_bytes() for it in (EXPERT, tmp_path / "new.pth")}
     first, second = nets
 
