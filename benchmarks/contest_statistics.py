@@ -11,9 +11,9 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from benchmarks.gate_statistics import MODELS, SEED, chances_of
-from ringrift_core.evaluation.equal_time import STAGES, count_share, is_decided, required_share
+from ringrift_core.evaluation.equal_time import STAGES, can_stop_early, required_win_rate, win_rate_and_games
 from ringrift_core.evaluation.intervals import design_effect
-from ringrift_core.evaluation.odds import PLAYERS, share_of_elo
+from ringrift_core.evaluation.odds import PLAYERS, elo_to_win_rate
 from ringrift_core.jobs.contest import GAMES
 
 ELOS = (-20, 0, 35, 70, 100)
@@ -25,15 +25,15 @@ def simulate_contest(chances: ArrayLike, rng: np.random.Generator) -> tuple[bool
     players = len(blocks) - 1
     for stage in STAGES:
         blocks += rng.multinomial(ceil(stage * ceil(GAMES / players)) - blocks.sum(), np.asarray(chances))
-        if is_decided(blocks.tolist()):
+        if can_stop_early(blocks.tolist()):
             break
-    share, games = count_share(blocks.tolist())
-    return share >= required_share(players, games, design_effect(blocks.tolist())), games
+    share, games = win_rate_and_games(blocks.tolist())
+    return share >= required_win_rate(players, games, design_effect(blocks.tolist())), games
 
 
 def growth_rates(players: int, elo: float, dependence: str, trials: int = 20_000) -> tuple[float, float]:
     """The share of contests that the larger net wins, and their mean length; `dependence` is one of MODELS."""
-    chances, rng = chances_of(dependence, share_of_elo(elo, players), players), np.random.default_rng(SEED)
+    chances, rng = chances_of(dependence, elo_to_win_rate(elo, players), players), np.random.default_rng(SEED)
     rate, games = np.mean([simulate_contest(chances, rng) for _ in range(trials)], axis=0)
     return float(rate), float(games)
 

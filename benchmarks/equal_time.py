@@ -14,7 +14,7 @@ from time import process_time
 import numpy as np
 
 from ringrift_core.evaluation.match import MatchResult, play_match
-from ringrift_core.evaluation.openings import openings_for
+from ringrift_core.evaluation.openings import choose_openings
 from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
@@ -58,7 +58,7 @@ def main() -> None:
     key, rng = options.game, np.random.default_rng(options.seed)
     one, other = (MeteredPlayer(name, key, rng) for name in options.players)
     test = options.sprt and Sprt(*(expected_share(elo, key.players) for elo in options.sprt))
-    openings, _ = openings_for(key, options.games, options.seed)
+    openings, _ = choose_openings(key, options.games, options.seed)
     result, step = MatchResult(str(key), (), ()), SPRT_BLOCKS if test else len(openings)
     for first in range(0, len(openings), step):
         part = play_match(key, [one] + [other] * (key.players - 1), openings[first : first + step])

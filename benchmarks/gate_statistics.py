@@ -20,9 +20,16 @@ from numpy.typing import ArrayLike, NDArray
 
 from ringrift_core.commands.bench_engine import cpu_name
 from ringrift_core.evaluation.intervals import clopper_pearson
-from ringrift_core.evaluation.odds import share_at, share_of_elo
+from ringrift_core.evaluation.odds import elo_to_win_rate, scale_win_rate
 from ringrift_core.evaluation.sprt import Sprt
-from ringrift_core.evaluation.thresholds import GAMES_MIN, MatchupRule, OpponentRole, PassRule, alpha_of, matchup_rules
+from ringrift_core.evaluation.thresholds import (
+    GAMES_MIN,
+    MatchupRule,
+    OpponentRole,
+    PassRule,
+    candidate_alpha,
+    matchup_rules,
+)
 
 Floats = NDArray[np.float64]
 Ints = NDArray[np.int64]
@@ -234,7 +241,7 @@ def small_alpha(row: MatchupRule, players: int, model: str, rng: np.random.Gener
 
     It is found by importance sampling: candidates are drawn at H1 and weighted by the likelihood ratio of H0 to H1.
     """
-    alpha = alpha_of(REIGN)
+    alpha = candidate_alpha(REIGN)
     null, drawn = (chances_of(model, share, players) for share in (row.h0, row.h1))
     trials = play(Sprt(row.h0, row.h1, alpha), drawn, SMALL_TRIALS, LookSchedule(), rng)
     possible = null > 0  # `drawn` is positive at the same places
@@ -260,7 +267,7 @@ def reign(players: int, model: str, chances: Floats, trials: int, rng: np.random
     for name, looks in (("uncapped", LookSchedule()), ("gauntlet", gauntlet)):
         promoted, games = np.zeros(trials, np.bool_), 0.0
         for candidate in range(1, REIGN + 1):
-            tests = play(Sprt(row.h0, row.h1, alpha_of(candidate)), chances, trials, looks, rng)
+            tests = play(Sprt(row.h0, row.h1, candidate_alpha(candidate)), chances, trials, looks, rng)
             promoted |= tests.verdicts > 0
             games += float(tests.blocks.mean()) * players
         report[name] = rate(promoted) | {"games_per_candidate": round(games / REIGN, 1)}
@@ -281,7 +288,7 @@ def plain(test: type[PlainGsprt], row: MatchupRule, players: int, rng: np.random
 def anchor_losses(players: int, elo: int, trials: int) -> Report:
     """How often a gauntlet stops a candidate that is weaker than an anchor; games are independent."""
     row = matchup_rules(players)[OpponentRole.ANCHOR]
-    chances = chances_of("independent", share_at(share_of_elo(elo), players), players)
+    chances = chances_of("independent", scale_win_rate(elo_to_win_rate(elo), players), players)
     looks = LookSchedule(-(-GAMES_MIN // players), LOOK_BLOCKS, row.cap // players)
     tests = play(Sprt(row.h0, row.h1), chances, trials, looks, np.random.default_rng(SEED))
     return {"players": players, "elo": elo, "stopped": rate(tests.verdicts < 0)}

@@ -13,7 +13,7 @@ import numba
 import numpy as np
 
 from ringrift_core.evaluation.match import play_match
-from ringrift_core.evaluation.odds import elo_of_share
+from ringrift_core.evaluation.odds import win_rate_to_elo
 from ringrift_core.evaluation.openings import random_openings
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
@@ -64,7 +64,7 @@ def levels(games: int = 1000) -> Iterator[dict[str, Any]]:
             player_of(it, key, np.random.default_rng(SEED + seat)) for seat, it in enumerate((name, "heuristic"))
         ]
         result = play_match(key, players, random_openings(key, games // 2, SEED))
-        share, low, high = (round(1200 + elo_of_share(it)) for it in result.share(0))
+        share, low, high = (round(1200 + win_rate_to_elo(it)) for it in result.share(0))
         yield {"config": result.key, "player": name, "elo": share, "low": low, "high": high}
 
 

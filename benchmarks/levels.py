@@ -18,7 +18,7 @@ from scipy.optimize import brentq
 
 from ringrift_core.evaluation.match import play_match
 from ringrift_core.evaluation.odds import ELO_SCALE
-from ringrift_core.evaluation.openings import openings_for
+from ringrift_core.evaluation.openings import choose_openings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.levels import LEVELS, NAMES, PREFIX
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT_V1
@@ -34,7 +34,7 @@ def duel(key: ConfigKey, names: tuple[str, str], games: int, seed: int) -> tuple
     players = [agent_of(name, key, device="cpu", deterministic=True).player(rng) for name in names]
     won = played = 0
     for number, table in enumerate(tables):
-        openings, _ = openings_for(key, -(-games // len(tables)), len(tables) * seed + number)
+        openings, _ = choose_openings(key, -(-games // len(tables)), len(tables) * seed + number)
         result = play_match(key, [players[it] for it in table], openings)
         won += sum(wins for wins, player in zip(result.wins, table, strict=True) if player == 0)
         played += len(result.games)

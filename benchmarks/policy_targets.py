@@ -11,7 +11,7 @@ import json
 
 import numpy as np
 
-from ringrift_core.evaluation.openings import openings_for, play_openings
+from ringrift_core.evaluation.openings import choose_openings, play_openings
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import layout as at
@@ -29,7 +29,7 @@ TEMPERATURE = 0.5  # of the games from which the positions are drawn
 def sample_positions(key: ConfigKey, evaluator: Evaluator, games: int, rng: np.random.Generator) -> GameBatch:
     """All positions with a choice from games of the policy, shuffled."""
     batch, player, states = GameBatch.start(key, games), LevelPlayer("", evaluator, TEMPERATURE, rng), []
-    play_openings(batch, openings_for(key, games * key.players, int(rng.integers(1 << 30)))[0])
+    play_openings(batch, choose_openings(key, games * key.players, int(rng.integers(1 << 30)))[0])
     batch.advance()
     while len(rows := np.flatnonzero(~batch.over)):
         states.append(batch.states[rows])

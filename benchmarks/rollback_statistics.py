@@ -17,7 +17,7 @@ import numpy as np
 import numpy.typing as npt
 from scipy.stats import beta
 
-from ringrift_core.evaluation.odds import share_after_drop
+from ringrift_core.evaluation.odds import win_rate_after_drop
 from ringrift_core.registry.rollback_policy import (
     ALPHA_BASELINES,
     ERRORS,
@@ -89,7 +89,7 @@ def months_of_blocks(
     baselines: list[FloatArray] = []
     for met in scenario.met:
         before = block_chances(met.share, scenario.players, scenario.tied)
-        left = float(share_after_drop(met.share, scenario.drop_elo))
+        left = float(win_rate_after_drop(met.share, scenario.drop_elo))
         after = block_chances(left, scenario.players, scenario.tied)
         blocks = round(GAMES_PER_HOUR * met.portion / scenario.players)
         seen = rng.multinomial(blocks, before, size=(months, HOURS))

@@ -22,7 +22,7 @@ from benchmarks.scaling_law import GAME, RatedNet, fit_law
 from managers.deciders.learning_pace import SIMS_MIN
 from ringrift_core.commands.bench_engine import cpu_name
 from ringrift_core.evaluation.intervals import Z
-from ringrift_core.evaluation.odds import elo_of_share
+from ringrift_core.evaluation.odds import win_rate_to_elo
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint_head import comment_of
 from ringrift_core.players.names import EXPERT_V1, expert_net
@@ -43,7 +43,7 @@ def rate_net(run: LearningRun, path: Path, core_minutes: float | None, games: in
     header = comment_of(path.read_bytes())
     assert header is not None, "training writes a header into each net"
     match = played(run, f"{path}:{SIMS}", OPPONENT, games)
-    elo, low, high = (elo_of_share(match[name]) for name in ("share", "low", "high"))
+    elo, low, high = (win_rate_to_elo(match[name]) for name in ("share", "low", "high"))
     sims = SIMS_MIN if core_minutes is None else int(run.settings.get("selfplay.sims", SIMS_MIN))
     samples, error = header["train"]["samples_total"], (high - low) / (2 * Z)
     return RatedNet(header["arch"], sims, core_minutes, samples, round(elo), round(error))

@@ -22,7 +22,7 @@ import torch
 
 from benchmarks.audited_players import PRECISIONS, CheatingPlayer, evaluator_in, perturbed
 from ringrift_core.evaluation.match import play_match
-from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, Book
+from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, OpeningBook
 from ringrift_core.evaluation.second_look import recompute_decisions
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.evidence import by_net
@@ -47,7 +47,11 @@ SAMPLES_PER_NET = 2  # of a game, which on a small board then has about eight ne
 
 def measure_gauntlets(net: Net, precisions: Sequence[str], games: int, search: int) -> None:
     """Print the costs and the shares of odd decisions."""
-    nets, book, rng = (net, perturbed(net, CHANGE)), Book.of(net.key, BOOK_BY_SEARCH[search]), np.random.default_rng(1)
+    nets, book, rng = (
+        (net, perturbed(net, CHANGE)),
+        OpeningBook.of(net.key, BOOK_BY_SEARCH[search]),
+        np.random.default_rng(1),
+    )
     examiners = [by_net(each, NET_SIMS, search) for each in nets]
     for name in precisions:
         players = [
@@ -60,7 +64,9 @@ def measure_gauntlets(net: Net, precisions: Sequence[str], games: int, search: i
         for who in ("the same nets", "each other") if name == "int8" else ("the same nets",):
             began, by = process_time(), examiners if who == "the same nets" else examiners[::-1]
             result = recompute_decisions(book, played, dict(enumerate(by)), rng)
-            print(f"  by {who}: {result.odd} of {result.decisions} decisions are odd; {process_time() - began:.1f} s")
+            print(
+                f"  by {who}: {result.mismatches} of {result.decisions} decisions are odd; {process_time() - began:.1f} s"
+            )
 
 
 def measure_selfplay(net: Net, precisions: Sequence[str], spec: SelfplaySpec) -> None:

@@ -35,7 +35,7 @@ from benchmarks.serve_process import ServeProcess
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.match import play_match
-from ringrift_core.evaluation.openings import Opening, openings_for
+from ringrift_core.evaluation.openings import Opening, choose_openings
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net
@@ -188,7 +188,7 @@ def main() -> None:
         parser.add_argument(f"--{name}", type=int, default=usual)
     asked = parser.parse_args()
     key = asked.game
-    openings = list(openings_for(key, asked.games * key.players, 1)[0])  # one for each game of the server
+    openings = list(choose_openings(key, asked.games * key.players, 1)[0])  # one for each game of the server
     with tempfile.TemporaryDirectory() as folder:
         net = Path(shutil.copy(expert_net(key), Path(folder) / f"canonical_{key}.pth"))
         blocks = openings[: -(-asked.games // key.players)]  # a match plays each opening once for each seat
@@ -200,7 +200,7 @@ def main() -> None:
             speed = asyncio.run(serve_speed(server, [opened(key, it) for it in openings], asked.sims))
             ratios = {name: round(speed["per_s"] / it["per_s"], 2) for name, it in peers.items()}
             print(json.dumps({"game": str(key), **peers, "serve": speed, "ratios": ratios}), flush=True)
-            others, effort = cycle(openings_for(key, 20 * asked.games, 2)[0]), {"sims": asked.sims, "ms": asked.ms}
+            others, effort = cycle(choose_openings(key, 20 * asked.games, 2)[0]), {"sims": asked.sims, "ms": asked.ms}
             faults = asyncio.run(with_faults(server, lambda: opened(key, next(others)), asked.games, effort, net))
     print(json.dumps({"promised_ms": asked.ms, **faults}))
     sys.exit(1 if any(it[name] for it in (speed, faults) for name in ("wrong", "failed")) else 0)

@@ -7,7 +7,7 @@ import numpy as np
 
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.evaluation import match
-from ringrift_core.evaluation.openings import openings_for
+from ringrift_core.evaluation.openings import choose_openings
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.player import Player
@@ -45,5 +45,5 @@ def play_match(
         player_of(str(player), key, rng) if isinstance(player, str | Path) else player
         for player, rng in zip(players, np.random.default_rng(seed).spawn(len(players)), strict=True)
     ]
-    openings, _ = openings_for(key, games, seed)
+    openings, _ = choose_openings(key, games, seed)
     return match.play_match(key, seats + seats[-1:] * (key.players - len(seats)), openings)

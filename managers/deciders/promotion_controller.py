@@ -21,7 +21,7 @@ from managers.state.learners import Learner, NetRecord, NetStatus
 from managers.state.tasks import GauntletTask
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gauntlet_result import GauntletResult
-from ringrift_core.evaluation.thresholds import Thresholds
+from ringrift_core.evaluation.thresholds import GateThresholds
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.registry import PresentState, PromotionPolicy
@@ -66,7 +66,9 @@ class PromotionController:
     @property
     def _policy(self) -> PromotionPolicy:
         rates = self.settings.promotion
-        return PromotionPolicy(Thresholds(rates.random_win_rate, rates.heuristic_win_rate, rates.vs_previous_win_rate))
+        return PromotionPolicy(
+            GateThresholds(rates.random_win_rate, rates.heuristic_win_rate, rates.vs_previous_win_rate)
+        )
 
     def decide(self, state: ClusterState, now: float, *, only_requested: bool = False) -> Decision:
         """Promotions of nets that have passed; reads their gauntlets from disk, so not for the event loop's thread."""

@@ -74,7 +74,10 @@ def _report_variant(experiment: Experiment, number: int) -> VariantReport:
         comparison = compare_players([sum(column) for column in zip(*matches, strict=True)], len(arms) - 1)
     text = comparison.describe(label, arms[0].label)
     if experiment.status not in WITH_VERDICT:
-        comparison, text = replace(comparison, verdict="undecided"), f"{label}, preliminary: {comparison.difference}."
+        comparison, text = (
+            replace(comparison, verdict="undecided"),
+            f"{label}, preliminary: {comparison.difference_text}.",
+        )
     if diverged := sum(number in outcome.diverged for outcome in outcomes):
         text += f" Its training diverged with {pluralize(diverged, 'seed')}; those games count as lost."
     return VariantReport(number=number, **dict(arms[number]), **asdict(comparison), text=text, diverged=diverged)

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from managers.jobs.job_progress import GAUGE_MAX, ProgressMetrics, RunTimeEstimate, get_number
 from managers.state.tasks import CanaryTask, GauntletTask, SelfplayTask, Task, TrainingTask
-from ringrift_core.evaluation.thresholds import GAMES_MIN, TABLE, OpponentRole
+from ringrift_core.evaluation.thresholds import GAMES_MIN, TWO_PLAYER_RULES, OpponentRole
 
 Report = Mapping[str, object]
 
@@ -20,7 +20,7 @@ FASTER, SLOWER = 0.8, 1.5  # by which other work on the machine changes the time
 UNDECIDED_SHARE_MAX = 0.99  # the share of a gauntlet that has no verdict yet
 CHUNK_GAMES = 64  # that a gauntlet plays between two decisions
 USUAL_GAMES = {"random": 114, "heuristic": 114, "champion": 800, "anchor": 200}  # until a row is decided
-GAME_CAPS = {row.opponent.value: row.cap for row in TABLE}
+GAME_CAPS = {row.opponent.value: row.cap for row in TWO_PLAYER_RULES}
 NET_ROLES = frozenset({OpponentRole.CHAMPION.value, OpponentRole.ANCHOR.value})  # games of two nets cost twice as much
 
 

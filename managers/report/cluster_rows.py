@@ -27,7 +27,7 @@ from managers.report.status_records import (
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner, NetStatus
 from managers.state.ratings import promotion_elo
-from ringrift_core.evaluation.odds import share_at
+from ringrift_core.evaluation.odds import scale_win_rate
 from ringrift_core.game.config_key import ConfigKey
 
 WAITING = (NetStatus.PASSED, NetStatus.CANDIDATE)  # nearest to promotion first
@@ -152,4 +152,4 @@ def gate_thresholds(settings: Settings, game: str) -> dict[str, float]:
     """Shares of first places that a candidate must exceed, for the number of players of this configuration."""
     gate, players = gate_options(settings), ConfigKey.parse(game).players
     shares = {"random": gate.random, "heuristic": gate.heuristic, "previous": gate.champion}
-    return {name: share_at(share, players) if 0 < share < 1 else share for name, share in shares.items()}
+    return {name: scale_win_rate(share, players) if 0 < share < 1 else share for name, share in shares.items()}

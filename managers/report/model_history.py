@@ -20,7 +20,7 @@ from managers.state.tasks import (
 )
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, read_gauntlet
-from ringrift_core.evaluation.thresholds import OpponentRole, Thresholds, matchup_rules
+from ringrift_core.evaluation.thresholds import GateThresholds, OpponentRole, matchup_rules
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_version import ModelVersion
@@ -111,7 +111,7 @@ def gate_report_from_file(folder: NodeFolder, game: str, stem: str) -> GateRepor
 def win_rate_thresholds(game: str, gate: GateOptions) -> dict[str, float]:
     """The share of first places that a candidate must exceed, by opponent; {} for an invalid gate."""
     try:
-        thresholds = Thresholds(random=gate.random, heuristic=gate.heuristic, champion=gate.champion)
+        thresholds = GateThresholds(random=gate.random, heuristic=gate.heuristic, champion=gate.champion)
         matchups = matchup_rules(ConfigKey.parse(game).players, thresholds)
     except RulesError:
         return {}

@@ -42,7 +42,7 @@ from managers.state.tasks import (
     TrainingOutcome,
     TrainingTask,
 )
-from ringrift_core.evaluation.odds import share_of_elo
+from ringrift_core.evaluation.odds import elo_to_win_rate
 from ringrift_core.game.config_key import ConfigKey
 
 NETS_MAX = 2_000  # candidates that are remembered per configuration
@@ -359,7 +359,7 @@ def qualify_candidate(learner: Learner, task: GauntletTask, *, games: int, wins:
     net = require_net(learner, candidate)
     if candidate in learner.blocked:
         raise CommandRefused(RefusalCode.NET_BLOCKED, net=_short_id(candidate), reason=learner.blocked[candidate])
-    least = share_of_elo(DISASTER_ELO, ConfigKey.parse(learner.game).players)
+    least = elo_to_win_rate(DISASTER_ELO, ConfigKey.parse(learner.game).players)
     if wins <= least * games:
         raise CommandRefused(RefusalCode.CANDIDATE_TOO_WEAK, wins=wins, games=games)
     current = learner.nets.get(learner.current or "")

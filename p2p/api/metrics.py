@@ -230,7 +230,7 @@ def render_metrics(
 
 
 def counter(name: str, meaning: str, labels: tuple[str, ...]) -> CounterMetricFamily:
-    """A counter without samples; `_total` is added to its name."""
+    """A counter without samples; `_group_sum` is added to its name."""
     return CounterMetricFamily(f"ringrift_{name}", meaning, labels=labels)
 
 

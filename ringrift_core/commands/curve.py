@@ -3,8 +3,8 @@
 import json
 from pathlib import Path
 
-from ringrift_core.evaluation.curve import curve_to_json, learning_curve, text_table
-from ringrift_core.evaluation.curve_svg import svg_curve
+from ringrift_core.evaluation.curve import build_learning_curve, curve_to_json, format_curve_table
+from ringrift_core.evaluation.curve_svg import render_curve_svg
 from ringrift_core.evaluation.leaderboard import read_tally
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.storage import make_folder, write_atomic
@@ -12,13 +12,13 @@ from ringrift_core.storage import make_folder, write_atomic
 
 def show_learning_curve(results: list[Path], svg: str | None, game: str | None, *, as_json: bool) -> str:
     """The points of the curve as text or JSON; `svg` is a path to write the picture to, or "-" to return it instead."""
-    found = learning_curve(read_tally(results, None if game is None else ConfigKey.parse_typed(game)))
+    found = build_learning_curve(read_tally(results, None if game is None else ConfigKey.parse_typed(game)))
     if svg == "-":
-        return svg_curve(found)
+        return render_curve_svg(found)
     if svg is not None:
         path = Path(svg)
         make_folder(path.parent)
-        write_atomic(path, svg_curve(found).encode())
+        write_atomic(path, render_curve_svg(found).encode())
     if as_json:
         return json.dumps(curve_to_json(found))
-    return text_table(found) + (f"\npicture: {svg}" if svg else "")
+    return format_curve_table(found) + (f"\npicture: {svg}" if svg else "")

@@ -8,14 +8,14 @@ from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.strength_gate import (
     CI_GAMES,
     NIGHTLY_GAMES,
+    GateMode,
     GateReport,
-    Mode,
-    frozen_matches,
+    built_in_matches,
+    load_model_agent,
     model_matches,
-    model_of,
     run_gate,
 )
-from ringrift_core.evaluation.thresholds import Thresholds
+from ringrift_core.evaluation.thresholds import GateThresholds
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.storage import fsync_folder, make_writable_folder, write_atomic
 from ringrift_core.typed_text import normalize_keyword
@@ -24,19 +24,19 @@ from ringrift_core.typed_text import normalize_keyword
 def run_gate_command(mode: str, game: str | None, model: Path | None, seed: int, output: Path | None) -> int:
     """Run the command; returns its exit code: 0 passed, 1 not passed. The report is written either way."""
     mode = normalize_keyword(mode)
-    if mode not in list(Mode):
-        raise InvalidArgumentError(f"unknown mode {mode!r}; choose from {', '.join(Mode)}")
-    how = Mode(mode)
+    if mode not in list(GateMode):
+        raise InvalidArgumentError(f"unknown mode {mode!r}; choose from {', '.join(GateMode)}")
+    how = GateMode(mode)
     if output is not None:
         make_writable_folder(output.parent)
     agent = None
     if model is not None and game is not None:
         key = ConfigKey.parse(game)
-        agent = model_of(str(model), key)
-        matches = model_matches(key, agent.identity.name, how, Thresholds(**promotion_win_rates()))
+        agent = load_model_agent(str(model), key)
+        matches = model_matches(key, agent.identity.name, how, GateThresholds(**promotion_win_rates()))
     else:
-        names = (game,) if game else CI_GAMES if how is Mode.CI else NIGHTLY_GAMES
-        matches = [match for name in names for match in frozen_matches(ConfigKey.parse(name), how)]
+        names = (game,) if game else CI_GAMES if how is GateMode.CI else NIGHTLY_GAMES
+        matches = [match for name in names for match in built_in_matches(ConfigKey.parse(name), how)]
     with progress_display() as line:
         report = run_gate(matches, how, seed, agent, line.show)
     if output is not None:

@@ -8,11 +8,11 @@ from pathlib import Path
 from config.environment import gauntlet_games_min, promotion_win_rates
 from ringrift_core.commands.progress import progress_display
 from ringrift_core.commands.workers import SIGNAL_EXIT_BASE
-from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletSettings, MatchupProgress, opponents_of
+from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletSettings, MatchupProgress, gauntlet_opponents
 from ringrift_core.evaluation.gauntlet_result import GauntletResult
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH
 from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.thresholds import Thresholds
+from ringrift_core.evaluation.thresholds import GateThresholds
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import Agent, agent_of
 
@@ -50,7 +50,7 @@ def run_gauntlet_command(arguments: GauntletArguments, *, as_json: bool) -> int:
     candidate = agent(arguments.candidate)
     runner = GameGauntlet(key, replace(settings, book=BOOK_BY_SEARCH[candidate.identity.search]), arguments.out)
     champion = agent(arguments.champion) if arguments.champion else None
-    opponents = opponents_of(key, champion, [agent(text) for text in arguments.anchors])
+    opponents = gauntlet_opponents(key, champion, [agent(text) for text in arguments.anchors])
     with progress_display() as line:
         try:
             result = runner.run(
@@ -77,7 +77,7 @@ def build_settings(arguments: GauntletArguments) -> GauntletSettings:
         games=games,
         games_max=arguments.games_max,
         candidate_number=arguments.candidate_number,
-        thresholds=Thresholds(**promotion_win_rates()),
+        thresholds=GateThresholds(**promotion_win_rates()),
     )
 
 

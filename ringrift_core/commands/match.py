@@ -8,8 +8,8 @@ import numpy as np
 from ringrift_core.commands.play import parse_agent_names
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.match import MatchResult, play_match
-from ringrift_core.evaluation.openings import openings_for
-from ringrift_core.evaluation.verdict import Comparison, compare_players
+from ringrift_core.evaluation.openings import choose_openings
+from ringrift_core.evaluation.verdict import EloComparison, compare_players
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import player_of
 
@@ -26,7 +26,7 @@ def run_match_command(game: str, agents: str, games: int, seed: int, *, as_json:
     names += names[-1:] * (key.players - len(names))
     rngs = map(np.random.default_rng, np.random.SeedSequence([seed, PLAYER_SEED_SALT]).spawn(len(names)))
     players = [player_of(name, key, rng) for name, rng in zip(names, rngs, strict=True)]
-    openings, _ = openings_for(key, games, seed)
+    openings, _ = choose_openings(key, games, seed)
     result = play_match(key, players, openings)
     return json.dumps(result_to_dict(result, names)) if as_json else format_result(result, names)
 
@@ -59,7 +59,7 @@ def format_result(result: MatchResult, names: list[str]) -> str:
     return "\n".join([*lines, _compare_first_player(result).describe(names[0], base)])
 
 
-def _compare_first_player(result: MatchResult) -> Comparison:
+def _compare_first_player(result: MatchResult) -> EloComparison:
     return compare_players(result.blocks())
 
 

@@ -10,7 +10,7 @@ from ringrift_core.commands.paths import find_input_files
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.check import check_gauntlet, check_match
 from ringrift_core.evaluation.gauntlet_result import FOLDER, read_gauntlet
-from ringrift_core.evaluation.record import STEM_DIGITS, printable
+from ringrift_core.evaluation.record import STEM_DIGITS, replace_unprintable
 from ringrift_core.evaluation.stored_match import read_match
 
 NODE_DATABASE = "node.sqlite"  # beside the results folder of a node
@@ -46,7 +46,7 @@ def _verify_match(path: Path) -> str:
     with _errors_with_path(path):
         check_match(match)
     names = " v ".join(dict.fromkeys(agent.name for agent in match.agents))
-    return printable(f"{match.config_key} {match.purpose}, {names}, {len(match.games)} games")
+    return replace_unprintable(f"{match.config_key} {match.purpose}, {names}, {len(match.games)} games")
 
 
 def _verify_gauntlet(path: Path, absent: list[str]) -> str:
@@ -54,7 +54,7 @@ def _verify_gauntlet(path: Path, absent: list[str]) -> str:
     with _errors_with_path(path):
         check_gauntlet(result, path.parent.parent, absent)
     note = f"; matches not on this node and not replayed: {len(absent)} of {len(result.rows)}" if absent else ""
-    return printable(f"{result.config_key} gauntlet of {result.candidate.name}: {result.verdict}{note}")
+    return replace_unprintable(f"{result.config_key} gauntlet of {result.candidate.name}: {result.verdict}{note}")
 
 
 def _absent_matches(gauntlet: Path) -> list[str]:

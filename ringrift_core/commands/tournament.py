@@ -10,12 +10,12 @@ from pathlib import Path
 from ringrift_core.commands.play import parse_agent_names
 from ringrift_core.evaluation.leaderboard import (
     NAME_COLUMNS_MAX,
-    leaderboard,
+    build_leaderboard,
+    format_leaderboard,
     leaderboard_to_json,
     read_tally,
-    text_table,
 )
-from ringrift_core.evaluation.record import printable
+from ringrift_core.evaluation.record import replace_unprintable
 from ringrift_core.evaluation.tournament import Tournament, play_tournament
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import Agent, agent_of
@@ -49,7 +49,7 @@ def run_tournament_command(arguments: TournamentArguments, out: Path, report: Ca
             entrants[agent.identity.id], typed[agent.identity.id] = agent, name
         elif name in names:
             report(
-                f"{name} is the same agent as {printable(entrants[agent.identity.id].identity.name)}, so it plays "
+                f"{name} is the same agent as {replace_unprintable(entrants[agent.identity.id].identity.name)}, so it plays "
                 "only once"
             )
     play_tournament(
@@ -66,7 +66,7 @@ def _disambiguate_names(entrants: dict[str, Agent], typed: dict[str, str]) -> li
     agents = dict(entrants)
     for key, agent in entrants.items():
         if counts[agent.identity.name] > 1:
-            name = printable(typed[key])[-NAME_COLUMNS_MAX:]
+            name = replace_unprintable(typed[key])[-NAME_COLUMNS_MAX:]
             agents[key] = replace(agent, identity=agent.identity.model_copy(update={"name": name}))
     return list(agents.values())
 
@@ -82,5 +82,5 @@ def newest_nets(models: Path, game: str) -> tuple[str, ...]:
 
 def format_standings(game: str, out: Path, *, as_json: bool) -> str:
     """The leaderboard of all stored games; StorageError if there are none."""
-    board = leaderboard(read_tally([out], ConfigKey.parse(game)))
-    return json.dumps(leaderboard_to_json(board)) if as_json else text_table(board)
+    board = build_leaderboard(read_tally([out], ConfigKey.parse(game)))
+    return json.dumps(leaderboard_to_json(board)) if as_json else format_leaderboard(board)

@@ -14,7 +14,7 @@ from pathlib import Path
 import numpy as np
 import numpy.typing as npt
 
-from ringrift_core.evaluation.openings import NEWEST_BOOK, Opening, book_stem, pick
+from ringrift_core.evaluation.openings import NEWEST_BOOK, Opening, book_stem, play_random_choice
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
@@ -28,9 +28,11 @@ from ringrift_core.storage import make_folder, write_atomic
 OPENINGS = 1024  # per configuration; more than the blocks of the longest match of a gate
 SEED = 1
 CHOICES_MIN, CHOICES_MAX = 4, 8
-UNFAIR_MAX = 0.3  # largest relative deviation of a seat's winning chance from 1 / players, as the heuristic judges it
+IMBALANCE_MAX = (
+    0.3  # largest relative deviation of a seat's winning chance from 1 / players, as the heuristic judges it
+)
 SOLVER_EFFORT, LARGE_SOLVER_EFFORT = 4096, 256  # large boards have no bitboards, so the solver is slow there
-ROUND = 512  # random games tried at a time
+BATCH_GAMES = 512  # random games tried at a time
 
 
 def make_openings(key: ConfigKey, count: int, seed: int = SEED, version: int = NEWEST_BOOK) -> Iterator[Opening]:
@@ -38,48 +40,50 @@ def make_openings(key: ConfigKey, count: int, seed: int = SEED, version: int = N
     rng = np.random.default_rng([seed, *str(key).encode()])
     known: set[int] = set()
     while len(known) < count:
-        batch, choices = random_starts(key, rng)
-        rows = np.flatnonzero(fit(batch))
-        for row, name in zip(rows.tolist(), names(batch, rows), strict=True):
+        batch, choices = play_random_starts(key, rng)
+        rows = np.flatnonzero(is_usable_opening(batch))
+        for row, name in zip(rows.tolist(), canonical_hashes(batch, rows), strict=True):
             if name not in known and len(known) < count and (version == 1 or not is_decided(batch.copy([row]))):
                 yield Opening(len(known), choices[row])
                 known.add(name)
 
 
-def random_starts(key: ConfigKey, rng: np.random.Generator) -> tuple[GameBatch, list[tuple[int, ...]]]:
+def play_random_starts(key: ConfigKey, rng: np.random.Generator) -> tuple[GameBatch, list[tuple[int, ...]]]:
     """Start games with a few random choices and play the forced decisions; return the games and the choices."""
-    batch = GameBatch.start(key, ROUND)
-    wanted = rng.integers(CHOICES_MIN, CHOICES_MAX + 1, ROUND)
-    choices: list[list[int]] = [[] for _ in range(ROUND)]
+    batch = GameBatch.start(key, BATCH_GAMES)
+    wanted = rng.integers(CHOICES_MIN, CHOICES_MAX + 1, BATCH_GAMES)
+    choices: list[list[int]] = [[] for _ in range(BATCH_GAMES)]
     for i in range(CHOICES_MAX):
-        lots = rng.random(ROUND)
+        draws = rng.random(BATCH_GAMES)
         batch.advance()
         rows = np.flatnonzero(~batch.over & (wanted > i))
-        for row, choice in zip(rows, pick(batch, rows, lots[rows]), strict=True):
+        for row, choice in zip(rows, play_random_choice(batch, rows, draws[rows]), strict=True):
             choices[row].append(int(choice))
     batch.advance()
     return batch, [tuple(ids) for ids in choices]
 
 
-def fit(batch: GameBatch) -> npt.NDArray[np.bool_]:
+def is_usable_opening(batch: GameBatch) -> npt.NDArray[np.bool_]:
     """Which games are suitable openings: not over, no swap on offer, and balanced, [batch]."""
     good: npt.NDArray[np.bool_] = ~batch.over & (batch.states[:, at.SWAP_OPEN] == 0)
     rows = np.flatnonzero(good)
-    good[rows] = unfairness(batch, rows) <= UNFAIR_MAX
+    good[rows] = seat_imbalance(batch, rows) <= IMBALANCE_MAX
     return good
 
 
 def is_decided(game: GameBatch) -> bool:
     """Whether the mover of a single game can win in this turn, or cannot keep the next player from doing so."""
-    return _can_win(game) or all(end.over[0] or _can_win(end) for end in _turn_endings(game))
+    return _can_win_this_turn(game) or all(
+        end.over[0] or _can_win_this_turn(end) for end in _end_of_turn_positions(game)
+    )
 
 
-def _can_win(game: GameBatch) -> bool:
+def _can_win_this_turn(game: GameBatch) -> bool:
     effort = SOLVER_EFFORT if game.board.cell_count <= CELLS else LARGE_SOLVER_EFFORT
     return bool(can_win(game.board, game.variant.players, game.states, effort)[0])
 
 
-def _turn_endings(game: GameBatch) -> Iterator[GameBatch]:
+def _end_of_turn_positions(game: GameBatch) -> Iterator[GameBatch]:
     """The position after each way to finish the current turn of a single game."""
     for decision in game.legal().ids.tolist():
         child = game.copy([0])
@@ -88,17 +92,17 @@ def _turn_endings(game: GameBatch) -> Iterator[GameBatch]:
         if child.over[0] or child.states[0, at.TURN] != game.states[0, at.TURN]:
             yield child
         else:
-            yield from _turn_endings(child)
+            yield from _end_of_turn_positions(child)
 
 
-def unfairness(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.float64]:
+def seat_imbalance(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.float64]:
     """Largest relative deviation of a seat's winning chance from 1 / players, as the heuristic judges it, [k]."""
     values = HeuristicEvaluator().evaluate(positions_of(batch, rows)).values.astype(np.float64)
     worst: npt.NDArray[np.float64] = np.abs(values * batch.variant.players - 1).max(axis=1)
     return worst
 
 
-def names(batch: GameBatch, rows: IntArray) -> list[int]:
+def canonical_hashes(batch: GameBatch, rows: IntArray) -> list[int]:
     """One number per game, [k]; it is equal for positions that a symmetry of the board maps to each other."""
     images = [
         batch.mapped(np.full(len(rows), symmetry), rows).hashes() for symmetry in range(len(batch.board.symmetries))

@@ -13,8 +13,8 @@ import numpy as np
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, MatchupResult
 from ringrift_core.evaluation.intervals import block_interval
-from ringrift_core.evaluation.match import Ending, results_of
-from ringrift_core.evaluation.openings import NEWEST_BOOK, Book, play_openings
+from ringrift_core.evaluation.match import MatchGameEnding, game_endings
+from ringrift_core.evaluation.openings import NEWEST_BOOK, OpeningBook, play_openings
 from ringrift_core.evaluation.sprt import Sprt
 from ringrift_core.evaluation.stored_match import StoredGame, StoredMatch, read_match
 from ringrift_core.game import GameBatch
@@ -28,20 +28,20 @@ def check_match(match: StoredMatch) -> None:
 
     If the openings come from a book, it must be a book of this program, and no opening may be used twice.
     """
-    book = _book_of(match)
+    book = _find_book(match)
     if book is not None:
         used = [game.opening for game in match.games[:: match.players]]
         for block, number in enumerate(used):
             if number >= len(book.openings) or number in used[:block]:
-                says = (
+                problem = (
                     "has no such opening"
                     if number >= len(book.openings)
                     else ("contains this opening, but it was already used in this match")
                 )
-                raise StorageError(f"game {block * match.players}: opening {number}: {match.book} {says}")
+                raise StorageError(f"game {block * match.players}: opening {number}: {match.book} {problem}")
     for first in range(0, len(match.games), GAMES_AT_ONCE):
         part = match.games[first : first + GAMES_AT_ONCE]
-        faults = replay(match.config_key, part, book)
+        faults = find_replay_faults(match.config_key, part, book)
         if faults:
             row = min(faults)
             raise StorageError(f"game {first + row} does not match its record: {faults[row]}")
@@ -65,9 +65,9 @@ def check_gauntlet(result: GauntletResult, folder: Path, absent: Collection[str]
                 f"{matchup.agent.name}"
             )
         check_match(match)
-        if tuple(match.blocks()) != matchup.blocks:
+        if tuple(match.blocks_by_wins()) != matchup.blocks:
             raise StorageError(
-                f"inconsistent result: the score of match {matchup.match} (block counts {match.blocks()}) does not "
+                f"inconsistent result: the score of match {matchup.match} (block counts {match.blocks_by_wins()}) does not "
                 f"match the result against {matchup.opponent}"
             )
         _check_matchup_stats(matchup)
@@ -82,10 +82,10 @@ def _check_matchup_stats(matchup: MatchupResult) -> None:
     except RulesError as error:
         raise StorageError(f"the result against {matchup.opponent} has an invalid test: {error}") from None
     low, high = block_interval(matchup.blocks)
-    says, found = (matchup.llr, matchup.low, matchup.high), (test.llr(matchup.blocks), low, high)
-    if not all(isclose(*pair, rel_tol=TOLERANCE, abs_tol=TOLERANCE) for pair in zip(says, found, strict=True)):
+    recorded, found = (matchup.llr, matchup.low, matchup.high), (test.llr(matchup.blocks), low, high)
+    if not all(isclose(*pair, rel_tol=TOLERANCE, abs_tol=TOLERANCE) for pair in zip(recorded, found, strict=True)):
         raise StorageError(
-            f"inconsistent statistics: the result against {matchup.opponent} records llr, low and high as {says}, but "
+            f"inconsistent statistics: the result against {matchup.opponent} records llr, low and high as {recorded}, but "
             f"its games give {found}"
         )
     if test.outcome(matchup.blocks) is not matchup.outcome:
@@ -95,7 +95,7 @@ def _check_matchup_stats(matchup: MatchupResult) -> None:
         )
 
 
-def replay(key: str, games: tuple[StoredGame, ...], book: Book | None) -> dict[int, str]:
+def find_replay_faults(key: str, games: tuple[StoredGame, ...], book: OpeningBook | None) -> dict[int, str]:
     """Replay games in lockstep; return the faults by index of the game."""
     batch = GameBatch.start(key, len(games))
     faults: dict[int, str] = {}
@@ -110,15 +110,15 @@ def replay(key: str, games: tuple[StoredGame, ...], book: Book | None) -> dict[i
         try:
             batch.apply([games[row].decisions[i] for row in rows], rows)
         except RulesError:
-            _apply_singly(batch, games, rows, i, faults)
-    endings = _endings(batch, games)
+            _apply_one_by_one(batch, games, rows, i, faults)
+    endings = _finished_endings(batch, games)
     for row, game in enumerate(games):
         if row not in faults:
-            faults |= _compare(row, game, endings.get(row))
+            faults |= _compare_ending(row, game, endings.get(row))
     return faults
 
 
-def _apply_singly(
+def _apply_one_by_one(
     batch: GameBatch, games: tuple[StoredGame, ...], rows: list[int], i: int, faults: dict[int, str]
 ) -> None:
     for row in rows:
@@ -128,31 +128,31 @@ def _apply_singly(
             faults[row] = f"its decision {i}, {games[row].decisions[i]}, is not legal there"
 
 
-def _endings(batch: GameBatch, games: tuple[StoredGame, ...]) -> dict[int, Ending]:
+def _finished_endings(batch: GameBatch, games: tuple[StoredGame, ...]) -> dict[int, MatchGameEnding]:
     """The endings of the games that are over, by index."""
     rows = np.flatnonzero(batch.over).tolist()
     if not rows:
         return {}
-    return dict(zip(rows, results_of(batch.copy(rows), [games[row].rotation for row in rows]), strict=True))
+    return dict(zip(rows, game_endings(batch.copy(rows), [games[row].rotation for row in rows]), strict=True))
 
 
-def _compare(row: int, game: StoredGame, ending: Ending | None) -> dict[int, str]:
+def _compare_ending(row: int, game: StoredGame, ending: MatchGameEnding | None) -> dict[int, str]:
     if ending is None:
         return {row: "it is not over after the last recorded decision"}
     for name in ("winner", "ranks", "reason", "plies"):
-        says, reached = getattr(game, name), getattr(ending, name)
-        if says != reached:
-            return {row: f"{name} {says} recorded, {reached} reached"}
+        recorded, reached = getattr(game, name), getattr(ending, name)
+        if recorded != reached:
+            return {row: f"{name} {recorded} recorded, {reached} reached"}
     return {}
 
 
-def _book_of(match: StoredMatch) -> Book | None:
+def _find_book(match: StoredMatch) -> OpeningBook | None:
     if match.book is None:
         return None
     for version in range(1, NEWEST_BOOK + 1):
-        if (book := Book.of(match.config_key, version)).record == match.book:
+        if (book := OpeningBook.of(match.config_key, version)).record == match.book:
             return book
-    book = Book.of(match.config_key)
+    book = OpeningBook.of(match.config_key)
     raise StorageError(
         f"cannot check the match: the openings are from the book {match.book.name} "
         f"({match.book.sha256[:16]}), but this version of RingRift has {book.record.name} "

@@ -42,7 +42,7 @@ class ChunkLine(FrozenModel):
 Line = TypeVar("Line", JournalHeader, ChunkLine)
 
 
-class ChunkFile:
+class ChunkJournal:
     """A Memory (series.py) in a file; the `with` block locks it, so that only one process uses it at a time."""
 
     def __init__(self, path: Path, job: bytes, now: datetime) -> None:
@@ -56,11 +56,11 @@ class ChunkFile:
     def __enter__(self) -> Self:
         """Lock and read the file and cut off invalid lines; StorageError if the disk fails or the file is in use."""
         make_folder(self._path.parent)
-        with self._errors():
+        with self._wrap_os_errors():
             self._file = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o644)
         try:
             self._lock()
-            self._read()
+            self._read_and_truncate()
         except BaseException:
             self.__exit__()
             raise
@@ -71,12 +71,12 @@ class ChunkFile:
         os.close(self._file)
 
     @property
-    def begun_at(self) -> datetime:
+    def started_at(self) -> datetime:
         """When the job began; restarts do not change it."""
         return self._header.begun_at
 
     @property
-    def games(self) -> int:
+    def game_count(self) -> int:
         """Number of games that are stored."""
         return sum(len(games) for games in self._chunks.values())
 
@@ -87,7 +87,7 @@ class ChunkFile:
     def save(self, series: str, first: int, games: Sequence[MatchGame]) -> None:
         """Write a chunk; when it returns, the chunk survives a power cut."""
         stored_games = tuple(StoredGame.model_validate(game, from_attributes=True) for game in games)
-        self._append(ChunkLine(series=series, first=first, games=stored_games))
+        self._append_line(ChunkLine(series=series, first=first, games=stored_games))
         self._chunks[series, first] = tuple(games)
 
     def _lock(self) -> None:
@@ -96,50 +96,50 @@ class ChunkFile:
         except OSError:
             raise StorageError(f"{self._path}: another process is playing these games: wait for it to finish") from None
 
-    def _read(self) -> None:
+    def _read_and_truncate(self) -> None:
         lines = read_bounded(self._path, CHUNK_FILE_BYTES_MAX).splitlines(keepends=True)
-        headers = [self._content(line, JournalHeader) for line in lines[:1]]
+        headers = [self._parse_line(line, JournalHeader) for line in lines[:1]]
         if not headers or headers[0] is None:
-            with self._errors():
+            with self._wrap_os_errors():
                 os.ftruncate(self._file, 0)
-            self._append(self._header)
+            self._append_line(self._header)
             fsync_folder(self._path.parent)
             return
         self._header = headers[0]
         size_bytes = len(lines[0])
         for line in lines[1:]:
-            chunk = self._content(line, ChunkLine)
+            chunk = self._parse_line(line, ChunkLine)
             if chunk is None:
                 break
             size_bytes += len(line)
             self._chunks[chunk.series, chunk.first] = tuple(MatchGame(**dict(game)) for game in chunk.games)
-        with self._errors():
+        with self._wrap_os_errors():
             os.ftruncate(self._file, size_bytes)
 
-    def _content(self, line: bytes, kind: type[Line]) -> Line | None:
+    def _parse_line(self, line: bytes, kind: type[Line]) -> Line | None:
         """Parse a line; None if it is incomplete, damaged or from another job."""
         digest, _, content = line.partition(b" ")
-        if not line.endswith(b"\n") or digest != self._digest(content[:-1]):
+        if not line.endswith(b"\n") or digest != self._line_digest(content[:-1]):
             return None
         try:
             return kind.model_validate_json(content)
         except ValidationError:
             return None
 
-    def _append(self, line: FrozenModel) -> None:
+    def _append_line(self, line: FrozenModel) -> None:
         content = line.model_dump_json().encode()
-        with self._errors():
-            left = memoryview(self._digest(content) + b" " + content + b"\n")
+        with self._wrap_os_errors():
+            left = memoryview(self._line_digest(content) + b" " + content + b"\n")
             while left:
                 left = left[os.write(self._file, left) :]
             fsync_file(self._file)
 
-    def _digest(self, content: bytes) -> bytes:
+    def _line_digest(self, content: bytes) -> bytes:
         whole = hashlib.sha256(hashlib.sha256(self._job).digest() + content)
         return whole.hexdigest().encode()
 
     @contextmanager
-    def _errors(self) -> Iterator[None]:
+    def _wrap_os_errors(self) -> Iterator[None]:
         try:
             yield
         except OSError as error:

@@ -21,7 +21,7 @@ NOBODY = -1  # marks an empty cell of a table
 
 
 @dataclass(frozen=True, slots=True)
-class Consistency:
+class GoodnessOfFit:
     """How well the ratings explain the games."""
 
     chi_square: float
@@ -33,7 +33,7 @@ class Consistency:
 
 
 @dataclass(frozen=True, slots=True)
-class _Games:
+class _PlacementArrays:
     """The finishes as arrays; places are by seat."""
 
     agents: IndexArray  # [finishes, players]
@@ -42,60 +42,60 @@ class _Games:
 
 
 @dataclass(frozen=True, slots=True)
-class _Tables:
+class _LineupSums:
     """Sums by table, which is a set of agents that met in a game; a cell is one agent of a table."""
 
     members: IndexArray  # [tables, players], filled up with NOBODY
     expected: FloatArray  # [tables, players] first places
-    missed: FloatArray  # [tables, players] first places beyond the expected ones
+    residuals: FloatArray  # [tables, players] first places beyond the expected ones
     covariance: FloatArray  # [tables, players, players] covariance of first places
     slopes: FloatArray  # [tables, players, seats] derivatives of the expected first places by seat advantage
 
 
-def check(ratings: Ratings) -> Consistency:
+def check_fit(ratings: Ratings) -> GoodnessOfFit:
     """Compare the games with the results that the ratings predict."""
     finishes = ratings.tally.finishes
     number = {agent: index for index, agent in enumerate(ratings.agents)}
-    games = _Games(
+    games = _PlacementArrays(
         np.array([[number[agent] for agent in finish.agents] for finish in finishes], np.int64),
         np.array([finish.places for finish in finishes], np.int64),
         np.array(list(finishes.values()), np.float64),
     )
-    triads, sure = _triads(games, len(number))
-    statistic, freedom, worst = _residual(_tables(games, ratings), ratings)
+    triads, sure = _count_cyclic_triads(games, len(number))
+    statistic, freedom, worst = _chi_square_test(_sum_by_lineup(games, ratings), ratings)
     p_value = float(chdtrc(freedom, max(0.0, statistic))) if freedom else None
-    return Consistency(statistic, freedom, p_value, worst, triads, sure)
+    return GoodnessOfFit(statistic, freedom, p_value, worst, triads, sure)
 
 
-def _tables(games: _Games, ratings: Ratings) -> _Tables:
+def _sum_by_lineup(games: _PlacementArrays, ratings: Ratings) -> _LineupSums:
     """Sum up first places by table; copies of an agent share one cell."""
-    members, table = np.unique(_sets(games.agents), axis=0, return_inverse=True)
+    members, table = np.unique(_distinct_agents(games.agents), axis=0, return_inverse=True)
     rows, players = games.agents.shape
     every, counts = np.arange(rows), games.counts[:, None]
     own = (games.agents[:, :, None] == members[table][:, None, :]).astype(np.float64)  # the cell of each seat
     sums = ratings.strengths.agents[games.agents] + ratings.strengths.seats
     odds = np.exp(sums - sums.max(axis=1, keepdims=True))
     by_seat = odds / odds.sum(axis=1, keepdims=True)
-    chances = np.einsum("nsc,ns->nc", own, by_seat)
-    misses = counts * (own[every, games.places.argmin(axis=1)] - chances)
-    covariance = np.eye(players) * chances[:, None, :] - chances[:, :, None] * chances[:, None, :]
-    slopes = (own - chances[:, None, :]).transpose(0, 2, 1) * by_seat[:, None, :]
-    return _Tables(
+    probs = np.einsum("nsc,ns->nc", own, by_seat)
+    misses = counts * (own[every, games.places.argmin(axis=1)] - probs)
+    covariance = np.eye(players) * probs[:, None, :] - probs[:, :, None] * probs[:, None, :]
+    slopes = (own - probs[:, None, :]).transpose(0, 2, 1) * by_seat[:, None, :]
+    return _LineupSums(
         members,
-        _total(counts * chances, table, len(members)),
-        _total(misses, table, len(members)),
-        _total(counts[:, :, None] * covariance, table, len(members)),
-        _total(counts[:, :, None] * slopes, table, len(members)),
+        _group_sum(counts * probs, table, len(members)),
+        _group_sum(misses, table, len(members)),
+        _group_sum(counts[:, :, None] * covariance, table, len(members)),
+        _group_sum(counts[:, :, None] * slopes, table, len(members)),
     )
 
 
-def _total(values: FloatArray, table: IndexArray, tables: int) -> FloatArray:
+def _group_sum(values: FloatArray, table: IndexArray, tables: int) -> FloatArray:
     total = np.zeros((tables, *values.shape[1:]))
     np.add.at(total, table, values)
     return total
 
 
-def _residual(tables: _Tables, ratings: Ratings) -> tuple[float, float, tuple[str, ...]]:
+def _chi_square_test(tables: _LineupSums, ratings: Ratings) -> tuple[float, float, tuple[str, ...]]:
     """Chi-square of the first places, its degrees of freedom, and the agents of the worst table.
 
     The winners of games are independent, so the covariance at a table is exact. The residuals are smaller than that,
@@ -106,9 +106,9 @@ def _residual(tables: _Tables, ratings: Ratings) -> tuple[float, float, tuple[st
     seated = (tables.members != NOBODY).sum(axis=1)
     used = (seated > 1) & ((tables.expected >= EXPECTED_MIN) | (tables.members == NOBODY)).all(axis=1)
     inverse = np.linalg.pinv(tables.covariance[used], hermitian=True)
-    statistics = np.einsum("ti,tij,tj->t", tables.missed[used], inverse, tables.missed[used])
+    statistics = np.einsum("ti,tij,tj->t", tables.residuals[used], inverse, tables.residuals[used])
     cells = int((seated[used] - 1).sum())
-    taken = ratings.strengths.covariance @ _information(tables, used, inverse, len(ratings.agents))
+    taken = ratings.strengths.covariance @ _fisher_information(tables, used, inverse, len(ratings.agents))
     mean = cells - float(np.trace(taken))
     if mean < FREEDOM_MIN:
         return 0.0, 0.0, ()
@@ -119,7 +119,9 @@ def _residual(tables: _Tables, ratings: Ratings) -> tuple[float, float, tuple[st
     return float(statistics.sum()) * mean / squares, mean * mean / squares, names
 
 
-def _information(tables: _Tables, used: npt.NDArray[np.bool_], inverse: FloatArray, agents: int) -> FloatArray:
+def _fisher_information(
+    tables: _LineupSums, used: npt.NDArray[np.bool_], inverse: FloatArray, agents: int
+) -> FloatArray:
     """Fisher information of the first places at the used tables, [agents + players, agents + players]."""
     players = tables.members.shape[1]
     number = agents + players
@@ -138,7 +140,7 @@ def _information(tables: _Tables, used: npt.NDArray[np.bool_], inverse: FloatArr
     return information.reshape(number, number)
 
 
-def _sets(agents: IndexArray) -> IndexArray:
+def _distinct_agents(agents: IndexArray) -> IndexArray:
     """The distinct agents of each row, in descending order, filled up with NOBODY, [rows, players]."""
     ordered = np.sort(agents, axis=1)
     again = ordered[:, 1:] == ordered[:, :-1]
@@ -146,7 +148,7 @@ def _sets(agents: IndexArray) -> IndexArray:
     return np.sort(ordered, axis=1)[:, ::-1]
 
 
-def _triads(games: _Games, agents: int) -> tuple[int, int]:
+def _count_cyclic_triads(games: _PlacementArrays, agents: int) -> tuple[int, int]:
     """Number of rings of three agents that each finish ahead of the next more often than not, and of significant ones.
 
     A ring is significant if all three leads are, at 95 %. A game with several copies of an agent counts once: by the
@@ -161,10 +163,10 @@ def _triads(games: _Games, agents: int) -> tuple[int, int]:
     scores = np.bincount(cells, score[~same], agents * agents).reshape(agents, agents)
     lead = scores - scores.T
     sure = lead > Z * np.sqrt(scores + scores.T)
-    return _rings(lead > 0), _rings(sure & (lead > 0))
+    return _count_three_cycles(lead > 0), _count_three_cycles(sure & (lead > 0))
 
 
-def _rings(beats: npt.NDArray[np.bool_]) -> int:
+def _count_three_cycles(beats: npt.NDArray[np.bool_]) -> int:
     """Number of directed rings of three."""
     steps = beats.astype(np.float64)
     return round(float(np.trace(steps @ steps @ steps)) / 3)

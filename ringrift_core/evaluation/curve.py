@@ -13,16 +13,16 @@ import numpy as np
 
 from ringrift_core.errors import PreconditionError
 from ringrift_core.evaluation.intervals import block_interval
-from ringrift_core.evaluation.rating import ANCHOR, Connection, Ratings, rate
+from ringrift_core.evaluation.rating import ANCHOR, AnchorConnectivity, Ratings, fit_ratings
 from ringrift_core.evaluation.stored_match import MatchAgent
-from ringrift_core.evaluation.tally import Tally
+from ringrift_core.evaluation.tally import GameTally
 from ringrift_core.evaluation.thresholds import OpponentRole, matchup_rules
 from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS
 
 RANDOM = MatchAgent(name="random", sha256=BUILT_IN_PLAYERS["random"].sha256, sims=None).id
 
 
-class Axis(Enum):
+class CurveXAxis(Enum):
     """The meaning of the x values."""
 
     EVALUATIONS = "positions evaluated by nets in selfplay up to that point"
@@ -30,7 +30,7 @@ class Axis(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Yardstick:
+class ReferencePlayer:
     """A player that never changes, against which nets are measured, and its role in the gate."""
 
     agent: str  # id
@@ -38,20 +38,20 @@ class Yardstick:
     role: OpponentRole
 
 
-YARDSTICKS = (
-    Yardstick(RANDOM, "random", OpponentRole.RANDOM),
-    Yardstick(ANCHOR, "heuristic-v1", OpponentRole.HEURISTIC),
+REFERENCES = (
+    ReferencePlayer(RANDOM, "random", OpponentRole.RANDOM),
+    ReferencePlayer(ANCHOR, "heuristic-v1", OpponentRole.HEURISTIC),
 )
 
 
 @dataclass(frozen=True, slots=True)
-class Share:
+class WinRate:
     """The results of a net against copies of one yardstick, from at least one block."""
 
     blocks: tuple[int, ...]  # number of blocks in which the net won 0, 1, .. P games, [P + 1]
 
     @property
-    def won(self) -> int:
+    def wins(self) -> int:
         """Games won."""
         return sum(won * blocks for won, blocks in enumerate(self.blocks))
 
@@ -63,16 +63,16 @@ class Share:
     @property
     def value(self) -> float:
         """Share of games won."""
-        return self.won / self.games
+        return self.wins / self.games
 
     @property
-    def bounds(self) -> tuple[float, float]:
+    def confidence_interval(self) -> tuple[float, float]:
         """95 % interval of the share, over blocks."""
         return block_interval(self.blocks)
 
 
 @dataclass(frozen=True, slots=True)
-class Point:
+class LearningCurvePoint:
     """One net of a learning curve."""
 
     agent: MatchAgent
@@ -81,17 +81,17 @@ class Point:
     elo: float
     margin: float  # half the 95 % interval, Elo
     games: int  # all of its games
-    link: Connection
-    shares: tuple[Share | None, ...]  # by yardstick; None: they did not meet
+    link: AnchorConnectivity
+    shares: tuple[WinRate | None, ...]  # by yardstick; None: they did not meet
 
 
 @dataclass(frozen=True, slots=True)
-class Curve:
+class LearningCurve:
     """The learning curve of one configuration."""
 
-    tally: Tally
-    axis: Axis
-    points: tuple[Point, ...]  # by x, then version
+    tally: GameTally
+    axis: CurveXAxis
+    points: tuple[LearningCurvePoint, ...]  # by x, then version
     anchored: bool
     baselines: tuple[tuple[str, float], ...]  # name and Elo of the yardsticks that played
 
@@ -99,40 +99,40 @@ class Curve:
     def thresholds(self) -> tuple[float, ...]:
         """The win rates that the gate requires, by yardstick."""
         rows = matchup_rules(self.tally.key.players)
-        return tuple(rows[yardstick.role].h0 for yardstick in YARDSTICKS)
+        return tuple(rows[reference.role].h0 for reference in REFERENCES)
 
 
-def learning_curve(tally: Tally) -> Curve:
+def build_learning_curve(tally: GameTally) -> LearningCurve:
     """The curve of all nets of a tally; PreconditionError if no net has played."""
-    ratings = rate(tally)
-    nets = _nets(tally)
+    ratings = fit_ratings(tally)
+    nets = _select_net_agents(tally)
     if not nets:
         raise PreconditionError(f"no net has played {tally.key}: a learning curve needs matches played by nets")
     axis, places = _x_positions(nets)
     rows = {row.agent: row for row in ratings.ratings()}
     points = [
-        Point(
+        LearningCurvePoint(
             agent=net,
             x=place,
-            placed=axis is Axis.VERSION or net.evaluations is not None,
+            placed=axis is CurveXAxis.VERSION or net.evaluations is not None,
             elo=rows[net.id].elo,
             margin=rows[net.id].margin,
             games=rows[net.id].games,
             link=rows[net.id].link,
-            shares=tuple(_share(tally, net.id, yardstick.agent) for yardstick in YARDSTICKS),
+            shares=tuple(_win_rate_against(tally, net.id, reference.agent) for reference in REFERENCES),
         )
         for net, place in zip(nets, places, strict=True)
     ]
     points.sort(key=lambda point: (point.x, point.agent.version or 0, point.agent.id))
-    return Curve(tally, axis, tuple(points), ratings.anchored, _baselines(ratings))
+    return LearningCurve(tally, axis, tuple(points), ratings.is_anchored, _reference_elos(ratings))
 
 
-def _nets(tally: Tally) -> list[MatchAgent]:
+def _select_net_agents(tally: GameTally) -> list[MatchAgent]:
     """One agent per net and search version: the gate's, else the one that played the most games.
 
     A net that has played with two versions has two points, so the gain from the search is a vertical step.
     """
-    played = tally.played()
+    played = tally.games_by_agent()
     nets = [agent for agent in tally.agents.values() if agent.version is not None]
     nets.sort(key=lambda agent: (not agent.options, agent.sims == NET_SIMS, played[agent.id], agent.id))
     preferred = {agent.sha256: agent for agent in nets}
@@ -140,32 +140,32 @@ def _nets(tally: Tally) -> list[MatchAgent]:
     return list(dict.fromkeys([*preferred.values(), *gated]))
 
 
-def _x_positions(nets: Iterable[MatchAgent]) -> tuple[Axis, list[float]]:
+def _x_positions(nets: Iterable[MatchAgent]) -> tuple[CurveXAxis, list[float]]:
     """The axis and the x value of each net; missing evaluations are interpolated from other nets by version."""
     versions = [float(net.version or 0) for net in nets]
     known = {float(net.version or 0): float(net.evaluations) for net in nets if net.evaluations is not None}
     if not known:
-        return Axis.VERSION, versions
+        return CurveXAxis.VERSION, versions
     known.setdefault(0.0, 0.0)  # the first net, with random weights, has cost nothing
     numbers = sorted(known)
     between = np.interp(versions, numbers, [known[number] for number in numbers])
-    return Axis.EVALUATIONS, [
+    return CurveXAxis.EVALUATIONS, [
         float(place if net.evaluations is None else net.evaluations) for net, place in zip(nets, between, strict=True)
     ]
 
 
-def _share(tally: Tally, net: str, yardstick: str) -> Share | None:
+def _win_rate_against(tally: GameTally, net: str, reference: str) -> WinRate | None:
     """The results of a net in games against copies of the yardstick only; None if there are none."""
-    counts = tally.block_counts(net, yardstick)
-    return Share(counts) if any(counts) else None
+    counts = tally.block_counts(net, reference)
+    return WinRate(counts) if any(counts) else None
 
 
-def _baselines(ratings: Ratings) -> tuple[tuple[str, float], ...]:
+def _reference_elos(ratings: Ratings) -> tuple[tuple[str, float], ...]:
     elo = {row.agent: row.elo for row in ratings.ratings()}
-    return tuple((yardstick.name, elo[yardstick.agent]) for yardstick in YARDSTICKS if yardstick.agent in elo)
+    return tuple((reference.name, elo[reference.agent]) for reference in REFERENCES if reference.agent in elo)
 
 
-def curve_to_json(curve: Curve) -> dict[str, object]:
+def curve_to_json(curve: LearningCurve) -> dict[str, object]:
     """The learning curve as `ringrift curve --json` prints it (docs/reference/cli.md)."""
     return {
         "game": str(curve.tally.key),
@@ -174,19 +174,19 @@ def curve_to_json(curve: Curve) -> dict[str, object]:
         "anchored": curve.anchored,
         "baselines": [{"name": name, "elo": round(elo, 2)} for name, elo in curve.baselines],
         "thresholds": {
-            yardstick.name: round(share, 4) for yardstick, share in zip(YARDSTICKS, curve.thresholds, strict=True)
+            reference.name: round(share, 4) for reference, share in zip(REFERENCES, curve.thresholds, strict=True)
         },
-        "points": [_json_point(point) for point in curve.points],
+        "points": [_point_to_json(point) for point in curve.points],
     }
 
 
-def _json_point(point: Point) -> dict[str, object]:
+def _point_to_json(point: LearningCurvePoint) -> dict[str, object]:
     shares: dict[str, object] = {}
-    for yardstick, share in zip(YARDSTICKS, point.shares, strict=True):
+    for reference, share in zip(REFERENCES, point.shares, strict=True):
         if share is not None:
-            low, high = share.bounds
-            shares[yardstick.name] = {
-                "won": share.won,
+            low, high = share.confidence_interval
+            shares[reference.name] = {
+                "won": share.wins,
                 "games": share.games,
                 "share": round(share.value, 4),
                 "low": round(low, 4),
@@ -210,17 +210,17 @@ def _json_point(point: Point) -> dict[str, object]:
     }
 
 
-def text_table(curve: Curve) -> str:
+def format_curve_table(curve: LearningCurve) -> str:
     """The points as text."""
     lines = [f"{curve.tally.key}, nets: {len({point.agent.sha256 for point in curve.points})}, by {curve.axis.value}"]
     for point in curve.points:
         against = "  ".join(
-            f"{yardstick.name} {share.value:.1%} of {share.games}"
-            for yardstick, share in zip(YARDSTICKS, point.shares, strict=True)
+            f"{reference.name} {share.value:.1%} of {share.games}"
+            for reference, share in zip(REFERENCES, point.shares, strict=True)
             if share is not None
         )
         lines.append(
             f"{point.x:>16,.0f}  v{point.agent.version}  {point.elo:.0f} ± {point.margin:.0f} Elo "
-            f"({point.games} games)  {against}{curve.tally.search_note(point.agent)}"
+            f"({point.games} games)  {against}{curve.tally.search_suffix(point.agent)}"
         )
     return "\n".join(lines)

@@ -7,10 +7,10 @@ shows Elo. A strip between them lists the version and number of games of each ne
 from collections.abc import Iterable, Sequence
 from html import escape
 
-from ringrift_core.evaluation.axes import Scale, compact, scale_around, scale_from_zero, separate_labels
-from ringrift_core.evaluation.curve import YARDSTICKS, Axis, Curve, Point, Share
-from ringrift_core.evaluation.rating import Connection
-from ringrift_core.evaluation.record import printable
+from ringrift_core.evaluation.axes import AxisScale, axis_from_zero, format_compact, padded_axis, separate_labels
+from ringrift_core.evaluation.curve import REFERENCES, CurveXAxis, LearningCurve, LearningCurvePoint, WinRate
+from ringrift_core.evaluation.rating import AnchorConnectivity
+from ringrift_core.evaluation.record import replace_unprintable
 
 WIDTH_PX = 960.0
 LEFT_PX, RIGHT_PX = 108.0, 826.0  # edges of the panels; the names of the lines are to the right
@@ -34,9 +34,9 @@ STYLE = """<style>
 </style>"""
 
 
-def svg_curve(curve: Curve) -> str:
+def render_curve_svg(curve: LearningCurve) -> str:
     """The SVG document of a curve."""
-    across = _across(curve)
+    x_scale = _x_scale(curve)
     notes = _footnotes(curve)
     height = ELO_PX[1] + 62 + LINE_PX * len(notes)
     heading = f"{curve.tally.key}: how the nets got stronger"
@@ -45,26 +45,28 @@ def svg_curve(curve: Curve) -> str:
         f"viewBox='0 0 {WIDTH_PX:.0f} {height:.0f}' role='img' aria-label='{heading}' {FONT}>",
         STYLE,
         "<rect class='paper' width='100%' height='100%'/>",
-        _text(LEFT_PX, 36, heading, "ink", size=20, weight=650),
-        _text(LEFT_PX, 58, _subheading(curve), "faint", size=13),
-        *_legend(curve),
-        *_ticks_across(curve, across),
-        *_shares(curve, across),
-        *_strip(curve, across),
-        *_elo(curve, across),
-        *(_text(LEFT_PX, ELO_PX[1] + 60 + LINE_PX * line, note, "faint") for line, note in enumerate(notes)),
+        _svg_text(LEFT_PX, 36, heading, "ink", size=20, weight=650),
+        _svg_text(LEFT_PX, 58, _subheading(curve), "faint", size=13),
+        *_draw_legend(curve),
+        *_draw_x_axis(curve, x_scale),
+        *_draw_win_rate_panel(curve, x_scale),
+        *_draw_game_counts(curve, x_scale),
+        *_draw_elo_panel(curve, x_scale),
+        *(_svg_text(LEFT_PX, ELO_PX[1] + 60 + LINE_PX * line, note, "faint") for line, note in enumerate(notes)),
         "</svg>",
     ]
     return "\n".join(parts) + "\n"
 
 
-def _across(curve: Curve) -> Scale:
+def _x_scale(curve: LearningCurve) -> AxisScale:
     places = [point.x for point in curve.points]
     start, end = LEFT_PX + INSET_PX, RIGHT_PX - INSET_PX
-    return scale_around(places, start, end, 0.0) if curve.axis is Axis.VERSION else scale_from_zero(places, start, end)
+    return (
+        padded_axis(places, start, end, 0.0) if curve.axis is CurveXAxis.VERSION else axis_from_zero(places, start, end)
+    )
 
 
-def _subheading(curve: Curve) -> str:
+def _subheading(curve: LearningCurve) -> str:
     zero = (
         "heuristic-v1 has 1200 Elo"
         if curve.anchored
@@ -76,89 +78,102 @@ def _subheading(curve: Curve) -> str:
     )
 
 
-def _legend(curve: Curve) -> list[str]:
+def _draw_legend(curve: LearningCurve) -> list[str]:
     parts, x = [], LEFT_PX
-    for number in _met(curve):
+    for number in _played_references(curve):
         games = [share.games for point in curve.points if (share := point.shares[number])]
         many = f"{min(games):,}" if min(games) == max(games) else f"{min(games):,} to {max(games):,}"
-        label = f"against {YARDSTICKS[number].name}, {many} games per net"
-        mark = _mark(CLASSES[number], x + 6, 86, hollow=False)
-        parts.append(f"<g class='{CLASSES[number]}'>{mark}</g>" + _text(x + 18, 90, label, "ink"))
+        label = f"against {REFERENCES[number].name}, {many} games per net"
+        mark = _draw_marker(CLASSES[number], x + 6, 86, hollow=False)
+        parts.append(f"<g class='{CLASSES[number]}'>{mark}</g>" + _svg_text(x + 18, 90, label, "ink"))
         x += 40 + LETTER_PX * len(label)
     if not parts:
         return [
-            _text(LEFT_PX, 90, "no net has played a match with only random or only heuristic-v1 as opponents", "faint")
+            _svg_text(
+                LEFT_PX, 90, "no net has played a match with only random or only heuristic-v1 as opponents", "faint"
+            )
         ]
     parts.append(f"<line class='line' x1='{x:.1f}' y1='86' x2='{x + 24:.1f}' y2='86' stroke-dasharray='5 4'/>")
-    return [*parts, _text(x + 30, 90, "needed to pass the gate", "ink")]
+    return [*parts, _svg_text(x + 30, 90, "needed to pass the gate", "ink")]
 
 
-def _shares(curve: Curve, across: Scale) -> list[str]:
+def _draw_win_rate_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
     """The upper panel."""
     top, bottom = SHARES_PX
-    up = Scale(0.0, 1.04, bottom, top)  # room for points at 100 %
-    parts = _frame(SHARES_PX, "share of first places")
+    y_scale = AxisScale(0.0, 1.04, bottom, top)  # room for points at 100 %
+    parts = _draw_panel_frame(SHARES_PX, "share of first places")
     for tick in (0.0, 0.2, 0.4, 0.6, 0.8, 1.0):
-        parts.append(_level(up.at(tick), f"{tick:.0%}"))
-    for number in _met(curve):
+        parts.append(_draw_gridline(y_scale.to_px(tick), f"{tick:.0%}"))
+    for number in _played_references(curve):
         threshold = curve.thresholds[number]
-        y = up.at(threshold)
+        y = y_scale.to_px(threshold)
         parts.append(
             f"<g class='{CLASSES[number]}'><line class='gate' x1='{LEFT_PX}' y1='{y:.1f}' x2='{RIGHT_PX}' y2='{y:.1f}' "
             f"stroke='currentColor' stroke-width='1.4' stroke-dasharray='5 4' opacity='.75'/>"
-            f"{_text(RIGHT_PX + 8, y + 4, f'gate {threshold:.0%}', 'own')}</g>"
+            f"{_svg_text(RIGHT_PX + 8, y + 4, f'gate {threshold:.0%}', 'own')}</g>"
         )
-    for number in _met(curve):
+    for number in _played_references(curve):
         dodge = DODGE_PX * (2 * number - 1)
         met = [(point, share) for point in curve.points if (share := point.shares[number])]
         marks = [
-            _bar(
+            _draw_error_bar(
                 CLASSES[number],
-                across.at(point.x) + dodge,
-                (up.at(share.value), up.at(share.bounds[0]), up.at(share.bounds[1])),
+                x_scale.to_px(point.x) + dodge,
+                (
+                    y_scale.to_px(share.value),
+                    y_scale.to_px(share.confidence_interval[0]),
+                    y_scale.to_px(share.confidence_interval[1]),
+                ),
                 hollow=not point.placed,
                 pale=False,
-                title=_share_title(point, number, share),
+                title=_win_rate_tooltip(point, number, share),
             )
             for point, share in met
         ]
-        line = _line((across.at(point.x) + dodge, up.at(share.value)) for point, share in met)
+        line = _draw_polyline((x_scale.to_px(point.x) + dodge, y_scale.to_px(share.value)) for point, share in met)
         parts.append(f"<g class='{CLASSES[number]}'>{line}{''.join(marks)}</g>")
     return parts
 
 
-def _elo(curve: Curve, across: Scale) -> list[str]:
+def _draw_elo_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
     """The lower panel."""
     top, bottom = ELO_PX
     levels = [elo for _, elo in curve.baselines]
     ends = [end for point in curve.points for end in (point.elo - point.margin, point.elo + point.margin)]
-    up = scale_around([*levels, *ends], bottom, top, 0.06)
-    parts = [*_frame(ELO_PX, "Elo"), *(_level(up.at(tick), f"{tick:.0f}") for tick in up.ticks())]
-    labels = separate_labels([up.at(elo) for elo in levels], LINE_PX - 2)
+    y_scale = padded_axis([*levels, *ends], bottom, top, 0.06)
+    parts = [
+        *_draw_panel_frame(ELO_PX, "Elo"),
+        *(_draw_gridline(y_scale.to_px(tick), f"{tick:.0f}") for tick in y_scale.ticks()),
+    ]
+    labels = separate_labels([y_scale.to_px(elo) for elo in levels], LINE_PX - 2)
     for (name, elo), label in zip(curve.baselines, labels, strict=True):
-        css = next(own for own, yardstick in zip(CLASSES, YARDSTICKS, strict=True) if yardstick.name == name)
-        y = up.at(elo)
+        css = next(own for own, reference in zip(CLASSES, REFERENCES, strict=True) if reference.name == name)
+        y = y_scale.to_px(elo)
         parts.append(
             f"<g class='{css}'><line class='level' x1='{LEFT_PX}' y1='{y:.1f}' x2='{RIGHT_PX}' y2='{y:.1f}' "
             f"stroke='currentColor' stroke-width='1.4' opacity='.75'/>"
-            f"{_text(RIGHT_PX + 8, label + 4, f'{name} {elo:.0f}', 'own')}</g>"
+            f"{_svg_text(RIGHT_PX + 8, label + 4, f'{name} {elo:.0f}', 'own')}</g>"
         )
     marks = [
-        _bar(
+        _draw_error_bar(
             "elo",
-            across.at(point.x),
-            (up.at(point.elo), up.at(point.elo - point.margin), up.at(point.elo + point.margin)),
+            x_scale.to_px(point.x),
+            (
+                y_scale.to_px(point.elo),
+                y_scale.to_px(point.elo - point.margin),
+                y_scale.to_px(point.elo + point.margin),
+            ),
             hollow=not point.placed,
-            pale=point.link is not Connection.MEASURED,
-            title=f"{_name(point)}: {point.elo:.0f} ± {point.margin:.0f} Elo from {point.games:,} games",
+            pale=point.link is not AnchorConnectivity.MEASURED,
+            title=f"{_escaped_name(point)}: {point.elo:.0f} ± {point.margin:.0f} Elo from {point.games:,} games",
         )
         for point in curve.points
     ]
-    line = _line((across.at(point.x), up.at(point.elo)) for point in curve.points)
+    line = _draw_polyline((x_scale.to_px(point.x), y_scale.to_px(point.elo)) for point in curve.points)
     return [*parts, f"<g class='elo'>{line}{''.join(marks)}</g>"]
 
 
-def _strip(curve: Curve, across: Scale) -> list[str]:
+def _draw_game_counts(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
     """Version and number of games below each net; if room is short, the last and the first net have priority."""
     points = curve.points
     rows = [
@@ -169,28 +184,28 @@ def _strip(curve: Curve, across: Scale) -> list[str]:
                 [f"{share.games:,}" if (share := point.shares[n]) else "" for point in points],
                 CLASSES[n],
             )
-            for n in _met(curve)
+            for n in _played_references(curve)
         ),
         ("games, all", [f"{point.games:,}" for point in points], "faint"),
     ]
-    places = [across.at(point.x) for point in points]
+    places = [x_scale.to_px(point.x) for point in points]
     parts = []
     for line, (label, labels, css) in enumerate(rows):
         y = STRIP_PX + LINE_PX * line
         own = "own" if css in CLASSES else css
-        shown = _fitting(places, [LETTER_PX * len(word) for word in labels])
-        numbers = [_text(places[point], y, labels[point], own, anchor="middle", size=11) for point in shown]
-        heading = _text(LEFT_PX - 8, y, label, own, anchor="end", size=11)
+        shown = _labels_that_fit(places, [LETTER_PX * len(word) for word in labels])
+        numbers = [_svg_text(places[point], y, labels[point], own, anchor="middle", size=11) for point in shown]
+        heading = _svg_text(LEFT_PX - 8, y, label, own, anchor="end", size=11)
         parts.append(f"<g class='strip {css if css in CLASSES else ''}'>{heading}{''.join(numbers)}</g>")
     return parts
 
 
-def _met(curve: Curve) -> list[int]:
+def _played_references(curve: LearningCurve) -> list[int]:
     """Indices of the yardsticks that at least one net has played."""
-    return [number for number in range(len(YARDSTICKS)) if any(point.shares[number] for point in curve.points)]
+    return [number for number in range(len(REFERENCES)) if any(point.shares[number] for point in curve.points)]
 
 
-def _fitting(middles: Sequence[float], widths: Sequence[float]) -> list[int]:
+def _labels_that_fit(middles: Sequence[float], widths: Sequence[float]) -> list[int]:
     """Indices of the words that fit side by side; the last and the first have priority, then those on the left."""
     order = [len(middles) - 1, *range(len(middles) - 1)]
     taken: list[int] = []
@@ -201,30 +216,30 @@ def _fitting(middles: Sequence[float], widths: Sequence[float]) -> list[int]:
     return sorted(taken)
 
 
-def _ticks_across(curve: Curve, across: Scale) -> list[str]:
+def _draw_x_axis(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
     """Ticks and name of the x axis, which both panels share."""
-    ticks = [tick for tick in across.ticks() if curve.axis is Axis.EVALUATIONS or tick == int(tick)]
-    labels = [compact(tick) if curve.axis is Axis.EVALUATIONS else f"{tick:.0f}" for tick in ticks]
-    places = [across.at(tick) for tick in ticks]
+    ticks = [tick for tick in x_scale.ticks() if curve.axis is CurveXAxis.EVALUATIONS or tick == int(tick)]
+    labels = [format_compact(tick) if curve.axis is CurveXAxis.EVALUATIONS else f"{tick:.0f}" for tick in ticks]
+    places = [x_scale.to_px(tick) for tick in ticks]
     parts = []
-    for number in _fitting(places, [LETTER_PX * len(label) + 8 for label in labels]):
+    for number in _labels_that_fit(places, [LETTER_PX * len(label) + 8 for label in labels]):
         x = places[number]
         parts += [
             f"<line class='grid' x1='{x:.1f}' y1='{low + 0.5}' x2='{x:.1f}' y2='{high}'/>"
             for low, high in (SHARES_PX, ELO_PX)
         ]
-        parts.append(_text(x, ELO_PX[1] + 18, labels[number], "tick-x faint", anchor="middle"))
-    name = curve.axis.value + (" (logarithmic)" if across.knee else "")
-    return [*parts, _text((LEFT_PX + RIGHT_PX) / 2, ELO_PX[1] + 38, name, "ink", anchor="middle")]
+        parts.append(_svg_text(x, ELO_PX[1] + 18, labels[number], "tick-x faint", anchor="middle"))
+    name = curve.axis.value + (" (logarithmic)" if x_scale.knee else "")
+    return [*parts, _svg_text((LEFT_PX + RIGHT_PX) / 2, ELO_PX[1] + 38, name, "ink", anchor="middle")]
 
 
-def _footnotes(curve: Curve) -> list[str]:
+def _footnotes(curve: LearningCurve) -> list[str]:
     notes = []
     if any(not point.placed for point in curve.points):
         notes.append("hollow marker: this net's amount of selfplay was not recorded, so it is plotted by version")
-    elif curve.axis is Axis.VERSION:
+    elif curve.axis is CurveXAxis.VERSION:
         notes.append("the amount of selfplay for these nets was not recorded, so they are plotted by version")
-    if any(point.link is not Connection.MEASURED for point in curve.points):
+    if any(point.link is not AnchorConnectivity.MEASURED for point in curve.points):
         notes.append(
             "pale marker: this net's group won or lost all games against the others, or played none; its Elo is "
             "little more than a guess"
@@ -232,7 +247,7 @@ def _footnotes(curve: Curve) -> list[str]:
     return notes
 
 
-def _frame(panel: tuple[float, float], label: str) -> list[str]:
+def _draw_panel_frame(panel: tuple[float, float], label: str) -> list[str]:
     top, bottom = panel
     middle = (top + bottom) / 2
     return [
@@ -242,24 +257,26 @@ def _frame(panel: tuple[float, float], label: str) -> list[str]:
     ]
 
 
-def _level(y: float, label: str) -> str:
-    return f"<line class='grid' x1='{LEFT_PX}' y1='{y:.1f}' x2='{RIGHT_PX}' y2='{y:.1f}'/>" + _text(
+def _draw_gridline(y: float, label: str) -> str:
+    return f"<line class='grid' x1='{LEFT_PX}' y1='{y:.1f}' x2='{RIGHT_PX}' y2='{y:.1f}'/>" + _svg_text(
         LEFT_PX - 8, y + 4, label, "tick-y faint", anchor="end"
     )
 
 
-def _bar(css: str, x: float, heights: tuple[float, float, float], *, hollow: bool, pale: bool, title: str) -> str:
+def _draw_error_bar(
+    css: str, x: float, heights: tuple[float, float, float], *, hollow: bool, pale: bool, title: str
+) -> str:
     """A point at the first of the heights (px) with an error bar between the others."""
     y, low, high = heights
     faded = " opacity='.5'" if pale else ""
     return (
         f"<g{faded}><title>{title}</title><path class='bar' d='M{x:.1f} {low:.1f}V{high:.1f}"
         f"M{x - 3:.1f} {low:.1f}H{x + 3:.1f}M{x - 3:.1f} {high:.1f}H{x + 3:.1f}' stroke='currentColor' "
-        f"stroke-width='1.3' fill='none'/>{_mark(css, x, y, hollow=hollow)}</g>"
+        f"stroke-width='1.3' fill='none'/>{_draw_marker(css, x, y, hollow=hollow)}</g>"
     )
 
 
-def _mark(css: str, x: float, y: float, *, hollow: bool) -> str:
+def _draw_marker(css: str, x: float, y: float, *, hollow: bool) -> str:
     """A circle for random, a square for heuristic-v1, a diamond for Elo."""
     fill = "class='mark paper'" if hollow else "class='mark' fill='currentColor'"
     style = f"{fill} stroke='currentColor' stroke-width='1.5'"
@@ -270,23 +287,23 @@ def _mark(css: str, x: float, y: float, *, hollow: bool) -> str:
     return f"<path d='M{x:.1f} {y - 5.2:.1f}l5.2 5.2l-5.2 5.2l-5.2 -5.2z' {style}/>"
 
 
-def _line(places: Iterable[tuple[float, float]]) -> str:
+def _draw_polyline(places: Iterable[tuple[float, float]]) -> str:
     points = " ".join(f"{x:.1f},{y:.1f}" for x, y in places)
     return f"<polyline points='{points}' fill='none' stroke='currentColor' stroke-width='1.6' opacity='.55'/>"
 
 
-def _share_title(point: Point, number: int, share: Share) -> str:
-    low, high = share.bounds
-    won = f"{share.won:,} of {share.games:,} games against {YARDSTICKS[number].name}"
-    return f"{_name(point)}: {won}, {share.value:.1%} ({low:.1%} to {high:.1%})"
+def _win_rate_tooltip(point: LearningCurvePoint, number: int, share: WinRate) -> str:
+    low, high = share.confidence_interval
+    won = f"{share.wins:,} of {share.games:,} games against {REFERENCES[number].name}"
+    return f"{_escaped_name(point)}: {won}, {share.value:.1%} ({low:.1%} to {high:.1%})"
 
 
-def _name(point: Point) -> str:
+def _escaped_name(point: LearningCurvePoint) -> str:
     """The name of a net, shortened and escaped for the SVG."""
-    return escape(printable(point.agent.name)[:NAME_MAX])
+    return escape(replace_unprintable(point.agent.name)[:NAME_MAX])
 
 
-def _text(
+def _svg_text(
     x: float, y: float, text: str, css: str, *, anchor: str = "start", size: int = 12, weight: int | None = None
 ) -> str:
     """A line of text; with the class `own` it takes the colour of its group."""

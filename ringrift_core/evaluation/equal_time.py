@@ -17,7 +17,7 @@ import numpy as np
 
 from ringrift_core.evaluation.intervals import Z, design_effect
 from ringrift_core.evaluation.match import play_match
-from ringrift_core.evaluation.openings import openings_for, play_openings
+from ringrift_core.evaluation.openings import choose_openings, play_openings
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
@@ -55,17 +55,17 @@ class TimedPlayer(SearchPlayer):
 
     def __init__(self, net: NamedEvaluator, rng: np.random.Generator) -> None:
         super().__init__(net.name, net.evaluator, NET_SIMS, rng)
-        self.calls: list[float] = []  # seconds for each game
+        self.times_s: list[float] = []  # seconds for each game
 
     def choose(self, batch: GameBatch, rows: IntArray) -> IntArray:
         """The best decision of each game, [k]."""
         began = perf_counter()
         chosen = super().choose(batch, rows)
-        self.calls.append((perf_counter() - began) / len(rows))
+        self.times_s.append((perf_counter() - began) / len(rows))
         return chosen
 
 
-def equal_time_match(
+def play_equal_time(
     key: ConfigKey,
     one: NamedEvaluator,
     other: NamedEvaluator,
@@ -76,37 +76,38 @@ def equal_time_match(
 ) -> EqualTimeResult:
     """Play `one` against copies of `other`; `beat` is called after each decision, and may end the match.
 
-    The match ends after any of the `stages`, which are shares of the games, if it `is_decided`.
+    The match ends after any of the `stages`, which are shares of the games, if it `can_stop_early`.
     """
     sims = min(
-        (equal_sims(key, one, it, seed, beat) for it in _precision_variants(other, one)), key=lambda it: it[0] / it[1]
+        (equal_time_sims(key, one, it, seed, beat) for it in _precision_variants(other, one)),
+        key=lambda it: it[0] / it[1],
     )
     players, (openings, _) = (
-        _seat_players(key, [(one, sims[0]), (other, sims[1])], seed),
-        openings_for(key, games, seed),
+        _create_players(key, [(one, sims[0]), (other, sims[1])], seed),
+        choose_openings(key, games, seed),
     )
     blocks = np.zeros(key.players + 1, np.int64)
     for end in sorted({ceil(stage * len(openings)) for stage in stages}):
         blocks += play_match(key, players, openings[blocks.sum() : end], beat).blocks()
-        if is_decided(blocks.tolist()):
+        if can_stop_early(blocks.tolist()):
             break
-    share, played = count_share(blocks.tolist())
+    share, played = win_rate_and_games(blocks.tolist())
     return EqualTimeResult(share, sims, played, design_effect(blocks.tolist()))
 
 
-def count_share(blocks: Sequence[int]) -> tuple[float, int]:
+def win_rate_and_games(blocks: Sequence[int]) -> tuple[float, int]:
     """The share of games won and their number; blocks[k]: openings with k of P games won, [P + 1]."""
     games = sum(blocks) * (len(blocks) - 1)
     return sum(won * count for won, count in enumerate(blocks)) / games, games
 
 
-def is_decided(blocks: Sequence[int]) -> bool:
+def can_stop_early(blocks: Sequence[int]) -> bool:
     """Whether more games are unlikely to change the verdict: the first net is behind, or far ahead."""
-    players, (share, games) = len(blocks) - 1, count_share(blocks)
-    return not 1 / players <= share < required_share(players, games, design_effect(blocks), EARLY_WIN_Z)
+    players, (share, games) = len(blocks) - 1, win_rate_and_games(blocks)
+    return not 1 / players <= share < required_win_rate(players, games, design_effect(blocks), EARLY_WIN_Z)
 
 
-def required_share(players: int, games: int, effect: float = 1.0, z: float = Z) -> float:
+def required_win_rate(players: int, games: int, effect: float = 1.0, z: float = Z) -> float:
     """The share of wins that shows a net to be stronger: a one-sided score test, by default at 2.5 %."""
     even = 1 / players
     return even + z * sqrt(effect * even * (1 - even) / games)
@@ -127,12 +128,12 @@ def _precision_variants(net: NamedEvaluator, rival: NamedEvaluator) -> Iterator[
 
 def is_weaker(key: ConfigKey, one: NamedEvaluator, other: NamedEvaluator, seed: int, beat: Callable[[], None]) -> bool:
     """Whether `one` wins significantly less than its share against copies of `other` at equal simulations."""
-    players = _seat_players(key, [(one, SHORT_SIMS), (other, SHORT_SIMS)], seed)
-    _, _, high = play_match(key, players, openings_for(key, SHORT_GAMES, seed)[0], beat).share(0)
+    players = _create_players(key, [(one, SHORT_SIMS), (other, SHORT_SIMS)], seed)
+    _, _, high = play_match(key, players, choose_openings(key, SHORT_GAMES, seed)[0], beat).share(0)
     return high < 1 / key.players
 
 
-def _seat_players(key: ConfigKey, sides: Sequence[tuple[NamedEvaluator, int]], seed: int) -> list[SearchPlayer]:
+def _create_players(key: ConfigKey, sides: Sequence[tuple[NamedEvaluator, int]], seed: int) -> list[SearchPlayer]:
     """The first of two nets, each with its simulations, and the second for all other seats."""
     rngs = map(np.random.default_rng, np.random.SeedSequence([seed, 1]).spawn(2))
     players = [
@@ -142,22 +143,22 @@ def _seat_players(key: ConfigKey, sides: Sequence[tuple[NamedEvaluator, int]], s
     return players[:1] + players[1:] * (key.players - 1)
 
 
-def equal_sims(
+def equal_time_sims(
     key: ConfigKey, one: NamedEvaluator, other: NamedEvaluator, seed: int, beat: Callable[[], None]
 ) -> tuple[int, int]:
     """Simulations that take both nets equally long: NET_SIMS for the slower one, as in a gauntlet."""
     on_gpu = [net.evaluator for net in (one, other) if net.on_gpu and isinstance(net.evaluator, NetEvaluator)]
-    costs = _gpu_costs(on_gpu, beat) if len(on_gpu) == 2 else _search_costs(key, (one, other), seed, beat)
+    costs = _time_gpu_batches(on_gpu, beat) if len(on_gpu) == 2 else _time_searches(key, (one, other), seed, beat)
     first, second = (round(NET_SIMS * min(max(costs) / cost, COST_RATIO_MAX)) for cost in costs)
     return first, second
 
 
-def _search_costs(key: ConfigKey, nets: Sequence[NamedEvaluator], seed: int, beat: Callable[[], None]) -> list[float]:
+def _time_searches(key: ConfigKey, nets: Sequence[NamedEvaluator], seed: int, beat: Callable[[], None]) -> list[float]:
     """Seconds per decision. The nets take turns on the same positions, so other load slows them down alike."""
     players = [TimedPlayer(net, np.random.default_rng([seed, 2])) for net in nets]
     games = max(TIMED_GAMES, *(net.batch for net in nets))
     batch = GameBatch.start(key, games)
-    play_openings(batch, openings_for(key, games * key.players, seed)[0])
+    play_openings(batch, choose_openings(key, games * key.players, seed)[0])
     for _ in range(TIMED_DECISIONS):
         batch.advance()
         active = np.flatnonzero(~batch.over)
@@ -166,10 +167,10 @@ def _search_costs(key: ConfigKey, nets: Sequence[NamedEvaluator], seed: int, bea
             decisions.append(player.choose(batch, active))
             beat()
         batch.apply(decisions[0], active)
-    return [float(np.median(player.calls[1:])) for player in players]
+    return [float(np.median(player.times_s[1:])) for player in players]
 
 
-def _gpu_costs(evaluators: Sequence[NetEvaluator], beat: Callable[[], None]) -> list[float]:
+def _time_gpu_batches(evaluators: Sequence[NetEvaluator], beat: Callable[[], None]) -> list[float]:
     """The relative costs of one more position in a full batch, while the other jobs on the GPU pause.
 
     The difference between two batch sizes leaves out what every call costs: kernel launches, and the wait for programs

@@ -16,30 +16,33 @@ from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.check import TOLERANCE, check_gauntlet
 from ringrift_core.evaluation.gauntlet import PURPOSE, GameGauntlet, GauntletSettings
 from ringrift_core.evaluation.gauntlet_result import FOLDER, MatchupResult, read_gauntlet
-from ringrift_core.evaluation.openings import Book
-from ringrift_core.evaluation.second_look import Examiner, recompute_decisions
-from ringrift_core.evaluation.series import is_chunk
+from ringrift_core.evaluation.openings import OpeningBook
+from ringrift_core.evaluation.second_look import DecisionChecker, recompute_decisions
+from ringrift_core.evaluation.series import is_complete_chunk
 from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
 from ringrift_core.evaluation.stored_match import StoredMatch, block_counts
-from ringrift_core.evaluation.thresholds import BETA, OpponentRole, alpha_of, matchup_rules
+from ringrift_core.evaluation.thresholds import BETA, OpponentRole, candidate_alpha, matchup_rules
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS
 from ringrift_core.search.settings import NEWEST_SEARCH
 
-EXAMINED = 0.1  # share of the games of a row
-GAMES_LEAST = 8  # games of a row that are examined, if it has that many
+AUDITED_SHARE = 0.1  # share of the games of a row
+GAMES_MIN = 8  # games of a row that are examined, if it has that many
 SEARCH_S = 120.0  # for examining all matches; large nets on slow machines get through fewer decisions
 CHAMPION_MATCHUP, CHAMPION_WEIGHT = (
     2,
     4,
 )  # the match against the champion decides a promotion, so it gets more of that time
-ODD_FEW, ODD_SHARE = 4, 0.006  # odd decisions that rounding may explain: a fixed number, plus a share of all
+MISMATCHES_FREE, MISMATCH_SHARE = (
+    4,
+    0.006,
+)  # odd decisions that rounding may explain: a fixed number, plus a share of all
 
-Blocks = tuple[int, int, int]  # index of a row, its first block, and the one after the last
+BlockRange = tuple[int, int, int]  # index of a row, its first block, and the one after the last
 
 
 @dataclass(frozen=True, slots=True)
-class WantedGauntlet:
+class RequestedGauntlet:
     """A gauntlet as it was asked for; nets are named by their digests."""
 
     key: ConfigKey
@@ -58,19 +61,19 @@ class WantedGauntlet:
         return found + [(OpponentRole.ANCHOR, net) for net in self.anchors]
 
 
-def verify_gauntlet(wanted: WantedGauntlet, folder: Path, stem: str) -> tuple[StoredMatch, ...]:
+def verify_gauntlet(wanted: RequestedGauntlet, folder: Path, stem: str) -> tuple[StoredMatch, ...]:
     """Check that the result `stem` in a folder shows the submitted verdict; return its matches, row by row.
 
     StorageError says what is wrong.
     """
     settings = wanted.settings
     result = read_gauntlet(folder / FOLDER / f"{stem}.json")
-    says = (result.config_key, result.candidate.sha256, result.seed, result.candidate_number, result.games_min)
-    if says != (str(wanted.key), wanted.candidate, settings.seed, settings.candidate_number, settings.games_min):
+    recorded = (result.config_key, result.candidate.sha256, result.seed, result.candidate_number, result.games_min)
+    if recorded != (str(wanted.key), wanted.candidate, settings.seed, settings.candidate_number, settings.games_min):
         raise StorageError("the result belongs to another gauntlet: its game, candidate, seed or test differs")
-    if not all(agent.conforms_to(wanted.search) for agent in result.agents):
+    if not all(agent.uses_default_search(wanted.search) for agent in result.agents):
         raise StorageError(f"the gauntlet was not played with the requested search, version {wanted.search}")
-    if result.book != Book.of(wanted.key, settings.book).record:
+    if result.book != OpeningBook.of(wanted.key, settings.book).record:
         raise StorageError("the gauntlet was not played with the requested opening book")
     if result.verdict is not wanted.verdict:
         raise StorageError(
@@ -85,19 +88,22 @@ def verify_gauntlet(wanted: WantedGauntlet, folder: Path, stem: str) -> tuple[St
     return matches
 
 
-def _verify_matchup(wanted: WantedGauntlet, number: int, matchup: MatchupResult, match: StoredMatch) -> None:
+def _verify_matchup(wanted: RequestedGauntlet, number: int, matchup: MatchupResult, match: StoredMatch) -> None:
     """Check the test and the openings of a row, and that it ended when the test had decided."""
     players, settings = wanted.key.players, wanted.settings
     rule = matchup_rules(players, settings.thresholds)[matchup.opponent]
-    test = Sprt(rule.h0, rule.h1, alpha_of(settings.candidate_number), BETA)
-    says, expected = (matchup.h0, matchup.h1, matchup.alpha, matchup.beta), (test.h0, test.h1, test.alpha, test.beta)
+    test = Sprt(rule.h0, rule.h1, candidate_alpha(settings.candidate_number), BETA)
+    recorded, expected = (
+        (matchup.h0, matchup.h1, matchup.alpha, matchup.beta),
+        (test.h0, test.h1, test.alpha, test.beta),
+    )
     if matchup.needs is not rule.needs or not all(
-        isclose(*it, rel_tol=TOLERANCE) for it in zip(says, expected, strict=True)
+        isclose(*it, rel_tol=TOLERANCE) for it in zip(recorded, expected, strict=True)
     ):
         raise StorageError(f"the match against {matchup.opponent} used a different test than requested")
     gauntlet, winners = GameGauntlet(wanted.key, settings, Path()), [game.winner for game in match.games]
     openings = gauntlet.openings(number, matchup.opponent)[: len(winners) // players]
-    if (match.seed, match.purpose) != (settings.seed, PURPOSE) or not is_chunk(match.games, openings, players):
+    if (match.seed, match.purpose) != (settings.seed, PURPOSE) or not is_complete_chunk(match.games, openings, players):
         raise StorageError(
             f"invalid result: the games against {matchup.opponent} are not the requested ones (their seed, openings "
             "or purpose differ)"
@@ -115,16 +121,16 @@ def _verify_matchup(wanted: WantedGauntlet, number: int, matchup: MatchupResult,
         )
 
 
-def check_players(
-    book: Book,
+def audit_decisions(
+    book: OpeningBook,
     matches: Sequence[StoredMatch],
-    blocks: Sequence[Blocks],
-    examiners: Callable[[StoredMatch], Mapping[int, Examiner]],
+    blocks: Sequence[BlockRange],
+    checkers: Callable[[StoredMatch], Mapping[int, DecisionChecker]],
     rng: np.random.Generator,
     limit_s: float = SEARCH_S,
 ) -> int:
     """Examine some games of some blocks, and return how many decisions; StorageError if others have made them."""
-    examined, odd = 0, 0
+    audited, mismatches = 0, 0
     weights = {
         matchup: CHAMPION_WEIGHT if matchup == CHAMPION_MATCHUP else 1
         for matchup, _, _ in blocks
@@ -133,21 +139,23 @@ def check_players(
     for number, match in enumerate(matches):
         own = [(first * match.players, last * match.players) for matchup, first, last in blocks if matchup == number]
         games = [game for i, game in enumerate(match.games) if any(first <= i < last for first, last in own)]
-        count = max(GAMES_LEAST, round(EXAMINED * len(games)))
+        count = max(GAMES_MIN, round(AUDITED_SHARE * len(games)))
         chosen = [games[i] for i in rng.permutation(len(games))[:count]]
         if not chosen:
             continue
         found = recompute_decisions(
-            book, chosen, examiners(match), rng, limit_s * weights[number] / sum(weights.values())
+            book, chosen, checkers(match), rng, limit_s * weights[number] / sum(weights.values())
         )
-        if found.odd > ODD_FEW + ODD_SHARE * found.decisions:
+        if found.mismatches > MISMATCHES_FREE + MISMATCH_SHARE * found.decisions:
             raise StorageError(
-                f"suspicious result: {found.odd} of {found.decisions} checked decisions in games against "
+                f"suspicious result: {found.mismatches} of {found.decisions} checked decisions in games against "
                 f"{match.agents[1].name} differ from what the named players would choose"
             )
-        examined, odd = examined + found.decisions, odd + found.odd
-    if odd > ODD_FEW + ODD_SHARE * examined:  # a slow net may have too few decisions in any one match
+        audited, mismatches = audited + found.decisions, mismatches + found.mismatches
+    if (
+        mismatches > MISMATCHES_FREE + MISMATCH_SHARE * audited
+    ):  # a slow net may have too few decisions in any one match
         raise StorageError(
-            f"suspicious result: {odd} of {examined} checked decisions differ from what the named players would choose"
+            f"suspicious result: {mismatches} of {audited} checked decisions differ from what the named players would choose"
         )
-    return examined
+    return audited

@@ -16,25 +16,25 @@ from ringrift_core.evaluation.gauntlet_result import (
     GauntletResult,
     MatchupResult,
     SearchParameters,
-    verdict_of,
+    overall_verdict,
     write_gauntlet,
 )
 from ringrift_core.evaluation.intervals import block_interval
 from ringrift_core.evaluation.match import MatchGame, MatchResult
-from ringrift_core.evaluation.openings import NEWEST_BOOK, Book, Opening
+from ringrift_core.evaluation.openings import NEWEST_BOOK, Opening, OpeningBook
 from ringrift_core.evaluation.parts import ChunkRange
-from ringrift_core.evaluation.row_player import NO_HELPERS, HelperLink, HelperPatience, MatchupRunner
-from ringrift_core.evaluation.series import NO_HOOKS, Series, SeriesHooks
+from ringrift_core.evaluation.row_player import NO_HELPERS, HelperHooks, HelperTimeout, MatchupRunner
+from ringrift_core.evaluation.series import NO_HOOKS, MatchSeries, SeriesHooks
 from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.stored_match import MatchAgent, fit_first_format, write_match
+from ringrift_core.evaluation.stored_match import MatchAgent, fits_v1_format, write_match
 from ringrift_core.evaluation.thresholds import (
     BETA,
-    DOCUMENTED,
+    DEFAULT_THRESHOLDS,
     GAMES_MIN,
+    GateThresholds,
     MatchupRule,
     OpponentRole,
-    Thresholds,
-    alpha_of,
+    candidate_alpha,
     matchup_rules,
 )
 from ringrift_core.game.config_key import ConfigKey
@@ -62,7 +62,7 @@ class GauntletSettings:
     games: int | None = None  # minimum per opponent before a decision; None: GAMES_MIN, or `games_max` if less
     games_max: int | None = None  # maximum per opponent; None: the cap in thresholds.py, or `games` if more
     candidate_number: int = 1  # counts the candidates since the champion was promoted; later ones get a smaller alpha
-    thresholds: Thresholds = DOCUMENTED
+    thresholds: GateThresholds = DEFAULT_THRESHOLDS
     book: int = NEWEST_BOOK  # version of the opening book
 
     def __post_init__(self) -> None:
@@ -111,7 +111,7 @@ class MatchupProgress:
     bounds: tuple[float, float]
 
 
-def opponents_of(
+def gauntlet_opponents(
     key: ConfigKey, champion: Agent | None = None, anchors: Sequence[Agent] = ()
 ) -> list[GauntletOpponent]:
     """The opponents of a candidate: random, heuristic, the champion, and anchors that are none of these."""
@@ -132,17 +132,17 @@ class GameGauntlet:
         settings: GauntletSettings,
         folder: Path,
         watch: SeriesHooks = NO_HOOKS,
-        helpers: HelperLink = NO_HELPERS,
+        helpers: HelperHooks = NO_HELPERS,
     ) -> None:
         """RulesError if the book has too few openings for the maximum number of games."""
         self._key = key
         self._settings = settings
         self._folder = folder
-        self._watch = watch
+        self._hooks = watch
         self._helpers = helpers
-        self._patience = HelperPatience()
-        self._book = Book.of(key, settings.book)
-        self._alpha = alpha_of(settings.candidate_number)
+        self._timeout = HelperTimeout()
+        self._book = OpeningBook.of(key, settings.book)
+        self._alpha = candidate_alpha(settings.candidate_number)
         self._rules = matchup_rules(key.players, settings.thresholds)
         self._book.draw(max(settings.blocks(rule, key.players)[1] for rule in self._rules.values()), settings.seed)
 
@@ -164,7 +164,7 @@ class GameGauntlet:
         search = asdict(SearchSettings())
         agents = [candidate.identity, *(matchup.agent for matchup in matchups)]
         return GauntletResult(
-            form="ringrift.gauntlet/1" if fit_first_format(agents) else "ringrift.gauntlet/2",
+            form="ringrift.gauntlet/1" if fits_v1_format(agents) else "ringrift.gauntlet/2",
             config_key=str(self._key),
             candidate=candidate.identity,
             candidate_number=self._settings.candidate_number,
@@ -173,8 +173,8 @@ class GameGauntlet:
             seed=self._settings.seed,
             games_min=self._settings.games_min,
             rows=tuple(matchups),
-            verdict=verdict_of(tuple(matchups)),
-            reason=reason_of(matchups),
+            verdict=overall_verdict(tuple(matchups)),
+            reason=explain_verdict(matchups),
             created_at=now,
         )
 
@@ -195,24 +195,24 @@ class GameGauntlet:
         test = Sprt(rule.h0, rule.h1, self._alpha, BETA)
         series = self.series(number, candidate, opponent)
         chunks = self.chunks(opponent.role)
-        player = MatchupRunner(number, series, joined(chunks, series.chunks_at_once), self._helpers, self._patience)
+        player = MatchupRunner(number, series, join_chunks(chunks, series.chunks_at_once), self._helpers, self._timeout)
         coming = chain.from_iterable(player)
         games: list[MatchGame] = []
         result = series.result(games)
         for first, last in chunks:
             games += islice(coming, (last - first) * self._key.players)
             result = series.result(games)
-            progress(self._progress(opponent, test, result))
+            progress(self._build_progress(opponent, test, result))
             if len(games) >= self._settings.games_min and test.outcome(result.blocks()) is not SprtOutcome.UNDECIDED:
                 break
         match = series.match(games, seed=self._settings.seed, purpose=PURPOSE, now=now)
         path = write_match(self._folder, match)
         return build_matchup_result(rule, opponent.agent.identity, test, result.blocks(), path.stem)
 
-    def series(self, number: int, candidate: Agent, opponent: GauntletOpponent) -> Series:
+    def series(self, number: int, candidate: Agent, opponent: GauntletOpponent) -> MatchSeries:
         """The series of row `number`, with openings for its maximum number of games."""
         openings, seed = self.openings(number, opponent.role), self._matchup_seed(number)
-        return Series(f"row {number}", candidate, opponent.agent, self._book, openings, seed, self._watch)
+        return MatchSeries(f"row {number}", candidate, opponent.agent, self._book, openings, seed, self._hooks)
 
     def openings(self, number: int, role: OpponentRole) -> tuple[Opening, ...]:
         """The openings of row `number`, one for each block of its maximum number of games."""
@@ -235,7 +235,7 @@ class GameGauntlet:
             first = last
         return tuple(found)
 
-    def _progress(self, opponent: GauntletOpponent, test: Sprt, result: MatchResult) -> MatchupProgress:
+    def _build_progress(self, opponent: GauntletOpponent, test: Sprt, result: MatchResult) -> MatchupProgress:
         _, most = self._settings.blocks(self._rules[opponent.role], self._key.players)
         return MatchupProgress(
             opponent=opponent.role,
@@ -248,7 +248,7 @@ class GameGauntlet:
         )
 
 
-def joined(chunks: Sequence[ChunkRange], at_once_max: int) -> tuple[ChunkRange, ...]:
+def join_chunks(chunks: Sequence[ChunkRange], at_once_max: int) -> tuple[ChunkRange, ...]:
     """Join consecutive chunks into longer ones: two at first, then as many as came before, up to `at_once_max`.
 
     Games after the chunk at which the test decides are discarded; this keeps them to at most half of all.
@@ -302,7 +302,7 @@ def build_matchup_result(
     )
 
 
-def reason_of(matchups: Sequence[MatchupResult]) -> str:
+def explain_verdict(matchups: Sequence[MatchupResult]) -> str:
     """Explain the verdict in words."""
     matchup = matchups[-1]
     if matchup.passes:

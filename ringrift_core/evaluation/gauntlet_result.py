@@ -13,7 +13,7 @@ from pydantic import Field, model_validator
 
 from ringrift_core.evaluation.record import FrozenModel, Label, ResultFile, Stem, read_record, write_record
 from ringrift_core.evaluation.sprt import SprtOutcome
-from ringrift_core.evaluation.stored_match import Book, MatchAgent
+from ringrift_core.evaluation.stored_match import BookRef, MatchAgent
 from ringrift_core.evaluation.thresholds import OpponentRole, PassRule
 from ringrift_core.game.config_key import ConfigKey
 
@@ -52,7 +52,7 @@ class MatchupResult(FrozenModel):
         )
 
     @model_validator(mode="after")
-    def _adds_up(self) -> Self:
+    def _check_counts(self) -> Self:
         games_of_block = len(self.blocks) - 1
         won = sum(wins * blocks for wins, blocks in enumerate(self.blocks))
         if (sum(self.blocks) * games_of_block, won, self.games - won) != (self.games, self.wins, self.losses):
@@ -79,7 +79,7 @@ class GauntletResult(ResultFile):
     candidate: MatchAgent
     candidate_number: Annotated[int, Field(ge=1)]  # counted since the champion was promoted
     search: SearchParameters
-    book: Book
+    book: BookRef
     seed: Annotated[int, Field(ge=0, lt=1 << 63)]
     games_min: Annotated[int, Field(ge=1)]  # per opponent before a decision
     rows: Annotated[tuple[MatchupResult, ...], Field(min_length=1)]
@@ -98,7 +98,7 @@ class GauntletResult(ResultFile):
         return next((matchup.agent for matchup in self.rows if matchup.opponent is OpponentRole.CHAMPION), None)
 
     @model_validator(mode="after")
-    def _fits(self) -> Self:
+    def _check_matchups(self) -> Self:
         if any(len(matchup.blocks) != ConfigKey.parse(self.config_key).players + 1 for matchup in self.rows):
             raise ValueError(
                 f"the block counts of a result do not match {self.config_key}: they are for a different number of "
@@ -108,12 +108,12 @@ class GauntletResult(ResultFile):
             raise ValueError("the same match is listed twice, but a match can count for only one opponent")
         if any(not matchup.passes for matchup in self.rows[:-1]):
             raise ValueError("a gauntlet must stop at the first opponent that the candidate fails to beat")
-        if self.verdict is not verdict_of(self.rows):
+        if self.verdict is not overall_verdict(self.rows):
             raise ValueError("the recorded verdict does not follow from the results")
         return self
 
 
-def verdict_of(matchups: tuple[MatchupResult, ...]) -> SprtOutcome:
+def overall_verdict(matchups: tuple[MatchupResult, ...]) -> SprtOutcome:
     """PASSED if all rows pass, else the outcome of the last row."""
     return SprtOutcome.PASSED if all(matchup.passes for matchup in matchups) else matchups[-1].outcome
 

@@ -7,27 +7,29 @@ from itertools import chain
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.consistency import Consistency, check
+from ringrift_core.evaluation.consistency import GoodnessOfFit, check_fit
 from ringrift_core.evaluation.intervals import Z
-from ringrift_core.evaluation.rating import ANCHOR_ELO, Connection, Rating, Ratings, rate
-from ringrift_core.evaluation.record import printable
-from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch, matches_in, read_match
-from ringrift_core.evaluation.tally import Tally, tallies
+from ringrift_core.evaluation.rating import ANCHOR_ELO, AnchorConnectivity, Rating, Ratings, fit_ratings
+from ringrift_core.evaluation.record import replace_unprintable
+from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch, read_match, read_rated_matches
+from ringrift_core.evaluation.tally import GameTally, tally_by_config
 from ringrift_core.game.config_key import ConfigKey
 
 NAME_COLUMNS_MAX = 48
-ALARM = 0.01  # if the p value of the fit is below it, the table warns that the ratings do not explain the games
-MEANINGS = {
-    Connection.MEASURED: "",
-    Connection.ONE_SIDED: (
+POOR_FIT_P_VALUE = (
+    0.01  # if the p value of the fit is below it, the table warns that the ratings do not explain the games
+)
+CONNECTIVITY_NOTES = {
+    AnchorConnectivity.MEASURED: "",
+    AnchorConnectivity.ONE_SIDED: (
         "one-sided: this group won all or lost all its games, so its rating gap to the others cannot be estimated"
     ),
-    Connection.UNCONNECTED: "unconnected: no games against the others; the rating is a guess",
+    AnchorConnectivity.UNCONNECTED: "unconnected: no games against the others; the rating is a guess",
 }
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class LeaderboardRow:
     """An agent's line in the leaderboard."""
 
     rank: int  # from 1
@@ -40,23 +42,23 @@ class Leaderboard:
     """The rated agents of one configuration, best first."""
 
     ratings: Ratings
-    rows: tuple[Row, ...]  # best first
-    consistency: Consistency
+    rows: tuple[LeaderboardRow, ...]  # best first
+    consistency: GoodnessOfFit
 
     @property
-    def tally(self) -> Tally:
+    def tally(self) -> GameTally:
         """The games that the ratings are fitted to."""
         return self.ratings.tally
 
 
-def stored_matches(paths: Iterable[Path]) -> Iterator[StoredMatch]:
+def read_all_matches(paths: Iterable[Path]) -> Iterator[StoredMatch]:
     """Read the matches of folders and files; StorageError at the first that is damaged, of other rules or no match."""
-    return chain.from_iterable(matches_in(path) if path.is_dir() else [read_match(path)] for path in paths)
+    return chain.from_iterable(read_rated_matches(path) if path.is_dir() else [read_match(path)] for path in paths)
 
 
-def read_tally(paths: list[Path], key: ConfigKey | None = None) -> Tally:
+def read_tally(paths: list[Path], key: ConfigKey | None = None) -> GameTally:
     """Count all games of a configuration; `key` is optional if there is only one. StorageError without games."""
-    found = tallies(stored_matches(paths))
+    found = tally_by_config(read_all_matches(paths))
     where = ", ".join(map(str, paths))
     if not found:
         raise StorageError(f"{where}: no stored matches; play some with ringrift tournament --out FOLDER")
@@ -68,13 +70,14 @@ def read_tally(paths: list[Path], key: ConfigKey | None = None) -> Tally:
     return found[wanted]
 
 
-def leaderboard(tally: Tally) -> Leaderboard:
+def build_leaderboard(tally: GameTally) -> Leaderboard:
     """Rate all agents; RulesError if there are no games."""
-    ratings = rate(tally)
+    ratings = fit_ratings(tally)
     rows = tuple(
-        Row(rank, tally.agents[rating.agent], rating) for rank, rating in enumerate(ratings.ratings(), start=1)
+        LeaderboardRow(rank, tally.agents[rating.agent], rating)
+        for rank, rating in enumerate(ratings.ratings(), start=1)
     )
-    return Leaderboard(ratings, rows, check(ratings))
+    return Leaderboard(ratings, rows, check_fit(ratings))
 
 
 def leaderboard_to_json(board: Leaderboard) -> dict[str, object]:
@@ -84,7 +87,7 @@ def leaderboard_to_json(board: Leaderboard) -> dict[str, object]:
         "game": str(tally.key),
         "games": tally.games,
         "matches": tally.matches,
-        "anchored": board.ratings.anchored,
+        "anchored": board.ratings.is_anchored,
         "agents": [
             {
                 "rank": row.rank,
@@ -115,10 +118,10 @@ def leaderboard_to_json(board: Leaderboard) -> dict[str, object]:
     }
 
 
-def text_table(board: Leaderboard) -> str:
+def format_leaderboard(board: Leaderboard) -> str:
     """The leaderboard as text, with notes on uncertain ratings, the advantage of seats and the quality of the fit."""
     tally = board.tally
-    anchor = "heuristic-v1 has" if board.ratings.anchored else "heuristic-v1 did not play: the mean rating is"
+    anchor = "heuristic-v1 has" if board.ratings.is_anchored else "heuristic-v1 did not play: the mean rating is"
     names = list(distinct_names(row.agent for row in board.rows).values())
     width = max(map(len, [*names, "agent"]))
     lines = [
@@ -128,31 +131,35 @@ def text_table(board: Leaderboard) -> str:
     for row, name in zip(board.rows, names, strict=True):
         rating = row.rating
         sims = "-" if row.agent.sims is None else row.agent.sims
-        mark = "" if rating.link is Connection.MEASURED else f"  {rating.link.value}"
+        mark = "" if rating.link is AnchorConnectivity.MEASURED else f"  {rating.link.value}"
         lines.append(
             f"{row.rank:>4}  {name:{width}}  {sims:>6}  {rating.elo:>6.0f}  {rating.margin:>6.0f}  {rating.games:>7}  "
-            f"{rating.wins:>7}{tally.search_note(row.agent)}{mark}"
+            f"{rating.wins:>7}{tally.search_suffix(row.agent)}{mark}"
         )
-    lines += [MEANINGS[link] for link in Connection if link is not Connection.MEASURED and _has(board, link)]
-    return "\n".join([*lines, *_notes(board)])
+    lines += [
+        CONNECTIVITY_NOTES[link]
+        for link in AnchorConnectivity
+        if link is not AnchorConnectivity.MEASURED and _has_connectivity(board, link)
+    ]
+    return "\n".join([*lines, *_footnotes(board)])
 
 
 def distinct_names(agents: Iterable[MatchAgent]) -> dict[str, str]:
     """Names for a table, by id; equal ones, as from separate tournaments, get the start of their digest."""
-    names = {agent.id: printable(agent.name)[:NAME_COLUMNS_MAX] for agent in agents}
+    names = {agent.id: replace_unprintable(agent.name)[:NAME_COLUMNS_MAX] for agent in agents}
     counts = Counter(names.values())
     return {key: f"{name} ({key[:8]})" if counts[name] > 1 else name for key, name in names.items()}
 
 
-def _has(board: Leaderboard, link: Connection) -> bool:
+def _has_connectivity(board: Leaderboard, link: AnchorConnectivity) -> bool:
     return any(row.rating.link is link for row in board.rows)
 
 
-def _notes(board: Leaderboard) -> list[str]:
+def _footnotes(board: Leaderboard) -> list[str]:
     seats = [f"seat {seat}: {elo:+.0f} ± {Z * se:.0f}" for seat, (elo, se) in enumerate(board.ratings.seats(), start=1)]
     fit = board.consistency
     notes = [f"Elo advantage of starting in {', '.join(seats)}"]
-    if fit.p_value is not None and fit.p_value < ALARM:
+    if fit.p_value is not None and fit.p_value < POOR_FIT_P_VALUE:
         worst = " and ".join(distinct_names(board.tally.agents.values())[agent] for agent in fit.worst)
         notes.append(f"the ratings fit the results poorly, especially those of {worst} (p = {fit.p_value:.2g})")
     elif fit.p_value is not None:

@@ -13,8 +13,8 @@ import numpy as np
 
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.evaluation.intervals import block_interval
-from ringrift_core.evaluation.openings import Book, Opening, play_openings
-from ringrift_core.evaluation.stored_match import MatchAgent, StoredGame, StoredMatch, block_counts, fit_first_format
+from ringrift_core.evaluation.openings import Opening, OpeningBook, play_openings
+from ringrift_core.evaluation.stored_match import MatchAgent, StoredGame, StoredMatch, block_counts, fits_v1_format
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
@@ -29,7 +29,7 @@ _second_thread = ThreadPoolExecutor(1, thread_name_prefix="match")
 
 
 @dataclass(frozen=True, slots=True)
-class Ending:
+class MatchGameEnding:
     """The winner and the ranks of a finished game, why it ended, and its length."""
 
     winner: int  # index of the player
@@ -39,7 +39,7 @@ class Ending:
 
 
 @dataclass(frozen=True, slots=True)
-class MatchGame(Ending):
+class MatchGame(MatchGameEnding):
     """One game of a match; its decisions, forced ones included, replay it from the starting position."""
 
     opening: int  # number of the opening
@@ -97,19 +97,25 @@ def play_match(
         raise InvalidArgumentError("a match needs at least one game")
     games: list[MatchGame] = []
     for first in range(0, len(openings), GAMES_AT_ONCE // seats):
-        table = MatchInProgress(str(key), players, openings[first : first + GAMES_AT_ONCE // seats], watch)
-        while table.step():
+        running = MatchInProgress(str(key), players, openings[first : first + GAMES_AT_ONCE // seats], watch)
+        while running.step():
             beat()
-        games += table.games()
+        games += running.finished_games()
     return MatchResult(str(key), tuple(player.name for player in players), tuple(games))
 
 
-def stored(
-    result: MatchResult, agents: Sequence[MatchAgent], *, book: Book | None, seed: int, purpose: str, now: datetime
+def to_stored_match(
+    result: MatchResult,
+    agents: Sequence[MatchAgent],
+    *,
+    book: OpeningBook | None,
+    seed: int,
+    purpose: str,
+    now: datetime,
 ) -> StoredMatch:
     """Convert a result into the record that is written to disk; `agents` has one entry per player."""
     return StoredMatch(
-        form="ringrift.match/1" if fit_first_format(agents) else "ringrift.match/2",
+        form="ringrift.match/1" if fits_v1_format(agents) else "ringrift.match/2",
         config_key=result.key,
         agents=tuple(agents),
         book=book.record if book else None,
@@ -140,7 +146,7 @@ class MatchInProgress:
 
     def step(self) -> bool:
         """Make one decision in every unfinished game; return False once all games are over."""
-        active = self._advance()
+        active = self._play_forced()
         if not len(active):
             return False
         mover = self._batch.mover[active].astype(np.int64)
@@ -148,13 +154,13 @@ class MatchInProgress:
         players = (agents - 1 + self._rotations[active]) % len(self._players)
         deciders = np.array(self._deciders)[players]
         turns = [(self._players[decider], active[deciders == decider]) for decider in np.unique(deciders)]
-        for (player, rows), chosen in zip(turns, self._choose(turns), strict=True):
-            self._apply(player, rows, chosen)
+        for (player, rows), chosen in zip(turns, self._choose_decisions(turns), strict=True):
+            self._apply_decisions(player, rows, chosen)
         return True
 
-    def games(self) -> list[MatchGame]:
+    def finished_games(self) -> list[MatchGame]:
         """The records of the games; call this only once all games are over."""
-        endings = results_of(self._batch, self._rotations.tolist())
+        endings = game_endings(self._batch, self._rotations.tolist())
         return [
             MatchGame(**asdict(ending), opening=opening.number, rotation=int(rotation), decisions=tuple(decisions))
             for opening, rotation, ending, decisions in zip(
@@ -162,7 +168,7 @@ class MatchInProgress:
             )
         ]
 
-    def _advance(self) -> IntArray:
+    def _play_forced(self) -> IntArray:
         """Play all forced decisions; return the rows of the games that are not over."""
         active = np.flatnonzero(~self._batch.over)
         forced = self._batch.advance(active)
@@ -174,7 +180,7 @@ class MatchInProgress:
             self._watch = None
         return active[~self._batch.over[active]]
 
-    def _choose(self, turns: Sequence[tuple[Player, IntArray]]) -> list[IntArray]:
+    def _choose_decisions(self, turns: Sequence[tuple[Player, IntArray]]) -> list[IntArray]:
         """Each player's decisions in its games. Of two nets on a GPU, one searches while the other is evaluated."""
         match turns:
             case [(SearchPlayer() as one, rows), (SearchPlayer() as other, other_rows)] if one.can_overlap(other):
@@ -185,7 +191,7 @@ class MatchInProgress:
                     wait([pending])
         return [player.choose(self._batch, rows) for player, rows in turns]
 
-    def _apply(self, player: Player, rows: IntArray, chosen: IntArray) -> None:
+    def _apply_decisions(self, player: Player, rows: IntArray, chosen: IntArray) -> None:
         try:
             self._batch.apply(chosen, rows)
         except RulesError as error:
@@ -198,7 +204,7 @@ class MatchInProgress:
             self._decisions[row].append(int(decision))
 
 
-def results_of(batch: GameBatch, rotations: Sequence[int]) -> list[Ending]:
+def game_endings(batch: GameBatch, rotations: Sequence[int]) -> list[MatchGameEnding]:
     """The endings of finished games; the rotation of each game maps its agents to players."""
     seat_ranks, winners, reasons = batch.ranks(), batch.winner, batch.reasons()
     agents, plies, players = batch.agent_of_seat, batch.plies, batch.variant.players
@@ -206,7 +212,7 @@ def results_of(batch: GameBatch, rotations: Sequence[int]) -> list[Ending]:
     for row, rotation in enumerate(rotations):
         seated = [(int(agent) - 1 + rotation) % players for agent in agents[row]]
         endings.append(
-            Ending(
+            MatchGameEnding(
                 winner=seated[int(winners[row]) - 1],
                 ranks=tuple(int(seat_ranks[row, seated.index(player)]) for player in range(players)),
                 reason=reasons[row],

@@ -17,18 +17,18 @@ ELO_PER_UNIT = ELO_SCALE / math.log(10)  # Elo points per natural unit of streng
 PLAYERS = range(2, 5)
 
 
-def share_of_elo(elo: float, players: int = 2) -> float:
+def elo_to_win_rate(elo: float, players: int = 2) -> float:
     """Expected share of first places of a player that is `elo` points above each of its `players` - 1 opponents."""
     odds: float = 10.0 ** (elo / ELO_SCALE)
     return odds / (odds + players - 1)
 
 
-def elo_of_share(share: float, players: int = 2) -> float:
+def win_rate_to_elo(share: float, players: int = 2) -> float:
     """The Elo difference to each opponent that corresponds to a share of first places in (0, 1)."""
     return ELO_SCALE * math.log10(share * (players - 1) / (1 - share))
 
 
-def share_at(share_of_two: float, players: int) -> float:
+def scale_win_rate(share_of_two: float, players: int) -> float:
     """Convert a two-player share to the share among `players` at the same odds; InvalidArgumentError outside (0, 1)."""
     if players not in PLAYERS:
         raise InvalidArgumentError(f"a game must have 2 to 4 players, not {players}")
@@ -37,7 +37,7 @@ def share_at(share_of_two: float, players: int) -> float:
     return share_of_two / (share_of_two + (players - 1) * (1 - share_of_two))
 
 
-def share_after_drop(share: npt.ArrayLike, elo: npt.ArrayLike) -> npt.NDArray[np.float64]:
+def win_rate_after_drop(share: npt.ArrayLike, elo: npt.ArrayLike) -> npt.NDArray[np.float64]:
     """The share that is left of a share in (0, 1) after a loss of `elo` points; the arguments are broadcast."""
     share = np.asarray(share, np.float64)
     odds = share / (1 - share) * 10.0 ** (-np.asarray(elo, np.float64) / ELO_SCALE)

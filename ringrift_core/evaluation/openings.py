@@ -60,20 +60,20 @@ class Opening:
 
 
 @dataclass(frozen=True, slots=True)
-class Book:
+class OpeningBook:
     """The openings of one configuration."""
 
     key: ConfigKey
-    record: stored_match.Book  # name and digest, as stored matches have them
+    record: stored_match.BookRef  # name and digest, as stored matches have them
     openings: tuple[Opening, ...]
 
     @staticmethod
-    def of(key: str | ConfigKey, version: int = NEWEST_BOOK) -> "Book":
+    def of(key: str | ConfigKey, version: int = NEWEST_BOOK) -> "OpeningBook":
         """Read a configuration's latest book up to a version; StorageError if its file is missing or damaged."""
         game = str(ConfigKey.parse(str(key)))
         if not 1 <= version <= NEWEST_BOOK:
             raise InvalidArgumentError(f"unknown opening book version {version}; choose 1 to {NEWEST_BOOK}")
-        return _read(game, max(number for number in range(1, version + 1) if book_stem(game, number) in DIGESTS))
+        return _read_book(game, max(number for number in range(1, version + 1) if book_stem(game, number) in DIGESTS))
 
     def draw(self, count: int, seed: int | Sequence[int]) -> tuple[Opening, ...]:
         """Draw `count` different openings at random; InvalidArgumentError if the book has fewer."""
@@ -87,9 +87,9 @@ class Book:
         return tuple(self.openings[number] for number in numbers)
 
 
-def openings_for(key: str | ConfigKey, games: int, seed: int) -> tuple[tuple[Opening, ...], Book | None]:
+def choose_openings(key: str | ConfigKey, games: int, seed: int) -> tuple[tuple[Opening, ...], OpeningBook | None]:
     """Openings for whole blocks of at least `games` games, and their book; random ones and None if it is too small."""
-    book = Book.of(key)
+    book = OpeningBook.of(key)
     blocks = -(-games // book.key.players)
     if blocks <= len(book.openings):
         return book.draw(blocks, seed), book
@@ -104,22 +104,24 @@ def random_openings(key: str | ConfigKey, count: int, seed: int, choices: int = 
     seeds = np.random.default_rng(seed).integers(1, 1 << 31, count)
     for first in range(0, count, GAMES_AT_ONCE):
         part = seeds[first : first + GAMES_AT_ONCE]
-        lots = np.array([np.random.default_rng(own).random(choices) for own in part])
+        draws = np.array([np.random.default_rng(own).random(choices) for own in part])
         batch = GameBatch.start(str(key), len(part))
         picked: list[list[int]] = [[] for _ in part]
         for i in range(choices):
             batch.advance()
             rows = np.flatnonzero(~batch.over)
-            for row, choice in zip(rows, pick(batch, rows, lots[rows, i]), strict=True):
+            for row, choice in zip(rows, play_random_choice(batch, rows, draws[rows, i]), strict=True):
                 picked[row].append(int(choice))
         made += [Opening(first + row, tuple(ids)) for row, ids in enumerate(picked)]
     return tuple(made)
 
 
-def pick(batch: GameBatch, rows: IntArray, lots: npt.NDArray[np.float64]) -> IntArray:
-    """Play one legal choice in each game of `rows` and return them, [k]; `lots` [k] in [0, 1) selects them."""
+def play_random_choice(batch: GameBatch, rows: IntArray, draws: npt.NDArray[np.float64]) -> IntArray:
+    """Play one legal choice in each game of `rows` and return them, [k]; `draws` [k] in [0, 1) selects them."""
     legal = batch.legal(rows)
-    chosen: IntArray = legal.ids[legal.offsets[:-1] + (lots * np.diff(legal.offsets)).astype(np.int64)].astype(np.int64)
+    chosen: IntArray = legal.ids[legal.offsets[:-1] + (draws * np.diff(legal.offsets)).astype(np.int64)].astype(
+        np.int64
+    )
     batch.apply(chosen, rows)
     return chosen
 
@@ -146,7 +148,7 @@ def book_stem(key: str, version: int) -> str:
 
 
 @cache
-def _read(key: str, version: int = 1) -> Book:
+def _read_book(key: str, version: int = 1) -> OpeningBook:
     stem = book_stem(key, version)
     name = f"{FOLDER}/{stem}.txt"
     try:
@@ -158,4 +160,4 @@ def _read(key: str, version: int = 1) -> Book:
         raise StorageError(f"the opening book {name} is damaged or from another version: reinstall RingRift")
     lines = content.decode("ascii").splitlines()[1:]
     openings = tuple(Opening(number, tuple(map(int, line.split()))) for number, line in enumerate(lines))
-    return Book(ConfigKey.parse(key), stored_match.Book(name=f"{key} v{version}", sha256=digest), openings)
+    return OpeningBook(ConfigKey.parse(key), stored_match.BookRef(name=f"{key} v{version}", sha256=digest), openings)

@@ -29,7 +29,7 @@ class Rankings:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Strengths:
+class FittedStrengths:
     """The fitted strengths in natural units; only differences between them are meaningful."""
 
     agents: FloatArray  # [agents], sum 0
@@ -37,17 +37,17 @@ class Strengths:
     covariance: FloatArray  # [agents + players, agents + players], valid for differences only
 
 
-def fit(rankings: Rankings, agents: int, precision: float) -> Strengths:
+def fit_strengths(rankings: Rankings, agents: int, precision: float) -> FittedStrengths:
     """The most probable strengths, with Gaussian priors of `precision` > 0 around the mean of agents and of seats."""
     players = rankings.agents.shape[1]
-    prior = _prior(agents, players, precision)
+    prior = _prior_precision(agents, players, precision)
     strengths = np.zeros(agents + players)
     value, gradient, information = _log_posterior(rankings, strengths, prior)
     for _ in range(ROUNDS_MAX):
         step = cho_solve(cho_factor(information), gradient)
         if np.abs(step).max() < STEP_MIN:
             covariance = cho_solve(cho_factor(information), np.eye(len(strengths)))
-            return Strengths(strengths[:agents], strengths[agents:], covariance)
+            return FittedStrengths(strengths[:agents], strengths[agents:], covariance)
         while (trial := _log_posterior(rankings, strengths + step, prior))[0] < value - 1e-9 * abs(value):
             step /= 2
         strengths = strengths + step
@@ -55,7 +55,7 @@ def fit(rankings: Rankings, agents: int, precision: float) -> Strengths:
     raise InvariantError("the fit of the ratings does not converge")
 
 
-def _prior(agents: int, players: int, precision: float) -> FloatArray:
+def _prior_precision(agents: int, players: int, precision: float) -> FloatArray:
     """Precision matrix of the priors; its last term keeps the two sums at 0, which the games do not determine."""
     kinds = np.zeros((2, agents + players))
     kinds[0, :agents] = 1

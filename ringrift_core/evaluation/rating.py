@@ -18,9 +18,9 @@ from scipy.sparse.csgraph import connected_components
 from ringrift_core.errors import InvalidArgumentError, PreconditionError
 from ringrift_core.evaluation.intervals import Z
 from ringrift_core.evaluation.odds import ELO_PER_UNIT
-from ringrift_core.evaluation.plackett_luce import FloatArray, IndexArray, Rankings, Strengths, fit
+from ringrift_core.evaluation.plackett_luce import FittedStrengths, FloatArray, IndexArray, Rankings, fit_strengths
 from ringrift_core.evaluation.record import STEM_DIGITS
-from ringrift_core.evaluation.tally import Tally
+from ringrift_core.evaluation.tally import GameTally
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 
 ANCHOR = f"{HEURISTIC_V1_DIGEST[:STEM_DIGITS]}:-"  # heuristic-v1 without a search
@@ -29,7 +29,7 @@ VIRTUAL_DRAWS = 2.0  # of each agent against the mean of all
 PRECISION_OF_A_DRAW = 0.25  # curvature of the log likelihood of one game between equals
 
 
-class Connection(StrEnum):
+class AnchorConnectivity(StrEnum):
     """How games connect an agent to the anchor or, if that did not play, to the agent with the most games."""
 
     MEASURED = "measured"  # a chain of wins leads there and one leads back
@@ -46,7 +46,7 @@ class Rating:
     se: float  # standard error, Elo, of the difference to the anchor or to the mean of the pool
     games: int
     wins: int  # first places
-    link: Connection
+    link: AnchorConnectivity
 
     @property
     def margin(self) -> float:
@@ -58,22 +58,22 @@ class Rating:
 class Ratings:
     """The ratings of one configuration."""
 
-    tally: Tally
+    tally: GameTally
     agents: tuple[str, ...]  # ids, ascending
-    links: tuple[Connection, ...]  # by agent
-    strengths: Strengths
+    links: tuple[AnchorConnectivity, ...]  # by agent
+    strengths: FittedStrengths
 
     @property
-    def anchored(self) -> bool:
+    def is_anchored(self) -> bool:
         """Whether heuristic-v1 played; otherwise the mean of the agents is 1200."""
         return ANCHOR in self.agents
 
     def ratings(self) -> list[Rating]:
         """The ratings of all agents, best first; equal ones are sorted by id."""
-        played, won = self.tally.played(), self.tally.won()
+        played, won = self.tally.games_by_agent(), self.tally.wins_by_agent()
         rows = []
         for number, agent in enumerate(self.agents):
-            elo, se = self._against(number, self._zero())
+            elo, se = self._elo_relative_to(number, self._anchor_weights())
             rows.append(Rating(agent, ANCHOR_ELO + elo, se, played[agent], won[agent], self.links[number]))
         return sorted(rows, key=lambda row: (-row.elo, row.agent))
 
@@ -84,7 +84,7 @@ class Ratings:
                 raise InvalidArgumentError(f"agent {agent} has no rating in {self.tally.key}")
         weights = np.zeros(len(self.agents))
         weights[self.agents.index(other)] = 1
-        return self._against(self.agents.index(one), weights)
+        return self._elo_relative_to(self.agents.index(one), weights)
 
     def seats(self) -> list[tuple[float, float]]:
         """For each starting seat, its advantage over the mean of the seats and the standard error of that, in Elo."""
@@ -94,44 +94,46 @@ class Ratings:
             contrast = np.zeros(agents + players)
             contrast[agents:] = -1 / players
             contrast[agents + seat] += 1
-            found.append((ELO_PER_UNIT * float(self.strengths.seats[seat]), self._error(contrast)))
+            found.append((ELO_PER_UNIT * float(self.strengths.seats[seat]), self._standard_error(contrast)))
         return found
 
-    def _zero(self) -> FloatArray:
+    def _anchor_weights(self) -> FloatArray:
         """Weights of the agents in the mean that has 1200 Elo: only the anchor or, without it, all agents equally."""
-        if not self.anchored:
+        if not self.is_anchored:
             return np.full(len(self.agents), 1 / len(self.agents))
         return np.array([float(agent == ANCHOR) for agent in self.agents])
 
-    def _against(self, number: int, weights: FloatArray) -> tuple[float, float]:
+    def _elo_relative_to(self, number: int, weights: FloatArray) -> tuple[float, float]:
         contrast = np.zeros(len(self.strengths.covariance))
         contrast[: len(self.agents)] = -weights
         contrast[number] += 1
-        return ELO_PER_UNIT * float(contrast[: len(self.agents)] @ self.strengths.agents), self._error(contrast)
+        return ELO_PER_UNIT * float(contrast[: len(self.agents)] @ self.strengths.agents), self._standard_error(
+            contrast
+        )
 
-    def _error(self, contrast: FloatArray) -> float:
+    def _standard_error(self, contrast: FloatArray) -> float:
         return ELO_PER_UNIT * sqrt(max(0.0, float(contrast @ self.strengths.covariance @ contrast)))
 
 
-def rate(tally: Tally, virtual_draws: float = VIRTUAL_DRAWS) -> Ratings:
+def fit_ratings(tally: GameTally, virtual_draws: float = VIRTUAL_DRAWS) -> Ratings:
     """Fit all games of a tally; RulesError when there are none. `virtual_draws` > 0 is the weight of the prior."""
     if not tally.finishes:
         raise PreconditionError(f"no games of {tally.key} to rate")
     agents = tuple(sorted({agent for finish in tally.finishes for agent in finish.agents}))
     rankings = build_rankings(tally, agents)
-    strengths = fit(rankings, len(agents), virtual_draws * PRECISION_OF_A_DRAW)
-    played = tally.played()
+    strengths = fit_strengths(rankings, len(agents), virtual_draws * PRECISION_OF_A_DRAW)
+    played = tally.games_by_agent()
     centre = ANCHOR if ANCHOR in agents else max(agents, key=lambda agent: played[agent])
-    return Ratings(tally, agents, _links(rankings, len(agents), agents.index(centre)), strengths)
+    return Ratings(tally, agents, _anchor_connectivity(rankings, len(agents), agents.index(centre)), strengths)
 
 
-def build_rankings(tally: Tally, agents: tuple[str, ...]) -> Rankings:
+def build_rankings(tally: GameTally, agents: tuple[str, ...]) -> Rankings:
     """Convert finishes to orders without ties; a tie counts in equal parts for each order that it allows."""
     number = {agent: index for index, agent in enumerate(agents)}
     games: dict[tuple[tuple[int, ...], tuple[int, ...]], float] = {}
     for finish, count in tally.finishes.items():
         began = [number[agent] for agent in finish.agents]
-        allowed = _allowed(finish.places)
+        allowed = _tie_orderings(finish.places)
         for seats in allowed:
             row = tuple([began[seat] for seat in seats]), seats
             games[row] = games.get(row, 0.0) + count / len(allowed)
@@ -142,7 +144,7 @@ def build_rankings(tally: Tally, agents: tuple[str, ...]) -> Rankings:
 
 
 @lru_cache(maxsize=128)  # four seats have 26 ways to share places below the first
-def _allowed(places: tuple[int, ...]) -> list[tuple[int, ...]]:
+def _tie_orderings(places: tuple[int, ...]) -> list[tuple[int, ...]]:
     """Every order of the seats, best first, that agrees with the places."""
     return [
         order
@@ -151,26 +153,26 @@ def _allowed(places: tuple[int, ...]) -> list[tuple[int, ...]]:
     ]
 
 
-def _links(rankings: Rankings, agents: int, centre: int) -> tuple[Connection, ...]:
+def _anchor_connectivity(rankings: Rankings, agents: int, centre: int) -> tuple[AnchorConnectivity, ...]:
     """Link of each agent to `centre`; without a prior only agents connected by wins both ways get finite ratings.
 
     This condition is due to Ford (1957).
     """
-    ahead, behind = _beaten(rankings, agents)
+    ahead, behind = _winner_loser_pairs(rankings, agents)
     graph = csr_array((np.ones(len(ahead)), (ahead, behind)), shape=(agents, agents))
     met = connected_components(graph, directed=False)[1]
     both = connected_components(graph, directed=True, connection="strong")[1]
     return tuple(
-        Connection.MEASURED
+        AnchorConnectivity.MEASURED
         if both[agent] == both[centre]
-        else Connection.ONE_SIDED
+        else AnchorConnectivity.ONE_SIDED
         if met[agent] == met[centre]
-        else Connection.UNCONNECTED
+        else AnchorConnectivity.UNCONNECTED
         for agent in range(agents)
     )
 
 
-def _beaten(rankings: Rankings, agents: int) -> tuple[IndexArray, IndexArray]:
+def _winner_loser_pairs(rankings: Rankings, agents: int) -> tuple[IndexArray, IndexArray]:
     """Distinct pairs of agents, as two arrays: the first finished ahead of the second at least once."""
     first, second = np.triu_indices(rankings.agents.shape[1], 1)
     pairs = np.unique(rankings.agents[:, first].ravel() * agents + rankings.agents[:, second].ravel())

@@ -20,7 +20,7 @@ from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write
 STEM_DIGITS = 16
 
 
-def _known_game(value: str) -> str:
+def _check_config_key(value: str) -> str:
     try:
         ConfigKey.parse(value)
     except RulesError as error:
@@ -31,7 +31,7 @@ def _known_game(value: str) -> str:
 Digest = Annotated[str, Field(pattern="^[0-9a-f]{64}$")]
 Stem = Annotated[str, Field(pattern=f"^[0-9a-f]{{{STEM_DIGITS}}}$")]
 Label = Annotated[str, Field(min_length=1, max_length=200)]
-GameName = Annotated[str, AfterValidator(_known_game)]
+GameName = Annotated[str, AfterValidator(_check_config_key)]
 # Version 1 is not written, so that its records have the bytes that earlier releases read and write.
 SearchVersion = Annotated[int, Field(ge=1, le=NEWEST_SEARCH, exclude_if=lambda version: version == 1)]
 
@@ -51,32 +51,32 @@ class ResultFile(FrozenModel):
     rules_digest: Digest = RULES_DIGEST
 
 
-Played = TypeVar("Played", bound=ResultFile)
+ResultT = TypeVar("ResultT", bound=ResultFile)
 
 
 def write_record(folder: Path, record: ResultFile) -> Path:
     """Write a record under the name of its digest, complete or not at all; return its path."""
-    content = _content(record)
+    content = _serialize(record)
     make_folder(folder)
-    path = folder / f"{_stem(content)}.json"
+    path = folder / f"{_digest_stem(content)}.json"
     write_atomic(path, content)
     fsync_folder(folder)
     return path
 
 
-def read_record(path: Path, kind: type[Played], what: str, size_max: int) -> Played:
+def read_record(path: Path, kind: type[ResultT], what: str, size_max: int) -> ResultT:
     """Read a record; StorageError, with `what` as the expected type, if it is invalid, changed or of other rules."""
     content = read_bounded(path, size_max)
-    untouched = path.stem == _stem(content)
+    untouched = path.stem == _digest_stem(content)
     try:
         record = kind.model_validate_json(content if untouched else decode_text(content, str(path)))
     except ValidationError as error:
         found = error.errors()[0]
         place = "".join(f"{part}: " for part in (".".join(map(str, found["loc"])),) if part)
-        raise StorageError(f"{path}: not a valid {what}: {printable(place + found['msg'])}") from None
+        raise StorageError(f"{path}: not a valid {what}: {replace_unprintable(place + found['msg'])}") from None
     except ValueError as error:
         raise StorageError(str(error)) from None
-    if not untouched and path.stem != (stem := _stem(_content(record))):
+    if not untouched and path.stem != (stem := _digest_stem(_serialize(record))):
         raise StorageError(
             f"{path}: damaged or renamed: its content requires the name {stem}.json; copy the original again "
             "without renaming it"
@@ -88,14 +88,14 @@ def read_record(path: Path, kind: type[Played], what: str, size_max: int) -> Pla
     return record
 
 
-def printable(label: str) -> str:
+def replace_unprintable(label: str) -> str:
     """Replace unprintable characters of a label, which could control a terminal or break an SVG."""
     return "".join(letter if letter.isprintable() else "?" for letter in label)
 
 
-def _content(record: ResultFile) -> bytes:
+def _serialize(record: ResultFile) -> bytes:
     return record.model_dump_json(indent=record.INDENT).encode()
 
 
-def _stem(content: bytes) -> str:
+def _digest_stem(content: bytes) -> str:
     return hashlib.sha256(content).hexdigest()[:STEM_DIGITS]

@@ -2,7 +2,7 @@
 
 A search of a fixed length without noise finds the same decision again, except where two are almost equally good and
 another machine has rounded differently. So a decision of a net counts as odd only if the new search gives it less than
-NEAR of the visits of its best one; one of the heuristic if another scores higher. Random decisions cannot be examined.
+VISIT_SHARE_MIN of the visits of its best one; one of the heuristic if another scores higher. Random decisions cannot be examined.
 Search version 2 may spend nearly all visits on one of two equal decisions, or on one that it then refutes, so there
 the values count too.
 """
@@ -16,7 +16,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ringrift_core.evaluation.match import MatchGame
-from ringrift_core.evaluation.openings import Book, play_openings
+from ringrift_core.evaluation.openings import OpeningBook, play_openings
 from ringrift_core.evaluation.stored_match import StoredGame
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import Int16Array, IntArray, Ragged
@@ -27,15 +27,17 @@ from ringrift_core.search.lines import Branch
 from ringrift_core.search.settings import NEWEST_SEARCH, SearchSettings, default_settings
 from ringrift_core.search.versions import create_search
 
-NEAR = 0.4  # of the most visits: with this many a decision was among the last four that the search compared
+VISIT_SHARE_MIN = 0.4  # of the most visits: with this many a decision was among the last four that the search compared
 TIE_REGRET = 0.01  # in win probability; up to this a decision is as good as the best one, whatever its visits
 REGRET_MAX = 0.1  # beyond this it is odd, whatever its visits
 SLOTS_MAX = 128  # positions searched at once
 SLOTS_FIRST = 2  # under a time limit, until their speed is known: a huge net needs seconds for each
 SEED = 1  # any: without noise it does not change the best decision
 
-Odd = npt.NDArray[np.bool_]
-Examiner = Callable[[GameBatch, IntArray], Odd]  # of positions, and the decisions made there: which ones are odd
+MismatchMask = npt.NDArray[np.bool_]
+DecisionChecker = Callable[
+    [GameBatch, IntArray], MismatchMask
+]  # of positions, and the decisions made there: which ones are odd
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,13 +45,13 @@ class DecisionAudit:
     """How many decisions were examined, and how many of them are odd."""
 
     decisions: int
-    odd: int
+    mismatches: int
 
 
 def recompute_decisions(
-    book: Book,
+    book: OpeningBook,
     games: Sequence[MatchGame | StoredGame],
-    examiners: Mapping[int, Examiner],
+    checkers: Mapping[int, DecisionChecker],
     rng: np.random.Generator,
     seconds_max: float = math.inf,
 ) -> DecisionAudit:
@@ -57,24 +59,26 @@ def recompute_decisions(
 
     They are taken in random order, and those that would need more than `seconds_max` are left out.
     """
-    states, made, players = decisions_of(book, games)
+    states, made, players = extract_decisions(book, games)
     board, variant = (start := GameBatch.start(str(book.key), 1)).board, start.variant
-    decisions, odd, began = 0, 0, monotonic()
+    decisions, mismatches, began = 0, 0, monotonic()
     order = rng.permutation(len(made))
     done, count = 0, SLOTS_MAX if math.isinf(seconds_max) else SLOTS_FIRST
     while done < len(order) and count > 0 and monotonic() - began <= seconds_max:
         batch = order[done : done + count]
-        for player, examine in examiners.items():
+        for player, examine in checkers.items():
             some = batch[players[batch] == player]
             if len(some):
                 decisions += len(some)
-                odd += int(examine(GameBatch(board, variant, states[some]), made[some]).sum())
+                mismatches += int(examine(GameBatch(board, variant, states[some]), made[some]).sum())
         done, spent_s = done + len(batch), max(monotonic() - began, 1e-9)
         count = math.ceil(min(SLOTS_MAX, 2 * done, done * (seconds_max - spent_s) / spent_s))
-    return DecisionAudit(decisions, odd)
+    return DecisionAudit(decisions, mismatches)
 
 
-def decisions_of(book: Book, games: Sequence[MatchGame | StoredGame]) -> tuple[Int16Array, IntArray, IntArray]:
+def extract_decisions(
+    book: OpeningBook, games: Sequence[MatchGame | StoredGame]
+) -> tuple[Int16Array, IntArray, IntArray]:
     """Replay games: all positions in which a player had a choice, the decisions made there, and the players."""
     batch = GameBatch.start(str(book.key), len(games))
     begun = play_openings(batch, [book.openings[game.opening] for game in games])
@@ -95,55 +99,55 @@ def decisions_of(book: Book, games: Sequence[MatchGame | StoredGame]) -> tuple[I
         at[rows] += 1
 
 
-def by_search(evaluator: Evaluator, sims: int, version: int = NEWEST_SEARCH) -> Examiner:
+def search_checker(evaluator: Evaluator, sims: int, version: int = NEWEST_SEARCH) -> DecisionChecker:
     """Examines an agent that searches with this many simulations."""
 
-    def examine(batch: GameBatch, made: IntArray) -> Odd:
+    def examine(batch: GameBatch, made: IntArray) -> MismatchMask:
         slots = np.arange(len(batch))
         search = create_search(batch.board, batch.variant.players, len(batch), default_settings(version))
         search.begin(slots, batch.states, np.full(len(batch), sims), np.full(len(batch), SEED), noise=False)
         roots = search.run(evaluator, slots)
         if version == SearchSettings.VERSION:
-            return _below(roots.legal, roots.visits, made, NEAR)
+            return _is_below_best(roots.legal, roots.visits, made, VISIT_SHARE_MIN)
         agents = batch.agent_of_seat[slots, batch.mover - 1]
-        odd: Odd = made != roots.best
-        for slot in np.flatnonzero(odd).tolist():
+        mismatches: MismatchMask = made != roots.best
+        for slot in np.flatnonzero(mismatches).tolist():
             branches = search.branches(slot)
-            odd[slot] = not _is_close(branches.get(made[slot]), branches.get(roots.best[slot]), agents[slot])
-        return odd
+            mismatches[slot] = not _is_near_best(branches.get(made[slot]), branches.get(roots.best[slot]), agents[slot])
+        return mismatches
 
     return examine
 
 
-def _is_close(played: Branch | None, best: Branch | None, agent: int) -> bool:
+def _is_near_best(played: Branch | None, best: Branch | None, agent: int) -> bool:
     if played is None or best is None:
         return False
     regret = best.values[agent - 1] - played.values[agent - 1]
-    return regret <= (REGRET_MAX if played.visits >= NEAR * best.visits else TIE_REGRET)
+    return regret <= (REGRET_MAX if played.visits >= VISIT_SHARE_MIN * best.visits else TIE_REGRET)
 
 
-def by_both(first: Examiner, second: Examiner) -> Examiner:
+def either_agent_checker(first: DecisionChecker, second: DecisionChecker) -> DecisionChecker:
     """Examines an agent that may be either of two: a decision is odd if it is odd for both."""
 
-    def examine(batch: GameBatch, made: IntArray) -> Odd:
-        odd = first(batch, made)
-        if len(rows := np.flatnonzero(odd)):
-            odd[rows] = second(batch.copy(rows), made[rows])
-        return odd
+    def examine(batch: GameBatch, made: IntArray) -> MismatchMask:
+        mismatches = first(batch, made)
+        if len(rows := np.flatnonzero(mismatches)):
+            mismatches[rows] = second(batch.copy(rows), made[rows])
+        return mismatches
 
     return examine
 
 
-def by_score(batch: GameBatch, made: IntArray) -> Odd:
+def check_heuristic_moves(batch: GameBatch, made: IntArray) -> MismatchMask:
     """Examines the heuristic player."""
     positions = positions_of(batch, np.arange(len(batch)))
-    return _below(positions.legal, score_positions(HEURISTIC_V1, positions).scores, made, 1)
+    return _is_below_best(positions.legal, score_positions(HEURISTIC_V1, positions).scores, made, 1)
 
 
-def _below(legal: Ragged, scores: IntArray, made: IntArray, share: float) -> Odd:
+def _is_below_best(legal: Ragged, scores: IntArray, made: IntArray, share: float) -> MismatchMask:
     """Whether the score of a decision is below a share of the highest one, for each position."""
     starts = legal.offsets[:-1]
     highest = np.maximum.reduceat(scores, starts)
     own = [scores[first + np.searchsorted(legal[i], made[i])] for i, first in enumerate(starts)]
-    found: Odd = np.array(own) < (highest if share == 1 else share * highest)
+    found: MismatchMask = np.array(own) < (highest if share == 1 else share * highest)
     return found

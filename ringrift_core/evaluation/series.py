@@ -11,8 +11,8 @@ from typing import Protocol
 
 import numpy as np
 
-from ringrift_core.evaluation.match import MatchGame, MatchResult, play_match, stored
-from ringrift_core.evaluation.openings import Book, Opening
+from ringrift_core.evaluation.match import MatchGame, MatchResult, play_match, to_stored_match
+from ringrift_core.evaluation.openings import Opening, OpeningBook
 from ringrift_core.evaluation.stored_match import MatchAgent, StoredGame, StoredMatch
 from ringrift_core.play.game_watch import GameWatch
 from ringrift_core.play.records import SeatInfo
@@ -58,13 +58,13 @@ NO_HOOKS = SeriesHooks()
 
 
 @dataclass(frozen=True, slots=True)
-class Series:
+class MatchSeries:
     """The agents, openings and seed of a series; its finished chunks are stored under `name`."""
 
     name: str
     one: Agent
     other: Agent  # takes all other seats
-    book: Book
+    book: OpeningBook
     openings: tuple[Opening, ...]  # one block each
     seed: Sequence[int]
     watch: SeriesHooks = NO_HOOKS
@@ -96,7 +96,7 @@ class Series:
     def stored_games(self, first: int, last: int) -> list[MatchGame]:
         """The stored games of the blocks first .. last - 1; empty unless all of them are stored."""
         known = self.watch.store.load(self.name, first)
-        return list(known) if is_chunk(known, self.openings[first:last], self.book.key.players) else []
+        return list(known) if is_complete_chunk(known, self.openings[first:last], self.book.key.players) else []
 
     def play_all(self, chunk_games: int) -> list[MatchGame]:
         """Play all openings, each in every seating, in chunks of about `chunk_games` games; return the games."""
@@ -110,10 +110,10 @@ class Series:
 
     def match(self, games: Sequence[MatchGame], *, seed: int, purpose: str, now: datetime) -> StoredMatch:
         """Convert the games to the record that is written to disk."""
-        return stored(self.result(games), self.identities, book=self.book, seed=seed, purpose=purpose, now=now)
+        return to_stored_match(self.result(games), self.identities, book=self.book, seed=seed, purpose=purpose, now=now)
 
 
-def is_chunk(games: Sequence[MatchGame | StoredGame], openings: Sequence[Opening], players: int) -> bool:
+def is_complete_chunk(games: Sequence[MatchGame | StoredGame], openings: Sequence[Opening], players: int) -> bool:
     """Whether the games are exactly those of a chunk: each opening in every rotation, in order."""
     places = [(opening.number, rotation) for opening in openings for rotation in range(players)]
     return [(game.opening, game.rotation) for game in games] == places

@@ -33,9 +33,9 @@ from ringrift_core.errors import InvalidArgumentError
 
 FloatArray = NDArray[np.float64]
 WEIGHTS = np.array([0.6, 0.2, 0.1, 0.1])  # wealth per alternative: independent, some alike, all alike, better again
-ALIKE = 0.4  # of the openings, in the alternative where some are decided alike
+CORRELATED_SHARE = 0.4  # of the openings, in the alternative where some are decided alike
 FRACTION_MAX = 0.99  # a block without a win leaves one hundredth, so that no wealth ever drops to zero
-HALVINGS = 50  # bisection steps on [0, FRACTION_MAX], enough to reach rounding error
+BISECTION_STEPS = 50  # bisection steps on [0, FRACTION_MAX], enough to reach rounding error
 GAMES_MAX = 4  # per block: one per seat rotation
 
 
@@ -77,14 +77,14 @@ class Sprt:
         It is 0 while neither has gained. counts[k]: number of blocks in which the candidate won k of P games, [P + 1],
         P = 1..4; RulesError for anything else.
         """
-        return float(self.llrs(_checked(counts)))
+        return float(self.llrs(_validate_counts(counts)))
 
     def llrs(self, counts: ArrayLike) -> FloatArray:
         """The same for many tests at once: counts [..., P + 1], unchecked, to [...]."""
         blocks = np.asarray(counts, np.float64)
         games = blocks.shape[-1] - 1
-        won = _log_wealth(_factors(self.h0, self.h1, games), blocks)
-        lost = _log_wealth(_factors(1 - self.h1, 1 - self.h0, games), blocks[..., ::-1])
+        won = _log_wealth(_wealth_factors(self.h0, self.h1, games), blocks)
+        lost = _log_wealth(_wealth_factors(1 - self.h1, 1 - self.h0, games), blocks[..., ::-1])
         low, high = self.bounds
         llrs = np.where(won / high >= lost / -low, np.maximum(won, 0.0), np.minimum(-lost, 0.0))
         return np.asarray(llrs, np.float64)
@@ -98,7 +98,7 @@ class Sprt:
         return SprtOutcome.FAILED if llr <= low else SprtOutcome.UNDECIDED
 
 
-def _checked(counts: Sequence[int]) -> Sequence[int]:
+def _validate_counts(counts: Sequence[int]) -> Sequence[int]:
     if not 2 <= len(counts) <= GAMES_MAX + 1:
         raise InvalidArgumentError(
             f"expected 2 to {GAMES_MAX + 1} block counts (for blocks of 1 to {GAMES_MAX} games), not {len(counts)}"
@@ -120,7 +120,7 @@ def _log_wealth(factors: FloatArray, blocks: FloatArray) -> FloatArray:
 
 
 @lru_cache(maxsize=256)
-def _factors(h0: float, h1: float, games: int) -> FloatArray:
+def _wealth_factors(h0: float, h1: float, games: int) -> FloatArray:
     """Factor by which a block with k wins multiplies the wealth that is bet at each fraction, [fractions, P + 1]."""
     wins = np.arange(games + 1)
     odds = h1 / (1 - h1)
@@ -130,22 +130,22 @@ def _factors(h0: float, h1: float, games: int) -> FloatArray:
     free, better = (ways * share**wins * (1 - share) ** (games - wins) for share in shares)
     alike = np.where(wins == games, h1, 0.0) + np.where(wins == 0, 1 - h1, 0.0)
     gains = wins / (games * h0) - 1
-    alternatives = (free, (1 - ALIKE) * free + ALIKE * alike, alike, better)
-    return np.array([1 + _best_fraction(gains, chances) * gains for chances in alternatives])
+    alternatives = (free, (1 - CORRELATED_SHARE) * free + CORRELATED_SHARE * alike, alike, better)
+    return np.array([1 + _kelly_fraction(gains, probs) * gains for probs in alternatives])
 
 
-def _best_fraction(gains: FloatArray, chances: FloatArray) -> float:
+def _kelly_fraction(gains: FloatArray, probs: FloatArray) -> float:
     """The fraction at which wealth grows fastest if a bet of 1 gains gains[k] with probability chances[k], [P + 1]."""
 
     def growth(fraction: float) -> float:
-        return float((chances * gains / (1 + fraction * gains)).sum())
+        return float((probs * gains / (1 + fraction * gains)).sum())
 
     if growth(FRACTION_MAX) >= 0:
         return FRACTION_MAX
     if growth(0.0) <= 0:  # shares that rounding cannot tell apart
         return 0.0
     low, high = 0.0, FRACTION_MAX
-    for _ in range(HALVINGS):
+    for _ in range(BISECTION_STEPS):
         middle = (low + high) / 2
         low, high = (middle, high) if growth(middle) > 0 else (low, middle)
     return low

@@ -49,14 +49,14 @@ class MatchAgent(FrozenModel):
         sims = "-" if self.sims is None else str(self.sims)
         return ":".join([self.sha256[:STEM_DIGITS], sims, *version, *self.options])
 
-    def conforms_to(self, search: int) -> bool:
+    def uses_default_search(self, search: int) -> bool:
         """Whether any search that it makes has this version, with default settings."""
         return self.search == (search if self.sims else 1) and not self.options
 
 
-def fit_first_format(agents: Iterable[MatchAgent]) -> bool:
+def fits_v1_format(agents: Iterable[MatchAgent]) -> bool:
     """Whether version 1 of the formats of matches and gauntlets can describe these agents."""
-    return all(agent.conforms_to(1) for agent in agents)
+    return all(agent.uses_default_search(1) for agent in agents)
 
 
 class StoredGame(FrozenModel):
@@ -71,7 +71,7 @@ class StoredGame(FrozenModel):
     decisions: tuple[Annotated[int, Field(ge=0, lt=1 << 16)], ...]
 
 
-class Book(FrozenModel):
+class BookRef(FrozenModel):
     """The opening book to which the opening numbers of the games refer."""
 
     name: Label
@@ -83,14 +83,14 @@ class StoredMatch(ResultFile):
 
     form: Literal["ringrift.match/1", "ringrift.match/2"] = "ringrift.match/1"
     agents: tuple[MatchAgent, ...]  # by player
-    book: Book | None  # None: random openings
+    book: BookRef | None  # None: random openings
     seed: Annotated[int, Field(ge=0, lt=1 << 63)]
     purpose: Label  # such as "gauntlet" or "canary"
     created_at: datetime
     games: Annotated[tuple[StoredGame, ...], Field(min_length=1)]  # block by block, rotation by rotation
 
     @model_validator(mode="after")
-    def _fits(self) -> Self:
+    def _check_blocks(self) -> Self:
         players = ConfigKey.parse(self.config_key).players
         if len(self.agents) != players:
             raise ValueError(f"{self.config_key} has {players} agents, not {len(self.agents)}")
@@ -112,7 +112,7 @@ class StoredMatch(ResultFile):
         """Number of players in a game."""
         return len(self.agents)
 
-    def blocks(self, player: int = 0) -> list[int]:
+    def blocks_by_wins(self, player: int = 0) -> list[int]:
         """Number of blocks in which the player won 0, 1, .. P of the P games, [P + 1]."""
         return block_counts([game.winner for game in self.games], self.players, player)
 
@@ -135,7 +135,7 @@ def read_match(path: Path) -> StoredMatch:
     return read_record(path, StoredMatch, "match", MATCH_BYTES_MAX)
 
 
-def rated_files(folder: Path) -> list[Path]:
+def list_rated_files(folder: Path) -> list[Path]:
     """The match files of a folder that count for ratings, sorted by name; StorageError if it cannot be listed."""
     try:
         paths = sorted(path for path in folder.iterdir() if path.suffix == ".json" and STEM.fullmatch(path.stem))
@@ -145,6 +145,6 @@ def rated_files(folder: Path) -> list[Path]:
     return [path for path in paths if path.stem not in unrated]
 
 
-def matches_in(folder: Path) -> Iterator[StoredMatch]:
+def read_rated_matches(folder: Path) -> Iterator[StoredMatch]:
     """Read the matches of a folder that count for ratings, sorted by name; StorageError at the first damaged one."""
-    yield from map(read_match, rated_files(folder))
+    yield from map(read_match, list_rated_files(folder))

@@ -16,16 +16,16 @@ from pydantic import BaseModel, ConfigDict
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.intervals import block_interval
 from ringrift_core.evaluation.match import play_match
-from ringrift_core.evaluation.odds import share_at
-from ringrift_core.evaluation.openings import Book
-from ringrift_core.evaluation.thresholds import OpponentRole, Thresholds, matchup_rules
+from ringrift_core.evaluation.odds import scale_win_rate
+from ringrift_core.evaluation.openings import OpeningBook
+from ringrift_core.evaluation.thresholds import GateThresholds, OpponentRole, matchup_rules
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.players.roster import Agent, agent_of
 
 
-class Mode(StrEnum):
+class GateMode(StrEnum):
     """How thorough a gate is."""
 
     CI = "ci"
@@ -37,8 +37,11 @@ NIGHTLY_GAMES = (
     *(*CI_GAMES, "square8_3p", "hex8_3p", "square8_4p", "hex8_4p"),
     *("square19_2p", "hexagonal_2p"),
 )
-GAMES = {Mode.CI: 100, Mode.NIGHTLY: 400}  # per match
-SEARCH_GAMES = {Mode.CI: 200, Mode.NIGHTLY: 400}  # of heuristic:16 against heuristic, which are closer in strength
+GAMES = {GateMode.CI: 100, GateMode.NIGHTLY: 400}  # per match
+SEARCH_GAMES = {
+    GateMode.CI: 200,
+    GateMode.NIGHTLY: 400,
+}  # of heuristic:16 against heuristic, which are closer in strength
 LARGE_GAMES = 60  # per match on a large board
 SMALL_BOARDS = ("square8", "hex8")
 # two-player shares that heuristic-v1 must exceed against random and greedy, with the low end of its 95 % interval
@@ -101,7 +104,7 @@ class GateReport(BaseModel):
     model_config = ConfigDict(frozen=True)
 
     form: Literal["ringrift.gate/1"] = "ringrift.gate/1"
-    mode: Mode
+    mode: GateMode
     seed: int
     rules_digest: str
     model_sha256: str | None
@@ -109,34 +112,34 @@ class GateReport(BaseModel):
     passes: bool
 
 
-def frozen_matches(key: ConfigKey, mode: Mode) -> list[FixedMatch]:
+def built_in_matches(key: ConfigKey, mode: GateMode) -> list[FixedMatch]:
     """The matches between the built-in players of one configuration."""
     game, players = str(key), key.players
     if key.board_type not in SMALL_BOARDS:
-        return [FixedMatch(game, "heuristic", "random", LARGE_GAMES, share_at(GREEDY_RATE, players))]
+        return [FixedMatch(game, "heuristic", "random", LARGE_GAMES, scale_win_rate(GREEDY_RATE, players))]
     return [
-        FixedMatch(game, "heuristic", "random", GAMES[mode], share_at(RANDOM_RATE, players)),
-        FixedMatch(game, "heuristic", "greedy", GAMES[mode], share_at(GREEDY_RATE, players)),
+        FixedMatch(game, "heuristic", "random", GAMES[mode], scale_win_rate(RANDOM_RATE, players)),
+        FixedMatch(game, "heuristic", "greedy", GAMES[mode], scale_win_rate(GREEDY_RATE, players)),
         FixedMatch(
             game, "heuristic:16", "heuristic", SEARCH_GAMES[mode], SEARCH_RATES[game], require_significance=False
         ),
     ]
 
 
-def model_matches(key: ConfigKey, model: str, mode: Mode, thresholds: Thresholds) -> list[FixedMatch]:
+def model_matches(key: ConfigKey, model: str, mode: GateMode, thresholds: GateThresholds) -> list[FixedMatch]:
     """The matches of a net against random and heuristic.
 
     In CI the observed win rate must reach the threshold; in the nightly run the low end of its interval must exceed it.
     """
     rules = matchup_rules(key.players, thresholds)
     return [
-        FixedMatch(str(key), model, role, GAMES[mode], rules[role].h0, require_significance=mode is Mode.NIGHTLY)
+        FixedMatch(str(key), model, role, GAMES[mode], rules[role].h0, require_significance=mode is GateMode.NIGHTLY)
         for role in (OpponentRole.RANDOM, OpponentRole.HEURISTIC)
     ]
 
 
 def run_gate(
-    matches: Sequence[FixedMatch], mode: Mode, seed: int, model: Agent | None, show: Callable[[str], None]
+    matches: Sequence[FixedMatch], mode: GateMode, seed: int, model: Agent | None, show: Callable[[str], None]
 ) -> GateReport:
     """Play the matches; `model`, if given, plays as the first agent of each. InvalidArgumentError without a match."""
     if not matches:
@@ -144,7 +147,7 @@ def run_gate(
     reports = []
     for number, match in enumerate(matches):
         show(f"{match.name}: {match.games} games, match {number + 1} of {len(matches)}")
-        reports.append(report_of(match, play(match, [seed, number], model)))
+        reports.append(build_match_report(match, play_fixed_match(match, [seed, number], model)))
     return GateReport(
         mode=mode,
         seed=seed,
@@ -155,17 +158,17 @@ def run_gate(
     )
 
 
-def play(match: FixedMatch, seed: list[int], model: Agent | None) -> list[int]:
+def play_fixed_match(match: FixedMatch, seed: list[int], model: Agent | None) -> list[int]:
     """Play a match; return the number of blocks in which the first agent won 0, 1, .. P games, [P + 1]."""
     key = ConfigKey.parse(match.game)
     agent = model or agent_of(match.agent, key)
     mine, theirs = map(np.random.default_rng, np.random.SeedSequence(seed).spawn(2))
     others = [agent_of(match.opponent, key).player(theirs)] * (key.players - 1)
-    openings = Book.of(key).draw(-(-match.games // key.players), seed)
+    openings = OpeningBook.of(key).draw(-(-match.games // key.players), seed)
     return play_match(key, [agent.player(mine), *others], openings).blocks()
 
 
-def report_of(match: FixedMatch, blocks: Sequence[int], draws: int = 0) -> MatchReport:
+def build_match_report(match: FixedMatch, blocks: Sequence[int], draws: int = 0) -> MatchReport:
     """The report of a match; `blocks` is what `play` returns. A match without decided games does not pass."""
     decisive = sum(blocks) * (len(blocks) - 1)
     wins = sum(won * count for won, count in enumerate(blocks))
@@ -192,6 +195,6 @@ def report_of(match: FixedMatch, blocks: Sequence[int], draws: int = 0) -> Match
     )
 
 
-def model_of(path: str, key: ConfigKey) -> Agent:
+def load_model_agent(path: str, key: ConfigKey) -> Agent:
     """Load a net as the gate plays it: with 64 simulations and in fp32 on every host."""
     return agent_of(f"{path}:{NET_SIMS}", key, deterministic=True)

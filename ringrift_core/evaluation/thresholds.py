@@ -10,7 +10,7 @@ from enum import StrEnum
 from math import pi
 
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.odds import share_at, share_of_elo
+from ringrift_core.evaluation.odds import elo_to_win_rate, scale_win_rate
 
 ALPHA = 0.05  # chance that any candidate no better than the champion is promoted while that champion stands
 BETA = 0.05  # chance that a row fails a candidate as strong as H1
@@ -34,7 +34,7 @@ class PassRule(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Thresholds:
+class GateThresholds:
     """Shares of two-player games that a candidate must exceed; RulesError outside (0, 1)."""
 
     random: float = 0.85
@@ -58,27 +58,27 @@ class MatchupRule:
     needs: PassRule
 
 
-DOCUMENTED = Thresholds()
+DEFAULT_THRESHOLDS = GateThresholds()
 # (opponent, H0, H1, cap, needs) with two players
-TABLE = (
-    MatchupRule(OpponentRole.RANDOM, DOCUMENTED.random, 0.92, 300, PassRule.PROOF),
-    MatchupRule(OpponentRole.HEURISTIC, DOCUMENTED.heuristic, 0.68, 400, PassRule.PROOF),
-    MatchupRule(OpponentRole.CHAMPION, DOCUMENTED.champion, 0.55, 2000, PassRule.PROOF),
-    MatchupRule(OpponentRole.ANCHOR, share_of_elo(-35), share_of_elo(0), 400, PassRule.NO_DISPROOF),
+TWO_PLAYER_RULES = (
+    MatchupRule(OpponentRole.RANDOM, DEFAULT_THRESHOLDS.random, 0.92, 300, PassRule.PROOF),
+    MatchupRule(OpponentRole.HEURISTIC, DEFAULT_THRESHOLDS.heuristic, 0.68, 400, PassRule.PROOF),
+    MatchupRule(OpponentRole.CHAMPION, DEFAULT_THRESHOLDS.champion, 0.55, 2000, PassRule.PROOF),
+    MatchupRule(OpponentRole.ANCHOR, elo_to_win_rate(-35), elo_to_win_rate(0), 400, PassRule.NO_DISPROOF),
 )
 
 
-def matchup_rules(players: int, thresholds: Thresholds = DOCUMENTED) -> dict[OpponentRole, MatchupRule]:
+def matchup_rules(players: int, thresholds: GateThresholds = DEFAULT_THRESHOLDS) -> dict[OpponentRole, MatchupRule]:
     """The rows of the gate by opponent; RulesError unless `players` is 2..4 and each threshold leaves room for H1."""
     shares = {
         OpponentRole.RANDOM: thresholds.random,
         OpponentRole.HEURISTIC: thresholds.heuristic,
         OpponentRole.CHAMPION: thresholds.champion,
     }
-    return {rule.opponent: _scale_rule(rule, shares.get(rule.opponent, rule.h0), players) for rule in TABLE}
+    return {rule.opponent: _scale_rule(rule, shares.get(rule.opponent, rule.h0), players) for rule in TWO_PLAYER_RULES}
 
 
-def alpha_of(candidate: int, alpha: float = ALPHA) -> float:
+def candidate_alpha(candidate: int, alpha: float = ALPHA) -> float:
     """Error rate for the k-th candidate (from 1) against the same champion; over all k the rates sum to `alpha`."""
     if candidate < 1:
         raise InvalidArgumentError(f"candidate numbers start at 1, not {candidate}")
@@ -86,9 +86,9 @@ def alpha_of(candidate: int, alpha: float = ALPHA) -> float:
 
 
 def _scale_rule(rule: MatchupRule, h0: float, players: int) -> MatchupRule:
-    low = share_at(h0, players)
+    low = scale_win_rate(h0, players)
     odds = h0 / (1 - h0) * (rule.h1 / (1 - rule.h1)) / (rule.h0 / (1 - rule.h0))
-    high = share_at(odds / (1 + odds), players)
+    high = scale_win_rate(odds / (1 + odds), players)
     if not low < high < 1:
         raise InvalidArgumentError(
             f"{rule.opponent}: the threshold {h0} leaves no higher win rate to test against; lower it"

@@ -14,15 +14,15 @@ from pathlib import Path
 import numpy as np
 
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.match import play_match, stored
-from ringrift_core.evaluation.openings import Book, Opening, openings_for
-from ringrift_core.evaluation.stored_match import StoredMatch, matches_in, write_match
+from ringrift_core.evaluation.match import play_match, to_stored_match
+from ringrift_core.evaluation.openings import Opening, OpeningBook, choose_openings
+from ringrift_core.evaluation.stored_match import StoredMatch, read_rated_matches, write_match
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import Agent
 from ringrift_core.storage import make_writable_folder
 
 PURPOSE = "tournament"
-Played = dict[tuple[str, ...], set[int]]  # ids of the agents, in player order -> numbers of the openings played
+PlayedOpenings = dict[tuple[str, ...], set[int]]  # ids of the agents, in player order -> numbers of the openings played
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,26 +56,26 @@ def play_tournament(
     tournament: Tournament, folder: Path, now: Callable[[], datetime], report: Callable[[str], None]
 ) -> int:
     """Play the games that the folder lacks and store them there; return the number of games played."""
-    openings, book = openings_for(tournament.key, tournament.games, tournament.seed)
+    openings, book = choose_openings(tournament.key, tournament.games, tournament.seed)
     make_writable_folder(folder)
-    have = _played(tournament, folder, book)
+    have = _find_played_openings(tournament, folder, book)
     games = 0
     for number, pairing in enumerate(tournament.pairings, start=1):
         done = have.get(tuple(agent.identity.id for agent in pairing), set())
         missing = [opening for opening in openings if opening.number not in done]
         names = " against ".join(agent.identity.name for agent in pairing[:2])
         if missing:
-            match = _play(tournament, pairing, missing, book, now)
+            match = _play_pairing(tournament, pairing, missing, book, now)
             write_match(folder, match)
             games += len(match.games)
         report(f"{number}/{len(tournament.pairings)} {names}: {len(missing) * len(pairing)} games played")
     return games
 
 
-def _played(tournament: Tournament, folder: Path, book: Book | None) -> Played:
+def _find_played_openings(tournament: Tournament, folder: Path, book: OpeningBook | None) -> PlayedOpenings:
     """Find the openings that the folder already holds, played with this tournament's seed and book."""
-    found: Played = {}
-    for match in matches_in(folder):
+    found: PlayedOpenings = {}
+    for match in read_rated_matches(folder):
         own = (match.config_key, match.purpose, match.seed) == (str(tournament.key), PURPOSE, tournament.seed)
         if own and match.book == (book.record if book else None):
             numbers = found.setdefault(tuple(agent.id for agent in match.agents), set())
@@ -83,21 +83,21 @@ def _played(tournament: Tournament, folder: Path, book: Book | None) -> Played:
     return found
 
 
-def _play(
+def _play_pairing(
     tournament: Tournament,
     pairing: tuple[Agent, ...],
     openings: Sequence[Opening],
-    book: Book | None,
+    book: OpeningBook | None,
     now: Callable[[], datetime],
 ) -> StoredMatch:
     rivals = {agent.identity.id: agent for agent in pairing}
-    players = {name: agent.player(_luck(tournament.seed, name, openings)) for name, agent in rivals.items()}
+    players = {name: agent.player(_agent_rng(tournament.seed, name, openings)) for name, agent in rivals.items()}
     result = play_match(tournament.key, [players[agent.identity.id] for agent in pairing], openings)
     identities = [agent.identity for agent in pairing]
-    return stored(result, identities, book=book, seed=tournament.seed, purpose=PURPOSE, now=now())
+    return to_stored_match(result, identities, book=book, seed=tournament.seed, purpose=PURPOSE, now=now())
 
 
-def _luck(seed: int, name: str, openings: Sequence[Opening]) -> np.random.Generator:
+def _agent_rng(seed: int, name: str, openings: Sequence[Opening]) -> np.random.Generator:
     """Random generator of an agent for one match; playing the match again gives the same generator."""
     seed_text = f"{seed} {name} {openings[0].number}".encode()
     return np.random.default_rng(list(hashlib.sha256(seed_text).digest()))

@@ -11,7 +11,7 @@ from statistics import fmean, variance
 from typing import Literal
 
 from ringrift_core.evaluation.intervals import CONFIDENCE, block_interval, student_quantile, wilson_interval
-from ringrift_core.evaluation.odds import ELO_PER_UNIT, elo_of_share
+from ringrift_core.evaluation.odds import ELO_PER_UNIT, win_rate_to_elo
 
 POWER = 0.8  # the chance of detecting the smallest detectable difference
 SEED_ELO = 20.0  # assumed for planning only: the standard deviation of a variant's lead over the base between seeds
@@ -21,7 +21,7 @@ BlockCounts = Sequence[int]  # [k]: the number of openings from which the varian
 
 
 @dataclass(frozen=True, slots=True)
-class Comparison:
+class EloComparison:
     """A variant's Elo difference to the base, and its interval; None where the games set no limit."""
 
     verdict: Literal["better", "worse", "undecided"]
@@ -32,7 +32,7 @@ class Comparison:
     high: float | None
 
     @property
-    def difference(self) -> str:
+    def difference_text(self) -> str:
         """The difference and its interval in words."""
         if self.elo is not None and self.low is not None and self.high is not None:
             return f"{round(self.elo):+} Elo (95% interval {round(self.low):+} to {round(self.high):+})"
@@ -45,16 +45,16 @@ class Comparison:
     def describe(self, variant: str, base: str) -> str:
         """The verdict as a sentence."""
         if self.verdict == "undecided":
-            return f"{variant} against {base} is undecided: {self.difference}."
-        return f"{variant} is {self.verdict} than {base}: {self.difference}."
+            return f"{variant} against {base} is undecided: {self.difference_text}."
+        return f"{variant} is {self.verdict} than {base}: {self.difference_text}."
 
 
-def compare_players(counts: BlockCounts, variants: int = 1) -> Comparison:
+def compare_players(counts: BlockCounts, variants: int = 1) -> EloComparison:
     """Compare two fixed players: only openings and games vary."""
-    return _build_comparison([counts], *block_interval(counts, _confidence(variants)))
+    return _build_comparison([counts], *block_interval(counts, _bonferroni_confidence(variants)))
 
 
-def compare_seeds(seeds: Sequence[BlockCounts], variants: int = 1) -> Comparison:
+def compare_seeds(seeds: Sequence[BlockCounts], variants: int = 1) -> EloComparison:
     """Compare two ways to train, from one equally long match for each seed.
 
     The seed is the unit of the test, so no number of games can make one lucky net look like a better recipe. Seeds
@@ -66,7 +66,7 @@ def compare_seeds(seeds: Sequence[BlockCounts], variants: int = 1) -> Comparison
     shares = [count_wins(counts) / games for counts in seeds]
     mean = fmean(shares)
     effect = max(1.0, variance(shares) * games / (mean * (1 - mean))) if 0 < mean < 1 else players
-    interval = wilson_interval(mean, len(seeds) * games / effect, len(seeds) - 1, _confidence(variants))
+    interval = wilson_interval(mean, len(seeds) * games / effect, len(seeds) - 1, _bonferroni_confidence(variants))
     return _build_comparison(seeds, *interval)
 
 
@@ -74,7 +74,7 @@ def detectable_elo(games: int, players: int, variants: int = 1, seeds: int | Non
     """The smallest true difference that gets a verdict with probability POWER; `games` is the total of one variant."""
     squared_error = ELO_PER_UNIT**2 * players**2 / (players - 1) / games + (SEED_ELO**2 / seeds if seeds else 0.0)
     freedom = max(1, (seeds or games // players) - 1)
-    quantiles = student_quantile((1 + _confidence(variants)) / 2, freedom) + student_quantile(POWER, freedom)
+    quantiles = student_quantile((1 + _bonferroni_confidence(variants)) / 2, freedom) + student_quantile(POWER, freedom)
     return quantiles * sqrt(squared_error)
 
 
@@ -88,17 +88,17 @@ def count_wins(counts: BlockCounts) -> int:
     return sum(wins * blocks for wins, blocks in enumerate(counts))
 
 
-def _confidence(variants: int) -> float:
+def _bonferroni_confidence(variants: int) -> float:
     return 1 - (1 - CONFIDENCE) / variants
 
 
-def _build_comparison(matches: Sequence[BlockCounts], low: float, high: float) -> Comparison:
+def _build_comparison(matches: Sequence[BlockCounts], low: float, high: float) -> EloComparison:
     players, games, wins = len(matches[0]) - 1, sum(map(count_games, matches)), sum(map(count_wins, matches))
 
     def to_elo(share: float) -> float | None:
-        return round(elo_of_share(share, players), 1) if SHARE_MIN < share < 1 - SHARE_MIN else None
+        return round(win_rate_to_elo(share, players), 1) if SHARE_MIN < share < 1 - SHARE_MIN else None
 
-    return Comparison(
+    return EloComparison(
         verdict="better" if low > 1 / players else "worse" if high < 1 / players else "undecided",
         games=games,
         wins=wins,

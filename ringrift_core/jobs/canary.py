@@ -8,8 +8,8 @@ from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 
 from ringrift_core.evaluation.gauntlet import CHUNK_GAMES
-from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, Book, Opening
-from ringrift_core.evaluation.series import Series, SeriesHooks
+from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, Opening, OpeningBook
+from ringrift_core.evaluation.series import MatchSeries, SeriesHooks
 from ringrift_core.evaluation.stored_match import write_match
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.device_report import DeviceReport
@@ -55,12 +55,12 @@ def agents_of(spec: CanarySpec, key: ConfigKey) -> tuple[Agent, list[Agent]]:
 
 def meet(spec: CanarySpec, model: Agent, opponent: Agent, watch: SeriesHooks) -> dict[str, object]:
     """Play against one opponent and store the match; `wins` in the report has the games won in each block."""
-    book = Book.of(spec.game, BOOK_BY_SEARCH[spec.search])
+    book = OpeningBook.of(spec.game, BOOK_BY_SEARCH[spec.search])
     players = book.key.players
     salt = int(opponent.identity.sha256, 16) >> (256 - DIGEST_SEED_BITS)
     seed = [spec.seed, spec.number, salt]
     openings = openings_of(book, -(-spec.games // players), spec.number, [spec.seed, salt])
-    series = Series(PURPOSE, model, opponent, book, openings, seed, watch)
+    series = MatchSeries(PURPOSE, model, opponent, book, openings, seed, watch)
     games = series.play_all(CHUNK_GAMES)
     ended_at = datetime.now(UTC)
     path = write_match(spec.out, series.match(games, seed=spec.seed, purpose=PURPOSE, now=ended_at))
@@ -75,7 +75,7 @@ def meet(spec: CanarySpec, model: Agent, opponent: Agent, watch: SeriesHooks) ->
     }
 
 
-def openings_of(book: Book, count: int, number: int, seed: Sequence[int]) -> tuple[Opening, ...]:
+def openings_of(book: OpeningBook, count: int, number: int, seed: Sequence[int]) -> tuple[Opening, ...]:
     """The openings of canary `number`; RulesError when the book has fewer than `count`."""
     turn, place = divmod(number, max(1, len(book.openings) // count))
     first = place * count

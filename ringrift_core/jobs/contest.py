@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.equal_time import STAGES, equal_time_match, is_weaker, required_share
+from ringrift_core.evaluation.equal_time import STAGES, is_weaker, play_equal_time, required_win_rate
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.gpu_priority import GpuLease
 from ringrift_core.jobs.job_control import Emit, Stopped, stop_check
@@ -130,7 +130,7 @@ def _wins(spec: TrainingSpec, reports: Sequence[Relay], emit: Emit, beat: Callab
     """Whether the larger net wins the match by a margin: nets never shrink, so luck must not make one grow."""
     key = ConfigKey.parse(spec.game)
     smaller, larger = (load_evaluator(str(it.done["candidate"]), key, device=spec.device) for it in reports)
-    result = equal_time_match(key, larger, smaller, GAMES, spec.seed, beat, STAGES)
+    result = play_equal_time(key, larger, smaller, GAMES, spec.seed, beat, STAGES)
     sims = dict(zip(("larger_sims", "smaller_sims"), result.sims, strict=True))
     emit({"event": "contest", "games": result.games, "share": round(result.share, 4), **sims})
-    return result.share >= required_share(key.players, result.games, result.design_effect)
+    return result.share >= required_win_rate(key.players, result.games, result.design_effect)

@@ -8,9 +8,15 @@ import numpy as np
 import torch
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.evidence import WantedGauntlet, check_players, verify_gauntlet
-from ringrift_core.evaluation.openings import Book
-from ringrift_core.evaluation.second_look import Examiner, Odd, by_both, by_score, by_search
+from ringrift_core.evaluation.evidence import RequestedGauntlet, audit_decisions, verify_gauntlet
+from ringrift_core.evaluation.openings import OpeningBook
+from ringrift_core.evaluation.second_look import (
+    DecisionChecker,
+    MismatchMask,
+    check_heuristic_moves,
+    either_agent_checker,
+    search_checker,
+)
 from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
@@ -37,7 +43,7 @@ def run_verification(spec: VerificationSpec, emit: Emit, stopped: Callable[[], b
     key = ConfigKey.parse(request.game)
     champion = None if request.champion is None else request.champion.stem
     anchors = tuple(path.stem for path in request.anchors)
-    wanted = WantedGauntlet(
+    wanted = RequestedGauntlet(
         key, settings_of(request), request.candidate.stem, champion, anchors, spec.verdict, request.search
     )
     named = (request.candidate, request.champion, *request.anchors)
@@ -46,8 +52,8 @@ def run_verification(spec: VerificationSpec, emit: Emit, stopped: Callable[[], b
     try:
         matches = verify_gauntlet(wanted, request.out, spec.result)
         examiners = Examiners(key, nets, request.sims, request.search, stop_check(stopped))
-        book = Book.of(key, wanted.settings.book)
-        examined = check_players(book, matches, spec.blocks, examiners.of, np.random.default_rng(), spec.search_s)
+        book = OpeningBook.of(key, wanted.settings.book)
+        examined = audit_decisions(book, matches, spec.blocks, examiners.of, np.random.default_rng(), spec.search_s)
     except Stopped:
         emit({"event": "stopped"})
         return
@@ -58,7 +64,7 @@ def run_verification(spec: VerificationSpec, emit: Emit, stopped: Callable[[], b
     emit({"event": "done", "fault": fault, "decisions": examined})
 
 
-def by_net(net: Net, sims: int, search: int = NEWEST_SEARCH) -> Examiner:
+def by_net(net: Net, sims: int, search: int = NEWEST_SEARCH) -> DecisionChecker:
     """Examines a net that may have played in any precision.
 
     int8 rounds in the same way on every machine. A GPU's rounding cannot be repeated, so noise stands in for it.
@@ -66,9 +72,10 @@ def by_net(net: Net, sims: int, search: int = NEWEST_SEARCH) -> Examiner:
     device = choose_device("auto")
     exact, rounded = make_evaluator(net, device, deterministic=True), NetEvaluator(net, dtype=torch.int8)
     faster, slower = (rounded, exact) if device.type == "cpu" else (exact, rounded)
-    noisy = by_search(NoisyEvaluator(faster, NOISE, np.random.default_rng(1)), sims, search)
+    noisy = search_checker(NoisyEvaluator(faster, NOISE, np.random.default_rng(1)), sims, search)
     return reduce(
-        by_both, [by_search(faster, sims, search), by_search(slower, sims, search), *[noisy] * NOISY_SEARCHES]
+        either_agent_checker,
+        [search_checker(faster, sims, search), search_checker(slower, sims, search), *[noisy] * NOISY_SEARCHES],
     )
 
 
@@ -84,21 +91,21 @@ class Examiners:
         self._sims = sims
         self._search = search
         self._beat = beat
-        self._known: dict[str, Examiner] = {HEURISTIC_V1_DIGEST: by_score}
+        self._known: dict[str, DecisionChecker] = {HEURISTIC_V1_DIGEST: check_heuristic_moves}
 
-    def of(self, match: StoredMatch) -> Mapping[int, Examiner]:
+    def of(self, match: StoredMatch) -> Mapping[int, DecisionChecker]:
         """The examiners of a match by player; none for random players."""
         found = ((player, self._of(agent)) for player, agent in enumerate(match.agents))
         return {player: examiner for player, examiner in found if examiner is not None}
 
-    def _of(self, agent: MatchAgent) -> Examiner | None:
+    def _of(self, agent: MatchAgent) -> DecisionChecker | None:
         if agent.sha256 in self._nets and agent.sha256 not in self._known:
             net = load_checkpoint(self._nets[agent.sha256], self._key).net
             self._known[agent.sha256] = self._beating(by_net(net, self._sims, self._search))
         return self._known.get(agent.sha256)
 
-    def _beating(self, examiner: Examiner) -> Examiner:
-        def examine(batch: GameBatch, made: IntArray) -> Odd:
+    def _beating(self, examiner: DecisionChecker) -> DecisionChecker:
+        def examine(batch: GameBatch, made: IntArray) -> MismatchMask:
             self._beat()
             return examiner(batch, made)
 

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
-from ringrift_core.evaluation.chunk_file import ChunkFile
+from ringrift_core.evaluation.chunk_file import ChunkJournal
 from ringrift_core.evaluation.gauntlet import (
     CHUNK_GAMES,
     GameGauntlet,
@@ -18,17 +18,17 @@ from ringrift_core.evaluation.gauntlet import (
     GauntletSettings,
     MatchupProgress,
     check_opponents,
-    opponents_of,
+    gauntlet_opponents,
 )
 from ringrift_core.evaluation.gauntlet_result import MatchupResult
-from ringrift_core.evaluation.odds import elo_of_share
-from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, Book
-from ringrift_core.evaluation.parts import OfferFileParts
-from ringrift_core.evaluation.rating import Connection, rate
-from ringrift_core.evaluation.row_player import NO_HELPERS, ChunkStarted, HelperLink
-from ringrift_core.evaluation.series import Series, SeriesHooks
+from ringrift_core.evaluation.odds import win_rate_to_elo
+from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, OpeningBook
+from ringrift_core.evaluation.parts import OfferFilePartSource
+from ringrift_core.evaluation.rating import AnchorConnectivity, fit_ratings
+from ringrift_core.evaluation.row_player import NO_HELPERS, ChunkStarted, HelperHooks
+from ringrift_core.evaluation.series import MatchSeries, SeriesHooks
 from ringrift_core.evaluation.stored_match import write_match
-from ringrift_core.evaluation.tally import Tally
+from ringrift_core.evaluation.tally import GameTally
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.device_report import DeviceReport
@@ -69,22 +69,26 @@ def run_gauntlet(spec: GauntletSpec, emit: Emit, stopped: Callable[[], bool]) ->
     stopped = DeviceReport(stopped, emit, [candidate.evaluator])
     make_writable_folder(spec.out)
     job = identity(spec, candidate, opponents)
-    with ChunkFile(spec.work / CHUNKS, job, datetime.now(UTC)) as chunks, game_sample(spec) as games:
+    with ChunkJournal(spec.work / CHUNKS, job, datetime.now(UTC)) as chunks, game_sample(spec) as games:
         watch = SeriesHooks(chunks, stop_check(stopped), games)
         helpers = _HelperReports(emit)
         gauntlet = GameGauntlet(key, settings_of(spec), spec.out, watch, helpers.of(spec))
-        if chunks.games:
-            emit({"event": "resumed", "games": chunks.games})
+        if chunks.game_count:
+            emit({"event": "resumed", "games": chunks.game_count})
         try:
             champion = next((one.agent for one in opponents if one.role == "champion"), None)
             if champion is not None and spec.qualify_games:
-                emit({"event": "qualified", **qualify(spec, candidate, champion, watch, chunks.begun_at)})
-            result = gauntlet.run(candidate, opponents, chunks.begun_at, lambda matchup: emit(progress(matchup)))
+                emit({"event": "qualified", **qualify(spec, candidate, champion, watch, chunks.started_at)})
+            result = gauntlet.run(candidate, opponents, chunks.started_at, lambda matchup: emit(progress(matchup)))
             tally = latest_tally(spec.out, key)
-            if champion is not None and tally is not None and calibrate(spec, champion, tally, watch, chunks.begun_at):
+            if (
+                champion is not None
+                and tally is not None
+                and calibrate(spec, champion, tally, watch, chunks.started_at)
+            ):
                 tally = latest_tally(spec.out, key)
             if tally is not None and spec.search > 1 and spec.games_max is None:  # else the games are as specified
-                tally = link_to_heuristic(spec, candidate, tally, watch, chunks.begun_at)
+                tally = link_to_heuristic(spec, candidate, tally, watch, chunks.started_at)
         except Stopped:
             emit({"event": "stopped"})
             return
@@ -107,7 +111,7 @@ def agents_of(spec: GauntletSpec, key: ConfigKey) -> tuple[Agent, list[GauntletO
     """The candidate and its opponents; RulesError or StorageError when a file is not a net of this game."""
     champion = None if spec.champion is None else _load_agent(spec, spec.champion, spec.search)
     candidate, *anchors = (_load_agent(spec, path, spec.search) for path in (spec.candidate, *spec.anchors))
-    return candidate, opponents_of(key, champion, anchors)
+    return candidate, gauntlet_opponents(key, champion, anchors)
 
 
 def _load_agent(spec: GauntletSpec, net: Path, search: int) -> Agent:
@@ -127,7 +131,7 @@ def identity(spec: GauntletSpec, candidate: Agent, opponents: list[GauntletOppon
     fields = {
         "spec": spec.model_dump(mode="json", exclude=RELOCATABLE_FIELDS),
         "agents": [candidate.identity.id, *(f"{one.role} {one.agent.identity.id}" for one in opponents)],
-        "book": Book.of(spec.game, BOOK_BY_SEARCH[spec.search]).record.sha256,
+        "book": OpeningBook.of(spec.game, BOOK_BY_SEARCH[spec.search]).record.sha256,
         "rules_digest": Game.RULES_DIGEST,
         "chunk_games": CHUNK_GAMES,
     }
@@ -141,12 +145,12 @@ class _HelperReports:
         self._emit = emit
         self.parts_used = 0  # chunks used instead of being played here
 
-    def of(self, spec: GauntletSpec) -> HelperLink:
+    def of(self, spec: GauntletSpec) -> HelperHooks:
         """The helpers in the spec's `parts` file; ALONE when it names no such file."""
         if spec.parts is None:
             return NO_HELPERS
-        return HelperLink(
-            OfferFileParts(spec.parts, self._refused), lambda begun: self._emit(playing(begun)), self._count_part
+        return HelperHooks(
+            OfferFilePartSource(spec.parts, self._refused), lambda begun: self._emit(playing(begun)), self._count_part
         )
 
     def _count_part(self) -> None:
@@ -176,11 +180,11 @@ def qualify(
 
     `elo` follows from the share of wins, moved half a game away from 0 and 1 so that it stays finite.
     """
-    book = Book.of(spec.game, BOOK_BY_SEARCH[spec.search])
+    book = OpeningBook.of(spec.game, BOOK_BY_SEARCH[spec.search])
     players = book.key.players
     seed = [spec.seed, QUALIFICATION_SEED]
     openings = book.draw(-(-spec.qualify_games // players), seed)
-    series = Series(QUALIFICATION, candidate, champion, book, openings, seed, watch)
+    series = MatchSeries(QUALIFICATION, candidate, champion, book, openings, seed, watch)
     games = series.play_all(CHUNK_GAMES)
     path = write_match(spec.out, series.match(games, seed=spec.seed, purpose=QUALIFICATION, now=now))
     wins = series.result(games).wins[0]
@@ -189,14 +193,14 @@ def qualify(
         "games": len(games),
         "wins": wins,
         "share": wins / len(games),
-        "elo": round(elo_of_share(min(max(wins / len(games), half), 1 - half), players), 1),
+        "elo": round(win_rate_to_elo(min(max(wins / len(games), half), 1 - half), players), 1),
         "candidate": candidate.identity.sha256,
         "champion": champion.identity.sha256,
         "match": path.stem,
     }
 
 
-def calibrate(spec: GauntletSpec, champion: Agent, tally: Tally, watch: SeriesHooks, now: datetime) -> bool:
+def calibrate(spec: GauntletSpec, champion: Agent, tally: GameTally, watch: SeriesHooks, now: datetime) -> bool:
     """Play a champion that is rated with the previous search version against that version, once; True if it played.
 
     Without this match only the heuristic links the ratings of both versions, and a strong net never loses to it.
@@ -210,7 +214,9 @@ def calibrate(spec: GauntletSpec, champion: Agent, tally: Tally, watch: SeriesHo
     return True
 
 
-def link_to_heuristic(spec: GauntletSpec, candidate: Agent, tally: Tally, watch: SeriesHooks, now: datetime) -> Tally:
+def link_to_heuristic(
+    spec: GauntletSpec, candidate: Agent, tally: GameTally, watch: SeriesHooks, now: datetime
+) -> GameTally:
     """Give a rating to a candidate that is too strong for the heuristic; returns the tally with any new games.
 
     Without a single loss its Elo has no upper limit, nor has that of any later net. So it plays against itself with a
@@ -218,9 +224,9 @@ def link_to_heuristic(spec: GauntletSpec, candidate: Agent, tally: Tally, watch:
     """
     stronger, heuristic = candidate, agent_of("heuristic", tally.key)
     for sims in (sims for sims in LINK_SIMS if sims < spec.sims):
-        ratings = (rating for rating in rate(tally).ratings() if rating.agent == candidate.identity.id)
+        ratings = (rating for rating in fit_ratings(tally).ratings() if rating.agent == candidate.identity.id)
         has_won = any(tally.block_counts(candidate.identity.id, heuristic.identity.id)[1:])
-        if not has_won or all(rating.link is Connection.MEASURED for rating in ratings):
+        if not has_won or all(rating.link is AnchorConnectivity.MEASURED for rating in ratings):
             break
         weaker = _load_agent(spec.model_copy(update={"sims": sims}), spec.candidate, spec.search)
         for pair in (stronger, weaker), (weaker, heuristic):
@@ -232,9 +238,9 @@ def link_to_heuristic(spec: GauntletSpec, candidate: Agent, tally: Tally, watch:
 def _play_calibration(
     spec: GauntletSpec, pair: tuple[Agent, Agent], games: int, watch: SeriesHooks, now: datetime
 ) -> None:
-    book, seed = Book.of(spec.game, BOOK_BY_SEARCH[spec.search]), [spec.seed, CALIBRATION_SEED]
+    book, seed = OpeningBook.of(spec.game, BOOK_BY_SEARCH[spec.search]), [spec.seed, CALIBRATION_SEED]
     name = " ".join([CALIBRATION, *(agent.identity.id for agent in pair)])
-    series = Series(name, *pair, book, book.draw(games // book.key.players, seed), seed, watch)
+    series = MatchSeries(name, *pair, book, book.draw(games // book.key.players, seed), seed, watch)
     write_match(spec.out, series.match(series.play_all(CHUNK_GAMES), seed=spec.seed, purpose=CALIBRATION, now=now))
 
 

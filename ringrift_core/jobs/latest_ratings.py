@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from ringrift_core.errors import RingriftError, StorageError
-from ringrift_core.evaluation.rating import rate
-from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch, rated_files, read_match
-from ringrift_core.evaluation.tally import Tally, tally_of
+from ringrift_core.evaluation.rating import fit_ratings
+from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch, list_rated_files, read_match
+from ringrift_core.evaluation.tally import GameTally, tally_config
 from ringrift_core.game.config_key import ConfigKey
 
 BYTES_MAX = 32 << 20  # of match files read: about 30,000 games on a small board, seconds of work
@@ -23,25 +23,25 @@ def latest_ratings(
     return report_ratings(latest_tally(folder, key, bytes_max), search)
 
 
-def latest_tally(folder: Path, key: ConfigKey, bytes_max: int = BYTES_MAX) -> Tally | None:
+def latest_tally(folder: Path, key: ConfigKey, bytes_max: int = BYTES_MAX) -> GameTally | None:
     """Count the latest readable matches of a configuration; None if there are none.
 
     Only the latest `bytes_max` of match files are read: the folder grows without limit, the work for a report must not.
     """
     try:
-        return tally_of(_matches(folder, bytes_max), key)
+        return tally_config(_matches(folder, bytes_max), key)
     except RingriftError as error:
         if isinstance(error, StorageError):
             logger.warning("cannot compute the ratings: %s", error)
         return None
 
 
-def report_ratings(tally: Tally | None, search: int) -> list[dict[str, object]]:
+def report_ratings(tally: GameTally | None, search: int) -> list[dict[str, object]]:
     """Ratings from all games, best first. Nets are listed with one search version only, so that they are comparable."""
     if tally is None:
         return []
     try:
-        ratings = rate(tally).ratings()
+        ratings = fit_ratings(tally).ratings()
     except RingriftError as error:
         logger.warning("cannot compute the ratings: %s", error)
         return []
@@ -59,11 +59,11 @@ def report_ratings(tally: Tally | None, search: int) -> list[dict[str, object]]:
             "link": rating.link.value,
         }
         for rating in ratings
-        if tally.agents[rating.agent].conforms_to(search) and not _is_link(tally.agents[rating.agent], tally)
+        if tally.agents[rating.agent].uses_default_search(search) and not _is_link(tally.agents[rating.agent], tally)
     ]
 
 
-def _is_link(agent: MatchAgent, tally: Tally) -> bool:
+def _is_link(agent: MatchAgent, tally: GameTally) -> bool:
     """Whether an agent is a weakened net, which only links that net's rating to the heuristic."""
     deeper = (other for other in tally.agents.values() if other.search > 1 and (other.sims or 0) > (agent.sims or 0))
     return agent.sims in LINK_SIMS and any(other.sha256 == agent.sha256 for other in deeper)
@@ -81,7 +81,7 @@ def _matches(folder: Path, bytes_max: int) -> Iterator[StoredMatch]:
 def _latest(folder: Path, bytes_max: int) -> Iterator[Path]:
     try:
         found = sorted(
-            ((it.stat().st_mtime_ns, it.name, it.stat().st_size) for it in rated_files(folder)), reverse=True
+            ((it.stat().st_mtime_ns, it.name, it.stat().st_size) for it in list_rated_files(folder)), reverse=True
         )
     except OSError as error:
         raise StorageError(f"{folder}: cannot be listed: {error.strerror}") from error

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from ringrift_core.blob import hash_file_chunks
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.gauntlet import GameGauntlet, sort_opponents
-from ringrift_core.evaluation.parts import PURPOSE
+from ringrift_core.evaluation.parts import PART_PURPOSE
 from ringrift_core.evaluation.series import SeriesHooks
 from ringrift_core.evaluation.stored_match import write_match
 from ringrift_core.game.config_key import ConfigKey
@@ -45,6 +45,6 @@ def run_part(spec: PartSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
     except Stopped:
         emit({"event": "stopped"})
         return
-    path = write_match(spec.out, series.match(games, seed=whole.seed, purpose=PURPOSE, now=datetime.now(UTC)))
+    path = write_match(spec.out, series.match(games, seed=whole.seed, purpose=PART_PURPOSE, now=datetime.now(UTC)))
     blob, _ = hash_file_chunks(path)
     emit({"event": "done", "sha256": blob.sha256, "games": len(games)})

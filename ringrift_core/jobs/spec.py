@@ -26,7 +26,7 @@ from config.text_file import decode_text
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.record import SearchVersion
 from ringrift_core.evaluation.sprt import SprtOutcome
-from ringrift_core.evaluation.thresholds import DOCUMENTED, Thresholds
+from ringrift_core.evaluation.thresholds import DEFAULT_THRESHOLDS, GateThresholds
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.storage import read_bounded
@@ -179,10 +179,10 @@ class Rates(Spec):
     champion: Rate | None = None
 
     @property
-    def thresholds(self) -> Thresholds:
+    def thresholds(self) -> GateThresholds:
         """The gate's thresholds with these win rates."""
         rates = {name: rate for name, rate in self if rate is not None}
-        return replace(DOCUMENTED, **rates)
+        return replace(DEFAULT_THRESHOLDS, **rates)
 
 
 class GauntletSpec(Spec):

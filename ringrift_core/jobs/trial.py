@@ -11,7 +11,7 @@ import numpy as np
 
 from ringrift_core.errors import DivergedError, TrainingError
 from ringrift_core.evaluation.match import play_match
-from ringrift_core.evaluation.openings import Book, Opening, random_openings
+from ringrift_core.evaluation.openings import Opening, OpeningBook, random_openings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.canary import openings_of
 from ringrift_core.jobs.device_report import DeviceReport
@@ -43,7 +43,7 @@ def run_trial(spec: TrialSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
 
 def choose_openings(spec: TrialSpec) -> tuple[Opening, ...]:
     """Openings that no other trial of the experiment plays; random ones if the book is too small for all trials."""
-    book = Book.of(spec.game)
+    book = OpeningBook.of(spec.game)
     if spec.trials * spec.blocks <= len(book.openings):
         return openings_of(book, spec.blocks, spec.number, [spec.seed])
     return random_openings(spec.game, spec.blocks, spec.seed + spec.number)

@@ -7,7 +7,7 @@ from datetime import datetime
 import numpy as np
 
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.odds import share_after_drop
+from ringrift_core.evaluation.odds import win_rate_after_drop
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.wager import FloatArray, lowest_credible_mean
 
@@ -150,7 +150,7 @@ def estimated_drop_elo(scores: Scores, most: float) -> float | None:
     low, high = -most, most
     while high - low > 0.1:
         middle = (low + high) / 2
-        if share_after_drop(scores.expected, middle).mean() > scores.scores.mean():
+        if win_rate_after_drop(scores.expected, middle).mean() > scores.scores.mean():
             low = middle
         else:
             high = middle

@@ -15,12 +15,12 @@ from ringrift_core.evaluation.odds import PLAYERS
 from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
 from ringrift_core.evaluation.thresholds import (
     BETA,
-    DOCUMENTED,
+    DEFAULT_THRESHOLDS,
+    GateThresholds,
     MatchupRule,
     OpponentRole,
     PassRule,
-    Thresholds,
-    alpha_of,
+    candidate_alpha,
     matchup_rules,
 )
 from ringrift_core.game.config_key import ConfigKey
@@ -64,7 +64,7 @@ class PromotionDecision:
 class PromotionPolicy:
     """Decides about promotions, without side effects. RulesError for thresholds that give no valid share of wins."""
 
-    def __init__(self, thresholds: Thresholds = DOCUMENTED) -> None:
+    def __init__(self, thresholds: GateThresholds = DEFAULT_THRESHOLDS) -> None:
         self._rules = {players: matchup_rules(players, thresholds) for players in PLAYERS}
 
     def decide(self, result: GauntletResult, present: PresentState) -> PromotionDecision:
@@ -109,11 +109,11 @@ class PromotionPolicy:
             yield f"{candidate.sha256} is blocked"
         if candidate.sims != NET_SIMS:
             yield f"tested with {candidate.sims} simulations, but the gate requires {NET_SIMS}"
-        if not all(agent.conforms_to(candidate.search) for agent in result.agents):
+        if not all(agent.uses_default_search(candidate.search) for agent in result.agents):
             yield "the gate requires the same search version for all nets, without search options"
         if not result.rows:
             yield "the gauntlet has no games"
-        alpha = alpha_of(result.candidate_number)
+        alpha = candidate_alpha(result.candidate_number)
         for matchup in result.rows:
             yield from _matchup_refusals(matchup, self._rules[key.players][matchup.opponent], alpha)
         yield from _opponent_refusals(result, present)

@@ -16,7 +16,7 @@ from enum import Enum, StrEnum
 import numpy as np
 
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.odds import share_after_drop
+from ringrift_core.evaluation.odds import win_rate_after_drop
 from ringrift_core.registry.canary import (
     HOUR_S,
     Baseline,
@@ -82,7 +82,7 @@ class RollbackThresholds:
 
     def claimed_share(self, expected: FloatArray) -> FloatArray:
         """The lowest share [n] at which no threshold is exceeded, for baseline shares [n]."""
-        by_elo = share_after_drop(expected, self.elo_drop_threshold)
+        by_elo = win_rate_after_drop(expected, self.elo_drop_threshold)
         return np.maximum(by_elo, expected - self.win_rate_drop_threshold)
 
     def claimed_success(self, expected: FloatArray) -> FloatArray:
@@ -270,7 +270,7 @@ def _statistics(strength: _DegradationTest, errors: _DegradationTest) -> Rollbac
         share=float(blocks.scores.mean()) if any_blocks else None,
         expected_share=float(blocks.expected.mean()) if any_blocks else None,
         drop_elo=estimated_drop_elo(blocks, ELO_MOST),
-        drop_bound_elo=strength.bound(share_after_drop, ELO_MOST),
+        drop_bound_elo=strength.bound(win_rate_after_drop, ELO_MOST),
         drop_bound_share=strength.bound(np.subtract, 1.0),
         error_games=int(jobs.games.sum()),
         error_rate=float(((1 - jobs.scores) * jobs.games).sum() / jobs.games.sum()) if any_jobs else None,

@@ -14,7 +14,7 @@ import pytest
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.evaluation.check import check_gauntlet
 from ringrift_core.evaluation.gauntlet_result import read_gauntlet
-from ringrift_core.evaluation.stored_match import matches_in
+from ringrift_core.evaluation.stored_match import read_rated_matches
 from ringrift_core.jobs.gauntlet import run_gauntlet
 from ringrift_core.jobs.spec import GauntletSpec
 
@@ -66,7 +66,7 @@ def outcome(done: dict[str, Any]) -> Any:
 
 def games_of(folder: Path) -> dict[tuple[str, str], Any]:
     """The games of the matches, by purpose and opponent; two of the same name would be one too many."""
-    found = list(matches_in(folder / "results"))
+    found = list(read_rated_matches(folder / "results"))
     games = {(match.purpose, match.agents[1].name): match.games for match in found}
     assert len(games) == len(found)
     return games

@@ -12,20 +12,20 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ringrift_core.evaluation import gauntlet as gauntlets
-from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletSettings, opponents_of
+from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletSettings, gauntlet_opponents
 from ringrift_core.evaluation.gauntlet_result import GauntletResult
 from ringrift_core.evaluation.match import MatchGame
-from ringrift_core.evaluation.parts import PURPOSE, ChunkRange, OfferFileParts
-from ringrift_core.evaluation.row_player import PATIENCE, UNMEASURED_S, HelperLink
-from ringrift_core.evaluation.series import Series
-from ringrift_core.evaluation.stored_match import StoredMatch, matches_in, write_match
-from ringrift_core.evaluation.thresholds import Thresholds
+from ringrift_core.evaluation.parts import PART_PURPOSE, ChunkRange, OfferFilePartSource
+from ringrift_core.evaluation.row_player import TIMEOUT_FACTOR, UNMEASURED_S, HelperHooks
+from ringrift_core.evaluation.series import MatchSeries
+from ringrift_core.evaluation.stored_match import StoredMatch, read_rated_matches, write_match
+from ringrift_core.evaluation.thresholds import GateThresholds
 from ringrift_core.game.config_key import ConfigKey
 from tests.property import SCALE
 from tests.unit.evaluation.results import NOW, strong, weak
 
 KEY = ConfigKey.parse("hex8_2p")
-SETTINGS = GauntletSettings(seed=4, games=8, games_max=40, thresholds=Thresholds(0.3, 0.05, 0.3))
+SETTINGS = GauntletSettings(seed=4, games=8, games_max=40, thresholds=GateThresholds(0.3, 0.05, 0.3))
 CHUNK_GAMES = 8
 ROWS, CHUNKS = 3, 6  # no row has more chunks
 SLOWEST_S = 50.0
@@ -83,30 +83,30 @@ class Run:
 
     def __post_init__(self) -> None:
         self.refused: list[str] = []
-        self.files = OfferFileParts(Path("none"), lambda name, _: self.refused.append(name))
+        self.files = OfferFilePartSource(Path("none"), lambda name, _: self.refused.append(name))
         self.written: dict[Path, tuple[Helper, ChunkRange]] = {}
 
     def result(self) -> tuple[GauntletResult, list[StoredMatch]]:
-        with TemporaryDirectory() as folder, patch.object(Series, "play", self.playing()):
+        with TemporaryDirectory() as folder, patch.object(MatchSeries, "play", self.playing()):
             self.folder = Path(folder)
-            helpers = HelperLink(self, lambda _: None, self.took, lambda: self.now, self.sleep)
+            helpers = HelperHooks(self, lambda _: None, self.took, lambda: self.now, self.sleep)
             gauntlet = GameGauntlet(KEY, SETTINGS, self.folder / "results", helpers=helpers)
-            opponents = opponents_of(KEY, weak("1"))
+            opponents = gauntlet_opponents(KEY, weak("1"))
             self.chunks = {row: gauntlet.chunks(it.role) for row, it in enumerate(opponents)}
             result = gauntlet.run(strong(), opponents, NOW)
-            return result, sorted(matches_in(self.folder / "results"), key=lambda it: it.model_dump_json())
+            return result, sorted(read_rated_matches(self.folder / "results"), key=lambda it: it.model_dump_json())
 
     def playing(self):
-        real = Series.play
+        real = MatchSeries.play
 
-        def play(series: Series, first: int, last: int) -> list[MatchGame]:
+        def play(series: MatchSeries, first: int, last: int) -> list[MatchGame]:
             self.now += self.durations[len(self.played) % len(self.durations)]
             self.played.append((series.name, first))
             return self.games_of(series, first, last, real)
 
         return play
 
-    def games_of(self, series: Series, first: int, last: int, real=Series.play) -> list[MatchGame]:
+    def games_of(self, series: MatchSeries, first: int, last: int, real=MatchSeries.play) -> list[MatchGame]:
         chunk = (series.name, first, last)
         if chunk not in self.known:
             self.known[chunk] = real(series, first, last)
@@ -132,14 +132,14 @@ class Run:
                     self.written[path] = helper, chunk
         return found
 
-    def games(self, path: Path, series: Series, chunk: ChunkRange) -> Sequence[MatchGame]:
+    def games(self, path: Path, series: MatchSeries, chunk: ChunkRange) -> Sequence[MatchGame]:
         helper, claimed = self.written[path]
         assert chunk == claimed
         key = (series.name, *chunk, helper.ends)
         if key not in CHECKED:
-            match = series.match(self.games_of(series, *chunk), seed=SETTINGS.seed, purpose=PURPOSE, now=NOW)
+            match = series.match(self.games_of(series, *chunk), seed=SETTINGS.seed, purpose=PART_PURPOSE, now=NOW)
             file = write_match(self.folder / "parts", told(match, helper.ends))
-            CHECKED[key] = list(self.files.games(file, series, chunk))
+            CHECKED[key] = list(self.files.load_games(file, series, chunk))
         if not CHECKED[key]:
             self.refused.append(path.name)
         assert bool(CHECKED[key]) is (helper.ends == "played")
@@ -175,7 +175,7 @@ def test_whoever_plays_the_chunks_the_result_and_every_game_are_the_same(helpers
     helped = Run(KNOWN, helpers, durations)
     assert helped.result() == alone()
     assert len(set(helped.played)) == len(helped.played), "no chunk is played here twice"
-    assert helped.waited_s <= len(helpers) * PATIENCE * (SLOWEST_S * CHUNK_GAMES + UNMEASURED_S)
+    assert helped.waited_s <= len(helpers) * TIMEOUT_FACTOR * (SLOWEST_S * CHUNK_GAMES + UNMEASURED_S)
 
 
 def test_help_that_comes_in_time_is_taken():

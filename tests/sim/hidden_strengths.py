@@ -18,13 +18,13 @@ from managers.state.tasks import (
     GauntletTask,
     TrainingTask,
 )
-from ringrift_core.evaluation.gauntlet import CHUNK_GAMES, GauntletSettings, build_matchup_result, reason_of
-from ringrift_core.evaluation.gauntlet_result import GauntletResult, SearchParameters, verdict_of
+from ringrift_core.evaluation.gauntlet import CHUNK_GAMES, GauntletSettings, build_matchup_result, explain_verdict
+from ringrift_core.evaluation.gauntlet_result import GauntletResult, SearchParameters, overall_verdict
 from ringrift_core.evaluation.gauntlet_result import MatchupResult as StoredRow
-from ringrift_core.evaluation.odds import share_of_elo
+from ringrift_core.evaluation.odds import elo_to_win_rate
 from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.stored_match import Book, MatchAgent
-from ringrift_core.evaluation.thresholds import BETA, OpponentRole, Thresholds, alpha_of, matchup_rules
+from ringrift_core.evaluation.stored_match import BookRef, MatchAgent
+from ringrift_core.evaluation.thresholds import BETA, GateThresholds, OpponentRole, candidate_alpha, matchup_rules
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS
 
@@ -80,7 +80,7 @@ class Strengths:
 
     def wins(self, one: str, other: str, players: int, blocks: int, rng: np.random.Generator) -> list[int]:
         """Games won in each block by a net against copies of another one."""
-        share = share_of_elo(self.elo[one] - self.elo[other], players)
+        share = elo_to_win_rate(self.elo[one] - self.elo[other], players)
         return [int(won) for won in rng.binomial(players, share, size=blocks)]
 
     def qualifying(self, task: GauntletTask) -> tuple[int, int]:
@@ -98,12 +98,12 @@ class Strengths:
             candidate=net_agent(task.candidate),
             candidate_number=task.candidate_number,
             search=SearchParameters(considered=16, visit_weight=50.0, value_weight=0.1),
-            book=Book(name="book", sha256="0" * 64),
+            book=BookRef(name="book", sha256="0" * 64),
             seed=task.seed,
             games_min=task.form.games or 50,
             rows=rows,
-            verdict=verdict_of(rows),
-            reason=reason_of(rows),
+            verdict=overall_verdict(rows),
+            reason=explain_verdict(rows),
             created_at=datetime(2026, 1, 1, tzinfo=UTC),
         )
         stem = hashlib.sha256(result.model_dump_json().encode()).hexdigest()[:16]
@@ -146,8 +146,8 @@ class Strengths:
 
     def _row(self, task: GauntletTask, role: OpponentRole, opponent: str, number: int) -> StoredRow:
         form, players = task.form, ConfigKey.parse(task.game).players
-        rule = matchup_rules(players, Thresholds(form.random, form.heuristic, form.champion))[role]
-        test = Sprt(rule.h0, rule.h1, alpha_of(task.candidate_number), BETA)
+        rule = matchup_rules(players, GateThresholds(form.random, form.heuristic, form.champion))[role]
+        test = Sprt(rule.h0, rule.h1, candidate_alpha(task.candidate_number), BETA)
         settings = GauntletSettings(games=form.games, games_max=form.games_max)
         least, most = settings.blocks(rule, players)
         wins = self.wins(task.candidate, opponent, players, most, self._rng(task.seed, 10 + number))

@@ -82,7 +82,7 @@ class Verification:
         if self._is_verifying or not self._gauntlets or not self._budget.fill_level(sim.t):
             return
         task, outcome = self._gauntlets.pop(next(iter(self._gauntlets)))
-        games = sum(max(evidence.GAMES_LEAST, evidence.EXAMINED * row.games) for row in outcome.rows)
+        games = sum(max(evidence.GAMES_MIN, evidence.AUDITED_SHARE * row.games) for row in outcome.rows)
         search_s = games * self._cpu_s_per_game(task.candidate, NET_SIMS) / AUDITED_SHARE
         cpu_s = EVIDENCE_START_S + min(search_s, search_limit_s(len(sim.settings.games)))
 

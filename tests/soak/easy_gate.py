@@ -25,9 +25,9 @@ SIMS = 8
 
 def ease() -> None:
     """Let this process have such a gate."""
-    rows = tuple(easy(row) if row.needs is PassRule.PROOF else row for row in thresholds.TABLE)
-    setattr(thresholds, "TABLE", rows)  # noqa: B010 - mypy refuses to assign to a Final
-    setattr(thresholds.alpha_of, "__defaults__", (ALPHA,))  # noqa: B010
+    rows = tuple(easy(row) if row.needs is PassRule.PROOF else row for row in thresholds.TWO_PLAYER_RULES)
+    setattr(thresholds, "TWO_PLAYER_RULES", rows)  # noqa: B010 - mypy refuses to assign to a Final
+    setattr(thresholds.candidate_alpha, "__defaults__", (ALPHA,))  # noqa: B010
     setattr(promotion_policy, "NET_SIMS", SIMS)  # noqa: B010
     for spec in (GauntletSpec, CanarySpec):
         spec.model_fields["sims"].default = SIMS

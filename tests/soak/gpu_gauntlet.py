@@ -37,9 +37,9 @@ def selfplay(options: argparse.Namespace) -> None:
 def play(options: argparse.Namespace, folder: Path) -> Iterator[tuple[str, int, int]]:
     """Yield the name of each finished stage, with the batches and positions so far."""
     plug_in("gauntlet")  # before the imports, which bind the clock
-    from ringrift_core.evaluation.gauntlet import CHUNK_GAMES, GameGauntlet, GauntletSettings, opponents_of
-    from ringrift_core.evaluation.openings import Book
-    from ringrift_core.evaluation.series import Series
+    from ringrift_core.evaluation.gauntlet import CHUNK_GAMES, GameGauntlet, GauntletSettings, gauntlet_opponents
+    from ringrift_core.evaluation.openings import OpeningBook
+    from ringrift_core.evaluation.series import MatchSeries
     from ringrift_core.nn import tuning
     from ringrift_core.nn.checkpoint import save_checkpoint
     from ringrift_core.nn.checkpoint_head import CheckpointMetadata
@@ -51,7 +51,7 @@ def play(options: argparse.Namespace, folder: Path) -> Iterator[tuple[str, int, 
     tuning.tuned = lambda *_: RunSettings("fp16", BATCH, 0.0)
     if options.serial:
         search_player.runs_on_gpu = lambda _: False
-    book, now, agents = Book.of(options.game), datetime.now(UTC), []
+    book, now, agents = OpeningBook.of(options.game), datetime.now(UTC), []
     for version in (1, 2):
         save_checkpoint(
             folder / "net.pth", Net(book.key, options.size, version=2), CheckpointMetadata(version, now.isoformat())
@@ -59,11 +59,11 @@ def play(options: argparse.Namespace, folder: Path) -> Iterator[tuple[str, int, 
         agents.append(agent_of(str(folder / "net.pth"), book.key, search=options.search, device="cuda"))
 
     def match(games):
-        Series("match", *agents, book, book.draw(-(-games // book.key.players), 1), [1]).play_all(CHUNK_GAMES)
+        MatchSeries("match", *agents, book, book.draw(-(-games // book.key.players), 1), [1]).play_all(CHUNK_GAMES)
 
     def gauntlet():
         match(QUALIFICATION_GAMES)
-        for opponent in opponents_of(book.key, agents[1]):
+        for opponent in gauntlet_opponents(book.key, agents[1]):
             games = GAMES[opponent.role] // book.key.players * book.key.players
             GameGauntlet(book.key, GauntletSettings(1, games, games), folder).run(agents[0], [opponent], now)
 

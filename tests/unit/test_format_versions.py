@@ -8,7 +8,7 @@ import pytest
 from managers.runtime.node_folder import NodeFolder
 from p2p.node.data_folder import lock_data_folder
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.evaluation.unrated import UNRATED, read_unrated, write_unrated
+from ringrift_core.evaluation.unrated import UNRATED_FILE, read_unrated, write_unrated
 from ringrift_core.game.record import parse_header
 from ringrift_core.training.run_folder import SAVED, note_saved, saved_step
 
@@ -40,7 +40,7 @@ def test_a_folder_of_unknown_formats_is_refused_unchanged(tmp_path, content, mes
 
 
 def test_the_list_of_unrated_matches(tmp_path):
-    path = tmp_path / UNRATED
+    path = tmp_path / UNRATED_FILE
     path.write_text("0123 refuted\n")
     write_unrated(tmp_path, read_unrated(tmp_path))
     assert read_unrated(tmp_path) == {"0123": "refuted"}

@@ -13,7 +13,7 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletSettings
 from ringrift_core.evaluation.gauntlet_result import read_gauntlet
 from ringrift_core.evaluation.stored_match import read_match, write_match
-from ringrift_core.evaluation.thresholds import Thresholds
+from ringrift_core.evaluation.thresholds import GateThresholds
 from ringrift_core.game import Game
 from tests.unit.evaluation.results import stored_match
 
@@ -60,7 +60,7 @@ def test_options_go_before_variables(tmp_path: Path, monkeypatch: pytest.MonkeyP
     assert build_settings(asked) == GauntletSettings()
     monkeypatch.setenv("RINGRIFT_GAUNTLET_GAMES", "30")
     monkeypatch.setenv("RINGRIFT_PROMOTION_VS_PREVIOUS_WIN_RATE", "0.6")
-    assert build_settings(asked) == GauntletSettings(games=30, thresholds=Thresholds(champion=0.6))
+    assert build_settings(asked) == GauntletSettings(games=30, thresholds=GateThresholds(champion=0.6))
     assert build_settings(replace(asked, games=7)).games == 7
     assert build_settings(replace(asked, games_max=20)).games_min == 20
     with pytest.raises(RulesError, match="is below the minimum"):

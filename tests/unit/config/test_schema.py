@@ -21,7 +21,7 @@ from config.sections import (
     TrainingSettings,
 )
 from ringrift_core.evaluation.gauntlet import GauntletSettings
-from ringrift_core.evaluation.thresholds import DOCUMENTED
+from ringrift_core.evaluation.thresholds import DEFAULT_THRESHOLDS
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.geometry import BOARD_TYPES as BOARDS
 from ringrift_core.jobs.spec import SelfplaySpec, TrainingSpec
@@ -58,7 +58,7 @@ def test_thresholds_are_those_of_the_policies():
     assert RollbackThresholds(**defaults) == RollbackThresholds()
     rates = PromotionSettings()
     assert (rates.random_win_rate, rates.heuristic_win_rate, rates.vs_previous_win_rate) == (
-        DOCUMENTED.random, DOCUMENTED.heuristic, DOCUMENTED.champion,
+        DEFAULT_THRESHOLDS.random, DEFAULT_THRESHOLDS.heuristic, DEFAULT_THRESHOLDS.champion,
     )  # fmt: skip
     evaluation = EvaluationSettings()
     assert GauntletSettings().games_min == evaluation.games

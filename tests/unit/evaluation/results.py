@@ -6,8 +6,8 @@ from functools import cache
 
 import numpy as np
 
-from ringrift_core.evaluation.match import play_match, stored
-from ringrift_core.evaluation.openings import Book
+from ringrift_core.evaluation.match import play_match, to_stored_match
+from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
@@ -24,10 +24,10 @@ def stored_match(key: str = "hex8_2p", blocks: int = 3) -> StoredMatch:
     config_key = ConfigKey.parse(key)
     agents = [agent_of("greedy", config_key), *[agent_of("random", config_key)] * (config_key.players - 1)]
     players = [agent.player(np.random.default_rng(i)) for i, agent in enumerate(agents)]
-    book = Book.of(key)
+    book = OpeningBook.of(key)
     result = play_match(key, players, book.draw(blocks, 5))
     identities = [agent.identity for agent in agents]
-    return stored(result, identities, book=book, seed=5, purpose="match", now=NOW)
+    return to_stored_match(result, identities, book=book, seed=5, purpose="match", now=NOW)
 
 
 def strong(digit: str = "a", epsilon: float = 0.0, name: str = "strong") -> Agent:

@@ -8,12 +8,20 @@ from itertools import pairwise
 import pytest
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.curve import RANDOM, Axis, Curve, Share, curve_to_json, learning_curve, text_table
-from ringrift_core.evaluation.curve_svg import svg_curve
+from ringrift_core.evaluation.curve import (
+    RANDOM,
+    CurveXAxis,
+    LearningCurve,
+    WinRate,
+    build_learning_curve,
+    curve_to_json,
+    format_curve_table,
+)
+from ringrift_core.evaluation.curve_svg import render_curve_svg
 from ringrift_core.evaluation.intervals import block_interval
-from ringrift_core.evaluation.rating import Connection
+from ringrift_core.evaluation.rating import AnchorConnectivity
 from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch
-from ringrift_core.evaluation.tally import tally_of
+from ringrift_core.evaluation.tally import tally_config
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import agent_of
 from tests.unit.evaluation.tournaments import HEURISTIC, net, stored
@@ -27,8 +35,8 @@ def meeting(agent: MatchAgent, rival: MatchAgent, won: int, games: int, players:
     return stored([agent, *[rival] * (players - 1)], [0] * won + [1] * (games - won))
 
 
-def curve(matches: Sequence[StoredMatch], key: ConfigKey = KEY) -> Curve:
-    return learning_curve(tally_of(matches, key))
+def curve(matches: Sequence[StoredMatch], key: ConfigKey = KEY) -> LearningCurve:
+    return build_learning_curve(tally_config(matches, key))
 
 
 def three_nets() -> list[StoredMatch]:
@@ -83,7 +91,7 @@ def height_of(root: ET.Element, panel: int, value: float) -> float:
 
 
 def test_shares_and_their_bounds_are_drawn_where_they_belong():
-    root = ET.fromstring(svg_curve(curve(three_nets())))
+    root = ET.fromstring(render_curve_svg(curve(three_nets())))
     for css, won in (("random", (50, 80, 96)), ("heuristic", (4, 30, 70))):
         for (_, y, low, high), wins in zip(marks(root, css), won, strict=True):
             assert y == pytest.approx(height_of(root, 0, wins / 100), abs=0.2)
@@ -93,7 +101,7 @@ def test_shares_and_their_bounds_are_drawn_where_they_belong():
 
 def test_elo_and_its_bounds_are_drawn_where_they_belong():
     found = curve(three_nets())
-    root = ET.fromstring(svg_curve(found))
+    root = ET.fromstring(render_curve_svg(found))
     for (_, y, low, high), point in zip(marks(root, "elo"), found.points, strict=True):
         ends = [height_of(root, 1, point.elo + sign * point.margin) for sign in (-1, 1)]
         assert y == pytest.approx(height_of(root, 1, point.elo), abs=0.3)
@@ -103,7 +111,7 @@ def test_elo_and_its_bounds_are_drawn_where_they_belong():
 
 
 def test_points_stand_at_their_evaluations_with_0_at_0():
-    root = ET.fromstring(svg_curve(curve(three_nets())))
+    root = ET.fromstring(render_curve_svg(curve(three_nets())))
     ticks = {t.text: float(t.get("x", "")) for t in root.iter(f"{SVG}text") if "tick-x" in t.get("class", "")}
     assert [x for x, *_ in marks(root, "elo")] == pytest.approx([ticks["0"], ticks["200 k"], ticks["400 k"]], abs=0.2)
 
@@ -114,13 +122,13 @@ def test_the_gates_thresholds_stand_at_the_same_odds_for_more_players(players, e
     matches = [meeting(net(1, version=1), rival, 12, 24, players) for rival in (RANDOM_PLAYER, HEURISTIC)]
     found = curve(matches, key)
     assert found.thresholds == pytest.approx(expected, abs=0.001)
-    root = ET.fromstring(svg_curve(found))
+    root = ET.fromstring(render_curve_svg(found))
     gates = [float(line.get("y1", "")) for line in root.iter(f"{SVG}line") if line.get("class") == "gate"]
     assert gates == pytest.approx([height_of(root, 0, share) for share in expected], abs=0.3)
 
 
 def test_the_number_of_games_of_every_net_stands_in_the_strip_and_under_the_mouse():
-    root = ET.fromstring(svg_curve(curve(three_nets())))
+    root = ET.fromstring(render_curve_svg(curve(three_nets())))
     strips = [["".join(t.itertext()) for t in g] for g in root.iter(f"{SVG}g") if "strip" in g.get("class", "")]
     assert strips == [
         ["net", "v1", "v2", "v3"],
@@ -135,7 +143,7 @@ def test_the_number_of_games_of_every_net_stands_in_the_strip_and_under_the_mous
 
 def test_words_of_the_strip_never_overlap():
     nets = [net(i, version=i, evaluations=1000 * i) for i in range(1, 61)]
-    root = ET.fromstring(svg_curve(curve([meeting(agent, HEURISTIC, 60, 120) for agent in nets])))
+    root = ET.fromstring(render_curve_svg(curve([meeting(agent, HEURISTIC, 60, 120) for agent in nets])))
     for group in root.iter(f"{SVG}g"):
         if "strip" in group.get("class", ""):
             words = sorted((float(t.get("x", "")), len(t.text or "")) for t in list(group)[1:])
@@ -147,7 +155,7 @@ def test_words_of_the_strip_never_overlap():
 def test_everything_stands_inside_the_picture():
     """Also with a net that is far better, or hardly played."""
     far = [meeting(net(9, version=9, evaluations=10**9), HEURISTIC, 600, 600), meeting(net(4, version=4), net(5), 1, 2)]
-    root = ET.fromstring(svg_curve(curve([*three_nets(), *far])))
+    root = ET.fromstring(render_curve_svg(curve([*three_nets(), *far])))
     width, height = float(root.get("width", "")), float(root.get("height", ""))
     for css in ("random", "heuristic", "elo"):
         for x, y, low, high in marks(root, css):
@@ -163,7 +171,7 @@ def test_everything_stands_inside_the_picture():
 
 
 def test_error_bars_longer_than_the_rest_of_the_picture_are_not_clipped():
-    root = ET.fromstring(svg_curve(curve([meeting(net(1, version=1), net(2, version=2), 1, 2)])))
+    root = ET.fromstring(render_curve_svg(curve([meeting(net(1, version=1), net(2, version=2), 1, 2)])))
     assert len(marks(root, "elo")) == 2
     for _, _, low, high in marks(root, "elo"):
         assert 470 < high < low < 700
@@ -172,10 +180,10 @@ def test_error_bars_longer_than_the_rest_of_the_picture_are_not_clipped():
 def test_one_net_with_one_opponent_is_a_curve():
     found = curve([meeting(net(1, version=1, evaluations=52_000), HEURISTIC, 5, 10)])
     (point,) = found.points
-    assert point.shares == (None, Share((2, 1, 2)))
-    root = ET.fromstring(svg_curve(found))
+    assert point.shares == (None, WinRate((2, 1, 2)))
+    root = ET.fromstring(render_curve_svg(found))
     assert (len(marks(root, "random")), len(marks(root, "heuristic")), len(marks(root, "elo"))) == (0, 1, 1)
-    assert "nets: 1," in text_table(found)
+    assert "nets: 1," in format_curve_table(found)
 
 
 def test_no_nets_are_an_error():
@@ -186,7 +194,7 @@ def test_no_nets_are_an_error():
 def test_hostile_names_are_text():
     agent = net(1, version=1).model_copy(update={"name": "</title><script>x='&\"\x1b[31m\x00"})
     found = curve([meeting(agent, HEURISTIC, 5, 10)])
-    picture = svg_curve(found)
+    picture = render_curve_svg(found)
     assert "<script" not in picture
     assert "\x1b" not in picture
     titles = [title.text or "" for title in ET.fromstring(picture).iter(f"{SVG}title")]
@@ -205,9 +213,9 @@ def test_a_net_counts_as_it_plays_with_64_simulations_or_else_most():
 def test_nets_without_evaluations_stand_by_their_version_and_that_is_said():
     matches = [meeting(net(i, version=i), HEURISTIC, i, 10) for i in (1, 2, 5)]
     found = curve(matches)
-    assert found.axis is Axis.VERSION
+    assert found.axis is CurveXAxis.VERSION
     assert [point.x for point in found.points] == [1, 2, 5]
-    assert "plotted by version" in svg_curve(found)
+    assert "plotted by version" in render_curve_svg(found)
 
 
 def test_a_net_without_evaluations_stands_between_those_around_its_version():
@@ -221,13 +229,13 @@ def test_a_net_without_evaluations_stands_between_those_around_its_version():
         (4, 300, True),
         (7, 300, False),
     ]
-    assert "hollow" in svg_curve(found)
+    assert "hollow" in render_curve_svg(found)
 
 
 def test_who_never_lost_is_drawn_pale_and_that_is_said():
     found = curve([*three_nets(), meeting(net(9, version=9, evaluations=500_000), HEURISTIC, 40, 40)])
-    assert found.points[-1].link is Connection.ONE_SIDED
-    picture = svg_curve(found)
+    assert found.points[-1].link is AnchorConnectivity.ONE_SIDED
+    picture = render_curve_svg(found)
     assert picture.count("<g opacity='.5'>") == 1
     assert "pale marker:" in picture
 
@@ -239,7 +247,7 @@ def test_only_games_of_one_net_against_copies_count_as_a_share():
     reverse = stored([HEURISTIC, a, a], [1] * 6)
     proper = stored([a, HEURISTIC, HEURISTIC], [0, 0, 1, 2, 1, 0])
     found = {point.agent.id: point for point in curve([mixed, reverse, proper], key).points}
-    assert found[a.id].shares == (None, Share((0, 1, 1, 0)))
+    assert found[a.id].shares == (None, WinRate((0, 1, 1, 0)))
     assert found[b.id].shares == (None, None)
 
 

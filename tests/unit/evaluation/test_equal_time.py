@@ -9,7 +9,7 @@ import torch
 from benchmarks.contest_statistics import growth_rates
 from config.environment import GPU_LEASES
 from ringrift_core.evaluation import equal_time
-from ringrift_core.evaluation.equal_time import equal_sims, equal_time_match, is_weaker
+from ringrift_core.evaluation.equal_time import equal_time_sims, is_weaker, play_equal_time
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.gpu_priority import QUIET, GpuLease
 from ringrift_core.nn import card_net
@@ -47,7 +47,7 @@ def timed_nets(monkeypatch, *costs_s):
 
 @pytest.mark.parametrize(("ratio", "sims"), [(3, 192), (1000, 1024)])
 def test_the_slower_one_has_fewer_simulations(monkeypatch, ratio, sims):
-    assert equal_sims(KEY, *timed_nets(monkeypatch, ratio, 1), 1, lambda: None) == (64, sims)
+    assert equal_time_sims(KEY, *timed_nets(monkeypatch, ratio, 1), 1, lambda: None) == (64, sims)
 
 
 @pytest.mark.parametrize(
@@ -71,7 +71,7 @@ def test_a_larger_net_gains_nothing_if_the_other_has_a_slow_precision_by_mistake
     monkeypatch.setattr(equal_time, "perf_counter", lambda: clock[0])
     one = judge("micro", NetEvaluator(random_net("hex8_2p", "micro"), dtype=larger))
     other = judge("nano", NetEvaluator(random_net("hex8_2p"), dtype=smaller))
-    assert equal_time_match(KEY, one, other, 2, 1, lambda: None).sims == (64, sims)
+    assert play_equal_time(KEY, one, other, 2, 1, lambda: None).sims == (64, sims)
 
 
 @pytest.mark.parametrize(("one", "wanted"), [("random", True), ("heuristic", False)])
@@ -85,7 +85,7 @@ def test_a_net_wins_half_of_the_games_against_itself(monkeypatch):
     monkeypatch.setattr(equal_time, "NET_SIMS", 2)
     (one,) = timed_nets(monkeypatch, 1)
     calls = []
-    result = equal_time_match(KEY, one, one, 100, 1, lambda: calls.append(1))
+    result = play_equal_time(KEY, one, one, 100, 1, lambda: calls.append(1))
     assert result.share == pytest.approx(0.5, abs=0.2)
     assert result.sims == (2, 2)
     assert np.sum(calls) > 40
@@ -109,7 +109,7 @@ def sims_on_gpu(monkeypatch, game, waits_s, beat=lambda: None):
     monkeypatch.setattr(card_net, "GpuNet", Gpu)
     monkeypatch.setattr(equal_time, "perf_counter", lambda: clock[0])
     nets = [judge(size, NetEvaluator(random_net(game, size), torch.device("cuda"))) for size in ("micro", "nano")]
-    return equal_sims(ConfigKey.parse(game), *nets, 1, beat)
+    return equal_time_sims(ConfigKey.parse(game), *nets, 1, beat)
 
 
 @pytest.mark.parametrize("game", ["hex8_2p", "square8_4p"])
@@ -140,7 +140,7 @@ def test_a_cpu_is_timed_with_full_batches_of_both_nets_whatever_their_number_of_
 
     monkeypatch.setattr(SearchPlayer, "choose", choose)
     net = judge("net", UniformEvaluator())
-    equal_sims(ConfigKey.parse("hex8_4p"), net, net, 1, lambda: None)
+    equal_time_sims(ConfigKey.parse("hex8_4p"), net, net, 1, lambda: None)
     assert sizes == {BATCH}
 
 
@@ -155,9 +155,9 @@ def test_the_margin_rejects_an_equal_net_and_accepts_a_stronger_one(players):
 
 @pytest.mark.parametrize("names", [("random", "heuristic"), ("heuristic", "random")])
 def test_a_clear_contest_ends_early(monkeypatch, names):
-    monkeypatch.setattr(equal_time, "equal_sims", lambda *_: (1, 1))
-    result = equal_time_match(
+    monkeypatch.setattr(equal_time, "equal_time_sims", lambda *_: (1, 1))
+    result = play_equal_time(
         KEY, *(load_evaluator(name, KEY) for name in names), 160, 1, lambda: None, equal_time.STAGES
     )
     assert result.games in {40, 80}
-    assert (result.share >= equal_time.required_share(2, result.games)) is (names[0] == "heuristic")
+    assert (result.share >= equal_time.required_win_rate(2, result.games)) is (names[0] == "heuristic")

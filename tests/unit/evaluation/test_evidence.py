@@ -10,14 +10,14 @@ import pytest
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation import gauntlet as gauntlets
 from ringrift_core.evaluation import second_look
-from ringrift_core.evaluation.evidence import WantedGauntlet, check_players, verify_gauntlet
-from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletSettings, opponents_of
+from ringrift_core.evaluation.evidence import RequestedGauntlet, audit_decisions, verify_gauntlet
+from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletSettings, gauntlet_opponents
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, read_gauntlet, write_gauntlet
-from ringrift_core.evaluation.openings import Book
-from ringrift_core.evaluation.second_look import by_score, by_search
+from ringrift_core.evaluation.openings import OpeningBook
+from ringrift_core.evaluation.second_look import check_heuristic_moves, search_checker
 from ringrift_core.evaluation.sprt import SprtOutcome
 from ringrift_core.evaluation.stored_match import StoredMatch, read_match, write_match
-from ringrift_core.evaluation.thresholds import Thresholds
+from ringrift_core.evaluation.thresholds import GateThresholds
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.player import RandomPlayer
@@ -26,15 +26,15 @@ from ringrift_core.players.search_player import SearchPlayer
 from tests.unit.evaluation.results import NOW, strong, weak
 
 KEY = ConfigKey.parse("hex8_2p")
-EASY = Thresholds(random=0.3, heuristic=0.05, champion=0.2)
+EASY = GateThresholds(random=0.3, heuristic=0.05, champion=0.2)
 SETTINGS = GauntletSettings(seed=7, games=8, games_max=40, thresholds=EASY)
-WANTED = WantedGauntlet(KEY, SETTINGS, "a" * 64, "1" * 64, ("2" * 64,))
+WANTED = RequestedGauntlet(KEY, SETTINGS, "a" * 64, "1" * 64, ("2" * 64,))
 
 
 def played(folder: Path, settings: GauntletSettings = SETTINGS, candidate: Agent | None = None) -> str:
     """A gauntlet of a strong candidate; the stem of its result."""
     gauntlet = GameGauntlet(KEY, settings, folder)
-    result = gauntlet.run(candidate or strong(), opponents_of(KEY, weak("1"), [weak("2")]), NOW)
+    result = gauntlet.run(candidate or strong(), gauntlet_opponents(KEY, weak("1"), [weak("2")]), NOW)
     return gauntlet.save_result(result).stem
 
 
@@ -66,7 +66,7 @@ def test_a_gauntlet_as_it_was_asked_for_holds_up(folder: Path, stem: str):
         (replace(WANTED, settings=replace(SETTINGS, thresholds=replace(EASY, random=0.4))), "a different test"),
     ],
 )
-def test_the_result_of_another_gauntlet_does_not(folder: Path, stem: str, wanted: WantedGauntlet, fault: str):
+def test_the_result_of_another_gauntlet_does_not(folder: Path, stem: str, wanted: RequestedGauntlet, fault: str):
     with pytest.raises(StorageError, match=fault):
         verify_gauntlet(wanted, folder, stem)
 
@@ -114,7 +114,9 @@ def read_all(folder: Path, stem: str) -> tuple[GauntletResult, list[StoredMatch]
 
 
 def looked_at(matches: list[StoredMatch], blocks: tuple[tuple[int, int, int], ...]) -> int:
-    return check_players(Book.of(KEY), matches, blocks, lambda _: {0: by_score}, np.random.default_rng(1))
+    return audit_decisions(
+        OpeningBook.of(KEY), matches, blocks, lambda _: {0: check_heuristic_moves}, np.random.default_rng(1)
+    )
 
 
 def test_only_what_others_have_played_is_examined(folder: Path, stem: str):
@@ -135,11 +137,11 @@ def test_decisions_of_somebody_else_are_found_out(tmp_path: Path):
 def test_a_search_is_recognised_by_its_decisions(tmp_path: Path):
     searching = Agent(strong().identity, lambda rng: SearchPlayer("s", HeuristicEvaluator(), 16, rng))
     _, matches = read_all(tmp_path, played(tmp_path, replace(SETTINGS, games_max=8), searching))
-    examiners = {0: by_search(HeuristicEvaluator(), 16)}
+    examiners = {0: search_checker(HeuristicEvaluator(), 16)}
     rng = np.random.default_rng(1)
-    assert check_players(Book.of(KEY), matches[:1], ((0, 0, 4),), lambda _: examiners, rng) > 0
+    assert audit_decisions(OpeningBook.of(KEY), matches[:1], ((0, 0, 4),), lambda _: examiners, rng) > 0
     with pytest.raises(StorageError, match="differ from what the named players would choose"):
-        check_players(Book.of(KEY), matches[:1], ((0, 0, 4),), lambda _: {1: examiners[0]}, rng)
+        audit_decisions(OpeningBook.of(KEY), matches[:1], ((0, 0, 4),), lambda _: {1: examiners[0]}, rng)
 
 
 @pytest.mark.parametrize("odd_every", [1000, 6])
@@ -153,7 +155,9 @@ def test_a_slow_net_is_examined_within_the_limit_and_all_matches_count_together(
 
     matches, blocks = read_all(folder, stem)[1], [(row, 0, 1000) for row in range(4)]
     with pytest.raises(StorageError, match="checked decisions differ") if odd_every == 6 else nullcontext():
-        check_players(Book.of(KEY), matches, blocks, lambda _: {0: examine, 1: examine}, np.random.default_rng(1), 120)
+        audit_decisions(
+            OpeningBook.of(KEY), matches, blocks, lambda _: {0: examine, 1: examine}, np.random.default_rng(1), 120
+        )
     assert 40 <= len(searched) <= 44
 
 

@@ -14,20 +14,20 @@ from ringrift_core.evaluation.gauntlet import (
     GauntletOpponent,
     GauntletSettings,
     MatchupProgress,
-    opponents_of,
+    gauntlet_opponents,
 )
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, read_gauntlet
-from ringrift_core.evaluation.openings import Book
+from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.evaluation.sprt import SprtOutcome
-from ringrift_core.evaluation.stored_match import matches_in, read_match
-from ringrift_core.evaluation.thresholds import OpponentRole, Thresholds
+from ringrift_core.evaluation.stored_match import read_match, read_rated_matches
+from ringrift_core.evaluation.thresholds import GateThresholds, OpponentRole
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import Agent, agent_of
 from tests.unit.evaluation.results import NOW, Cheat, agent, strong, weak
 
 HEX = ConfigKey.parse("hex8_2p")
 
-EASY = Thresholds(random=0.3, heuristic=0.05, champion=0.2)
+EASY = GateThresholds(random=0.3, heuristic=0.05, champion=0.2)
 
 
 def run(
@@ -38,7 +38,7 @@ def run(
 
 
 def test_opponents_are_met_cheap_ones_first(tmp_path: Path):
-    shuffled = opponents_of(HEX, weak("1"), [weak("2"), weak("3")])[::-1]
+    shuffled = gauntlet_opponents(HEX, weak("1"), [weak("2"), weak("3")])[::-1]
     result = run(tmp_path, strong(), shuffled, games=2, games_max=40, thresholds=EASY)
     assert [row.opponent for row in result.rows] == ["random", "heuristic", "champion", "anchor", "anchor"]
     assert result.verdict is SprtOutcome.PASSED
@@ -47,13 +47,13 @@ def test_opponents_are_met_cheap_ones_first(tmp_path: Path):
 
 def test_nobody_is_met_twice():
     champion, anchor = weak("1"), weak("2")
-    found = opponents_of(HEX, champion, [anchor, champion, anchor, agent_of("heuristic", HEX)])
+    found = gauntlet_opponents(HEX, champion, [anchor, champion, anchor, agent_of("heuristic", HEX)])
     assert [(one.role, one.agent.identity.sha256[0]) for one in found[2:]] == [("champion", "1"), ("anchor", "2")]
 
 
 @pytest.mark.parametrize("key", [HEX, ConfigKey.parse("square8_3p")], ids=str)
 def test_the_first_row_that_is_not_passed_ends_the_gauntlet(tmp_path: Path, key):
-    result = run(tmp_path, weak(), opponents_of(key, strong("d")), key)
+    result = run(tmp_path, weak(), gauntlet_opponents(key, strong("d")), key)
     assert [row.opponent for row in result.rows] == ["random"]
     assert result.verdict is SprtOutcome.FAILED
     row = result.rows[0]
@@ -103,16 +103,16 @@ def test_no_test_is_looked_at_before_the_least_number_of_games(tmp_path: Path, m
 
 
 def test_every_match_is_kept_and_no_opening_is_used_twice(tmp_path: Path):
-    result = run(tmp_path, strong(), opponents_of(HEX), games_max=80, thresholds=Thresholds(heuristic=0.9))
+    result = run(tmp_path, strong(), gauntlet_opponents(HEX), games_max=80, thresholds=GateThresholds(heuristic=0.9))
     assert len(result.rows) == 2
     for row in result.rows:
         match = read_match(tmp_path / f"{row.match}.json")
         openings = [game.opening for game in match.games]
         assert len(set(openings)) * 2 == len(openings) == row.games
-        assert tuple(match.blocks()) == row.blocks
+        assert tuple(match.blocks_by_wins()) == row.blocks
         assert match.agents == (result.candidate, row.agent)
-        assert (match.purpose, match.book) == ("gauntlet", Book.of(HEX).record)
-    assert len(list(matches_in(tmp_path))) == 2
+        assert (match.purpose, match.book) == ("gauntlet", OpeningBook.of(HEX).record)
+    assert len(list(read_rated_matches(tmp_path))) == 2
     check_gauntlet(result, tmp_path)
 
 
@@ -137,21 +137,21 @@ def test_what_makes_no_gauntlet_is_refused(tmp_path: Path):
     with pytest.raises(RulesError, match="at least one opponent"):
         run(tmp_path, strong(), [])
     with pytest.raises(RulesError, match="the candidate cannot also be the champion: strong"):
-        run(tmp_path, strong(), opponents_of(HEX, strong()))
+        run(tmp_path, strong(), gauntlet_opponents(HEX, strong()))
     with pytest.raises(RulesError, match="the book of hex8_2p has 1024 openings"):
-        run(tmp_path, strong(), opponents_of(HEX), games_max=2050)
+        run(tmp_path, strong(), gauntlet_opponents(HEX), games_max=2050)
     with pytest.raises(RulesError, match="the maximum of 10 games is below the minimum of 20"):
-        run(tmp_path, strong(), opponents_of(HEX), games=20, games_max=10)
+        run(tmp_path, strong(), gauntlet_opponents(HEX), games=20, games_max=10)
     with pytest.raises(RulesError, match=r"multiple of 2, .*; none fits 1 to 1 games"):
-        run(tmp_path, strong(), opponents_of(HEX), games_max=1)
+        run(tmp_path, strong(), gauntlet_opponents(HEX), games_max=1)
     with pytest.raises(RulesError, match="none fits 7 to 7 games"):
-        run(tmp_path, strong(), opponents_of(HEX), games=7, games_max=7)
+        run(tmp_path, strong(), gauntlet_opponents(HEX), games=7, games_max=7)
     with pytest.raises(RulesError, match="at least one game"):
-        run(tmp_path, strong(), opponents_of(HEX), games=0)
+        run(tmp_path, strong(), gauntlet_opponents(HEX), games=0)
     with pytest.raises(RulesError, match="numbers start at 1"):
-        run(tmp_path, strong(), opponents_of(HEX), candidate_number=0)
+        run(tmp_path, strong(), gauntlet_opponents(HEX), candidate_number=0)
     with pytest.raises(RulesError, match=r"a seed must be in"):
-        run(tmp_path, strong(), opponents_of(HEX), seed=-1)
+        run(tmp_path, strong(), gauntlet_opponents(HEX), seed=-1)
 
 
 def test_an_illegal_choice_ends_the_gauntlet_without_a_verdict(tmp_path: Path):
@@ -178,7 +178,7 @@ def test_a_folder_that_cannot_be_made_or_written_is_said_before_the_first_game(
 
 def test_a_result_is_read_as_it_was_written(tmp_path: Path):
     runner = GameGauntlet(HEX, GauntletSettings(games=4, games_max=8), tmp_path)
-    result = runner.run(strong(), opponents_of(HEX), NOW)
+    result = runner.run(strong(), gauntlet_opponents(HEX), NOW)
     path = runner.save_result(result)
     assert path.parent == tmp_path / "gauntlets"
     assert read_gauntlet(path) == result
@@ -200,7 +200,7 @@ def test_a_result_is_read_as_it_was_written(tmp_path: Path):
 
 
 def test_results_that_cannot_be_are_refused(tmp_path: Path):
-    result = run(tmp_path, strong(), opponents_of(HEX), games=2, games_max=40, thresholds=EASY)
+    result = run(tmp_path, strong(), gauntlet_opponents(HEX), games=2, games_max=40, thresholds=EASY)
     form = result.model_dump(mode="json")
     first, second = form["rows"]
     lost = {**first, "outcome": "failed"}

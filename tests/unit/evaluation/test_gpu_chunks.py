@@ -10,10 +10,10 @@ import pytest
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation import gauntlet as gauntlets
 from ringrift_core.evaluation.evidence import verify_gauntlet
-from ringrift_core.evaluation.gauntlet import CHUNK_GAMES, joined
+from ringrift_core.evaluation.gauntlet import CHUNK_GAMES, join_chunks
 from ringrift_core.evaluation.match import play_match
-from ringrift_core.evaluation.openings import Book
-from ringrift_core.evaluation.series import Series
+from ringrift_core.evaluation.openings import OpeningBook
+from ringrift_core.evaluation.series import MatchSeries
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.roster import Agent, NamedEvaluator
 from ringrift_core.players.search_player import SearchPlayer
@@ -47,7 +47,7 @@ def with_net(agent: Agent, evaluator: CountingEvaluator) -> Agent:
     [(32, 8, [2, 2, 4, 8, 8, 8]), (5, 8, [2, 2, 1]), (1, 8, [1]), (3, 1, [1, 1, 1])],
 )
 def test_joined_chunks_grow_with_the_row_and_cover_it(count: int, at_once_max: int, sizes: list[int]):
-    found = joined([(number, number + 1) for number in range(count)], at_once_max)
+    found = join_chunks([(number, number + 1) for number in range(count)], at_once_max)
     assert [last - first for first, last in found] == sizes
     assert [block for chunk in found for block in range(*chunk)] == list(range(count))
 
@@ -55,13 +55,13 @@ def test_joined_chunks_grow_with_the_row_and_cover_it(count: int, at_once_max: i
 def test_a_row_ends_at_the_chunk_that_decides_even_if_more_were_played(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(gauntlets, "CHUNK_GAMES", 4)
     ends: dict[str, int] = {}
-    play = Series.play
+    play = MatchSeries.play
 
-    def noted(series: Series, first: int, last: int):
+    def noted(series: MatchSeries, first: int, last: int):
         ends[series.name] = last * KEY.players
         return play(series, first, last)
 
-    monkeypatch.setattr(Series, "play", noted)
+    monkeypatch.setattr(MatchSeries, "play", noted)
     stem = played(tmp_path, candidate=with_net(strong(), CountingEvaluator("cuda")))
     verify_gauntlet(WANTED, tmp_path, stem)
     result, _ = read_all(tmp_path, stem)
@@ -69,13 +69,13 @@ def test_a_row_ends_at_the_chunk_that_decides_even_if_more_were_played(tmp_path:
 
 
 def test_a_net_on_a_gpu_gets_larger_batches():
-    book, largest = Book.of(KEY), {}
+    book, largest = OpeningBook.of(KEY), {}
     for device in ("cpu", "cuda"):
         net = CountingEvaluator(device)
         one = replace(
             with_net(strong(), net), player=lambda rng, net=net: SearchPlayer("net", net, 1, rng, SearchSettings())
         )
-        Series("row", one, weak(), book, book.draw(256, 1), [1]).play_all(CHUNK_GAMES)
+        MatchSeries("row", one, weak(), book, book.draw(256, 1), [1]).play_all(CHUNK_GAMES)
         largest[device] = max(net.batches)
     assert largest["cpu"] <= CHUNK_GAMES
     assert largest["cuda"] > 3 * CHUNK_GAMES
@@ -85,7 +85,7 @@ def play(game, nets, rngs=(1, 2), settings=None):
     one, other = (
         SearchPlayer("net", net, 16, np.random.default_rng(rng), settings) for net, rng in zip(nets, rngs, strict=True)
     )
-    book = Book.of(game)
+    book = OpeningBook.of(game)
     return play_match(game, [one, *[other] * (book.key.players - 1)], book.draw(1, 1)).games
 
 

@@ -7,8 +7,8 @@ import pytest
 
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.intervals import block_interval
-from ringrift_core.evaluation.match import MatchResult, play_match, stored
-from ringrift_core.evaluation.openings import Book, random_openings
+from ringrift_core.evaluation.match import MatchResult, play_match, to_stored_match
+from ringrift_core.evaluation.openings import OpeningBook, random_openings
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
@@ -106,7 +106,7 @@ def test_a_share_has_bounds_over_blocks():
 
 
 def test_games_begin_with_the_openings_of_the_book():
-    openings = Book.of("square8_2p").draw(4, 1)
+    openings = OpeningBook.of("square8_2p").draw(4, 1)
     players = [RandomPlayer(np.random.default_rng(i)) for i in range(2)]
     result = play_match("square8_2p", players, openings)
     assert [game.opening for game in result.games] == [opening.number for opening in openings for _ in range(2)]
@@ -125,7 +125,7 @@ class Counting(RandomPlayer):
 
 
 def test_a_player_in_several_seats_decides_for_all_at_a_time():
-    openings = Book.of("hex8_4p").draw(4, 1)
+    openings = OpeningBook.of("hex8_4p").draw(4, 1)
 
     def asked(copies: list[Counting]) -> int:
         players: list[Player] = [GreedyPlayer(np.random.default_rng(0)), *copies]
@@ -139,7 +139,7 @@ def test_a_player_in_several_seats_decides_for_all_at_a_time():
 def test_an_illegal_choice_is_an_error_and_no_loss():
     players: list[Player] = [GreedyPlayer(np.random.default_rng(0)), Cheat(np.random.default_rng(1))]
     with pytest.raises(RulesError, match=r"cheat chose an illegal move: game \d: decision 2027 is not legal"):
-        play_match("hex8_2p", players, Book.of("hex8_2p").draw(2, 1))
+        play_match("hex8_2p", players, OpeningBook.of("hex8_2p").draw(2, 1))
 
 
 def test_blocks_count_the_wins_of_a_block():
@@ -154,9 +154,9 @@ def test_a_match_is_stored_with_all_that_is_known():
     key = ConfigKey.parse("hex8_3p")
     agents = [agent_of(name, key) for name in ("greedy", "random", "random")]
     players = [agent.player(np.random.default_rng(i)) for i, agent in enumerate(agents)]
-    book = Book.of(key)
+    book = OpeningBook.of(key)
     result = play_match(key, players, book.draw(2, 5))
-    kept = stored(
+    kept = to_stored_match(
         result,
         [agent.identity for agent in agents],
         book=book,
@@ -164,7 +164,7 @@ def test_a_match_is_stored_with_all_that_is_known():
         purpose="match",
         now=datetime(2026, 1, 31, tzinfo=UTC),
     )
-    assert kept.blocks(1) == result.blocks(1)
+    assert kept.blocks_by_wins(1) == result.blocks(1)
     assert [agent.name for agent in kept.agents] == ["greedy", "random", "random"]
     assert kept.book == book.record
     for game, played in zip(kept.games, result.games, strict=True):

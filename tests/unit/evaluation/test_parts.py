@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from ringrift_core.evaluation.openings import Book
+from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.evaluation.part_offer import OfferedPart, PartOffer, read_offer, write_offer
-from ringrift_core.evaluation.parts import OfferFileParts
-from ringrift_core.evaluation.series import Series
+from ringrift_core.evaluation.parts import OfferFilePartSource
+from ringrift_core.evaluation.series import MatchSeries
 from ringrift_core.evaluation.stored_match import StoredMatch, write_match
 from ringrift_core.game.config_key import ConfigKey
 from tests.unit.evaluation.results import NOW, strong, weak
@@ -20,13 +20,13 @@ CHUNK = (2, 4)
 
 
 @pytest.fixture(scope="module")
-def series() -> Series:
-    book = Book.of(KEY)
-    return Series("row 0", strong(), weak(), book, book.draw(6, SEED), SEED)
+def series() -> MatchSeries:
+    book = OpeningBook.of(KEY)
+    return MatchSeries("row 0", strong(), weak(), book, book.draw(6, SEED), SEED)
 
 
 @pytest.fixture(scope="module")
-def part(series: Series) -> StoredMatch:
+def part(series: MatchSeries) -> StoredMatch:
     return series.match(series.play(*CHUNK), seed=SEED[0], purpose="part", now=NOW)
 
 
@@ -36,7 +36,7 @@ class Judge:
     def __init__(self, folder: Path) -> None:
         self.path = folder / "parts.json"
         self.told: list[tuple[str, str]] = []
-        self.parts = OfferFileParts(self.path, lambda name, reason: self.told.append((name, reason)))
+        self.parts = OfferFilePartSource(self.path, lambda name, reason: self.told.append((name, reason)))
 
     def offered_parts(self, *parts: OfferedPart) -> None:
         write_offer(self.path, PartOffer(parts=parts))
@@ -48,7 +48,7 @@ def test_a_sound_part_gives_the_games_that_the_judge_would_have_played(tmp_path,
     judge.offered_parts(OfferedPart(row=0, first=2, last=4, file=str(path)), OfferedPart(row=1, first=0, last=2))
     assert judge.parts.offered_chunks(0) == {CHUNK: path}
     assert judge.parts.offered_chunks(1) == {(0, 2): None}
-    assert judge.parts.games(path, series, CHUNK) == series.play(*CHUNK)
+    assert judge.parts.load_games(path, series, CHUNK) == series.play(*CHUNK)
     assert judge.told == []
 
 
@@ -91,7 +91,7 @@ def test_a_part_that_is_wrong_in_any_way_is_refused_once_with_the_reason(tmp_pat
     judge = Judge(tmp_path)
     path = write_match(tmp_path, make(part))
     judge.offered_parts(OfferedPart(row=0, first=2, last=4, file=str(path)))
-    assert judge.parts.games(path, series, CHUNK) == ()
+    assert judge.parts.load_games(path, series, CHUNK) == ()
     assert judge.parts.offered_chunks(0) == {}
     assert [(name, reason in why) for name, why in judge.told] == [(path.name, True)], judge.told
 
@@ -100,7 +100,11 @@ def test_a_part_that_is_not_there_or_damaged_is_refused(tmp_path, series, part):
     judge = Judge(tmp_path)
     path = write_match(tmp_path, part)
     path.write_bytes(path.read_bytes()[:-1])
-    assert judge.parts.games(path, series, CHUNK) == judge.parts.games(tmp_path / "gone.json", series, CHUNK) == ()
+    assert (
+        judge.parts.load_games(path, series, CHUNK)
+        == judge.parts.load_games(tmp_path / "gone.json", series, CHUNK)
+        == ()
+    )
     assert [name for name, _ in judge.told] == [path.name, "gone.json"]
 
 

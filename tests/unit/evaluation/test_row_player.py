@@ -7,19 +7,19 @@ from pathlib import Path
 import pytest
 
 from ringrift_core.evaluation.match import MatchGame
-from ringrift_core.evaluation.openings import Book
+from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.evaluation.parts import ChunkRange
 from ringrift_core.evaluation.row_player import (
     AHEAD_MAX,
-    PATIENCE,
+    TIMEOUT_FACTOR,
     UNMEASURED_S,
     ChunkStarted,
-    HelperLink,
-    HelperPatience,
+    HelperHooks,
+    HelperTimeout,
     MatchupRunner,
-    next_chunk,
+    choose_next_chunk,
 )
-from ringrift_core.evaluation.series import Series, SeriesHooks
+from ringrift_core.evaluation.series import MatchSeries, SeriesHooks
 from ringrift_core.game.config_key import ConfigKey
 from tests.unit.evaluation.results import weak
 
@@ -40,7 +40,7 @@ BLOCK_S = 10.0  # that a block takes here
     ],
 )
 def test_what_nobody_plays_is_played_first_and_what_is_overdue_before_all(missing, claimed, overdue, choice):
-    assert next_chunk(missing, claimed, overdue=overdue) == choice
+    assert choose_next_chunk(missing, claimed, overdue=overdue) == choice
 
 
 @dataclass
@@ -54,23 +54,23 @@ class Table:
     kept: list[int] = field(default_factory=list)
     begun: list[ChunkStarted] = field(default_factory=list)
     remembered: frozenset[int] = frozenset()
-    pace: HelperPatience = field(default_factory=HelperPatience)
+    pace: HelperTimeout = field(default_factory=HelperTimeout)
 
     def row(self, count: int) -> MatchupRunner:
         table = self
 
-        class Games(Series):
+        class Games(MatchSeries):
             def play(self, first: int, last: int) -> list[MatchGame]:
                 table.now += BLOCK_S * (last - first)
                 table.played.append(first)
                 return games(self, first)
 
-        book = Book.of(KEY)
+        book = OpeningBook.of(KEY)
         series = Games(
             "row 0", weak(), weak("1"), book, book.draw(count, [1, 0]), [1, 0], SeriesHooks(self, lambda: None)
         )
         self.series = series
-        helpers = HelperLink(self, self.begun.append, lambda: None, lambda: self.now, self.sleep)
+        helpers = HelperHooks(self, self.begun.append, lambda: None, lambda: self.now, self.sleep)
         return MatchupRunner(0, series, [(number, number + 1) for number in range(count)], helpers, self.pace)
 
     def sleep(self, seconds: float) -> None:
@@ -89,12 +89,12 @@ class Table:
             for number, (since, until) in self.plan.items() if since <= self.now
         }  # fmt: skip
 
-    def games(self, path: Path, series: Series, chunk: ChunkRange) -> Sequence[MatchGame]:
+    def games(self, path: Path, series: MatchSeries, chunk: ChunkRange) -> Sequence[MatchGame]:
         assert chunk == (int(path.name), int(path.name) + 1)
         return () if chunk[0] in self.lies else games(series, chunk[0])
 
 
-def games(series: Series, first: int) -> list[MatchGame]:
+def games(series: MatchSeries, first: int) -> list[MatchGame]:
     """A block from the right opening."""
     number = series.openings[first].number
     return [MatchGame(0, (1, 2), "elimination", 3, number, rotation, (1, 2)) for rotation in range(2)]
@@ -102,7 +102,7 @@ def games(series: Series, first: int) -> list[MatchGame]:
 
 def firsts(table: Table, count: int) -> list[int]:
     """The openings of the games that a row gives, as numbers of blocks."""
-    numbers = {opening.number: at for at, opening in enumerate(Book.of(KEY).draw(count, [1, 0]))}
+    numbers = {opening.number: at for at, opening in enumerate(OpeningBook.of(KEY).draw(count, [1, 0]))}
     return [numbers[chunk[0].opening] for chunk in table.row(count)]
 
 
@@ -151,7 +151,7 @@ def test_who_was_waited_for_in_vain_is_waited_for_half_as_long_until_a_part_come
 def test_without_a_measured_chunk_the_wait_has_an_end_too():
     table = Table({0: (0, 1e9)})
     assert firsts(table, 1) == [0]
-    assert 0 <= table.now - PATIENCE * UNMEASURED_S - BLOCK_S <= 1
+    assert 0 <= table.now - TIMEOUT_FACTOR * UNMEASURED_S - BLOCK_S <= 1
 
 
 def test_a_slow_helper_does_not_send_the_judge_far_ahead():

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.intervals import clopper_pearson
-from ringrift_core.evaluation.sprt import Sprt, SprtOutcome, _factors
+from ringrift_core.evaluation.sprt import Sprt, SprtOutcome, _wealth_factors
 from ringrift_core.evaluation.thresholds import OpponentRole, matchup_rules
 
 BLOCKS_MAX = 20_000
@@ -101,7 +101,7 @@ def test_no_stake_gains_on_average_at_h0_however_games_hang_together(pair, games
     below = data.draw(st.integers(0, games).filter(lambda won: won / games < low))
     above = data.draw(st.integers(0, games).filter(lambda won: won / games > low))
     chance = (low - below / games) / (above / games - below / games)
-    factors = _factors(low, high, games)
+    factors = _wealth_factors(low, high, games)
     assert (factors > 0).all()
     np.testing.assert_allclose(chance * factors[:, above] + (1 - chance) * factors[:, below], 1.0)
 

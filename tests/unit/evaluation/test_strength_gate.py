@@ -13,13 +13,13 @@ from ringrift_core.evaluation.strength_gate import (
     CI_GAMES,
     NIGHTLY_GAMES,
     FixedMatch,
-    Mode,
-    frozen_matches,
+    GateMode,
+    build_match_report,
+    built_in_matches,
     model_matches,
-    report_of,
     run_gate,
 )
-from ringrift_core.evaluation.thresholds import Thresholds
+from ringrift_core.evaluation.thresholds import GateThresholds
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.players.roster import agent_of
 
@@ -28,37 +28,40 @@ MATCH = FixedMatch("hex8_2p", "heuristic", "random", 100, 0.5)
 
 def test_a_bound_has_to_exceed_the_rate_where_proof_is_asked_for():
     blocks = [10, 20, 20]  # 60 of 100
-    proven, observed = report_of(MATCH, blocks), report_of(replace(MATCH, require_significance=False), blocks)
+    proven, observed = (
+        build_match_report(MATCH, blocks),
+        build_match_report(replace(MATCH, require_significance=False), blocks),
+    )
     assert (proven.win_rate, proven.passes, observed.passes) == (0.6, False, True)
     assert proven.win_rate_ci_low < 0.5 < proven.win_rate_ci_high
-    better = report_of(MATCH, [0, 20, 30])
+    better = build_match_report(MATCH, [0, 20, 30])
     assert better.passes
     assert better.win_rate_ci_low > 0.5
-    assert report_of(replace(MATCH, require_significance=False, min_win_rate=0.6), blocks).passes
-    assert not report_of(replace(MATCH, require_significance=False, min_win_rate=0.61), blocks).passes
+    assert build_match_report(replace(MATCH, require_significance=False, min_win_rate=0.6), blocks).passes
+    assert not build_match_report(replace(MATCH, require_significance=False, min_win_rate=0.61), blocks).passes
 
 
 def test_nothing_passes_without_a_decided_game():
     for match in (MATCH, replace(MATCH, require_significance=False, min_win_rate=0.0)):
         for draws in (0, 100):
-            report = report_of(match, [0, 0, 0], draws)
+            report = build_match_report(match, [0, 0, 0], draws)
             assert (report.games, report.draws, report.decisive_games, report.passes) == (draws, draws, 0, False)
     with pytest.raises(RulesError, match="at least one match"):
-        run_gate([], Mode.CI, 1, None, lambda _: None)
+        run_gate([], GateMode.CI, 1, None, lambda _: None)
 
 
 @pytest.mark.parametrize("key", CONFIG_KEYS, ids=str)
 def test_every_game_has_frozen_matches_that_can_be_won(key):
-    for mode in Mode:
-        matches = frozen_matches(key, mode)
+    for mode in GateMode:
+        matches = built_in_matches(key, mode)
         assert {match.opponent for match in matches} >= {"random"}
         for match in matches:
             assert match.games >= 50
-            assert report_of(match, [0] * key.players + [match.games // key.players]).passes
+            assert build_match_report(match, [0] * key.players + [match.games // key.players]).passes
             fair = [0] * (key.players + 1)
             fair[1] = match.games // key.players
             if match.opponent != "heuristic":
-                assert not report_of(match, fair).passes
+                assert not build_match_report(match, fair).passes
 
 
 def test_the_default_games_exist():
@@ -66,12 +69,12 @@ def test_the_default_games_exist():
 
 
 def test_a_net_meets_random_and_heuristic_at_the_documented_rates():
-    ci = model_matches(ConfigKey.parse("hex8_2p"), "net", Mode.CI, Thresholds())
+    ci = model_matches(ConfigKey.parse("hex8_2p"), "net", GateMode.CI, GateThresholds())
     assert [(match.opponent, match.min_win_rate, match.require_significance) for match in ci] == [
         ("random", 0.85, False),
         ("heuristic", 0.60, False),
     ]
-    nightly = model_matches(ConfigKey.parse("hex8_4p"), "net", Mode.NIGHTLY, Thresholds(random=0.9))
+    nightly = model_matches(ConfigKey.parse("hex8_4p"), "net", GateMode.NIGHTLY, GateThresholds(random=0.9))
     assert [round(match.min_win_rate, 3) for match in nightly] == [0.75, 0.333]
     assert all(match.require_significance for match in nightly)
 
@@ -81,7 +84,7 @@ def test_the_same_seed_makes_the_same_report():
         FixedMatch("square8_3p", "heuristic", "random", 12, 0.3),
         FixedMatch("hex8_2p", "greedy", "random", 8, 0.5),
     ]
-    reports = [run_gate(matches, Mode.CI, seed, None, lambda _: None) for seed in (1, 1, 2)]
+    reports = [run_gate(matches, GateMode.CI, seed, None, lambda _: None) for seed in (1, 1, 2)]
     assert reports[0] == reports[1]
     assert reports[0].matches != reports[2].matches
     assert [report.games for report in reports[0].matches] == [12, 8]
@@ -89,23 +92,25 @@ def test_the_same_seed_makes_the_same_report():
 
 def test_only_blocking_matches_block():
     lost = FixedMatch("hex8_2p", "random", "heuristic", 8, 0.9)
-    assert not run_gate([lost], Mode.CI, 1, None, lambda _: None).passes
+    assert not run_gate([lost], GateMode.CI, 1, None, lambda _: None).passes
     won = FixedMatch("hex8_2p", "heuristic", "random", 40, 0.5)
-    report = run_gate([won, replace(lost, blocking=False)], Mode.CI, 1, None, lambda _: None)
+    report = run_gate([won, replace(lost, blocking=False)], GateMode.CI, 1, None, lambda _: None)
     assert [match.passes for match in report.matches] == [True, False]
     assert report.passes
 
 
 def test_a_model_plays_in_the_place_of_the_named_agent():
     weak = agent_of("random", ConfigKey.parse("hex8_2p"))
-    report = run_gate([replace(MATCH, agent="net", opponent="heuristic", games=20)], Mode.CI, 1, weak, lambda _: None)
+    report = run_gate(
+        [replace(MATCH, agent="net", opponent="heuristic", games=20)], GateMode.CI, 1, weak, lambda _: None
+    )
     assert report.matches[0].wins < 10
     assert report.model_sha256 == weak.identity.sha256
 
 
 def test_the_report_is_written_when_the_gate_fails_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys):
-    monkeypatch.setattr(strength_gate, "GAMES", dict.fromkeys(Mode, 8))
-    monkeypatch.setattr(strength_gate, "SEARCH_GAMES", dict.fromkeys(Mode, 4))
+    monkeypatch.setattr(strength_gate, "GAMES", dict.fromkeys(GateMode, 8))
+    monkeypatch.setattr(strength_gate, "SEARCH_GAMES", dict.fromkeys(GateMode, 4))
     monkeypatch.setattr(strength_gate, "SEARCH_RATES", {"hex8_2p": 1.01})
     path = tmp_path / "new" / "gate.json"
     assert command.run_gate_command("ci", "hex8_2p", None, 1, path) == 1

@@ -5,15 +5,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.odds import share_at
+from ringrift_core.evaluation.odds import scale_win_rate
 from ringrift_core.evaluation.sprt import Sprt
 from ringrift_core.evaluation.thresholds import (
-    DOCUMENTED,
+    DEFAULT_THRESHOLDS,
     GAMES_MIN,
+    GateThresholds,
     OpponentRole,
     PassRule,
-    Thresholds,
-    alpha_of,
+    candidate_alpha,
     matchup_rules,
 )
 
@@ -53,42 +53,42 @@ def test_caps_and_what_an_undecided_test_means():
 
 def test_h1_keeps_its_odds_ratio_under_an_override():
     """0.92 to 0.85 are odds 11.5 to 5.6667; at 0.9 that makes odds 9 * 2.02941."""
-    rows = matchup_rules(2, Thresholds(random=0.9, heuristic=0.5))
+    rows = matchup_rules(2, GateThresholds(random=0.9, heuristic=0.5))
     assert (rows[OpponentRole.RANDOM].h0, round(rows[OpponentRole.RANDOM].h1, 4)) == (0.9, 0.9481)
     assert (rows[OpponentRole.HEURISTIC].h0, round(rows[OpponentRole.HEURISTIC].h1, 4)) == (0.5, 0.5862)
     assert rows[OpponentRole.CHAMPION] == matchup_rules(2)[OpponentRole.CHAMPION]
-    assert round(matchup_rules(4, Thresholds(random=0.9))[OpponentRole.RANDOM].h0, 4) == 0.75
+    assert round(matchup_rules(4, GateThresholds(random=0.9))[OpponentRole.RANDOM].h0, 4) == 0.75
 
 
 @given(st.floats(0.001, 0.999), st.sampled_from([2, 3, 4]))
 def test_every_override_makes_a_test(share, players):
-    for row in matchup_rules(players, Thresholds(share, share, share)).values():
+    for row in matchup_rules(players, GateThresholds(share, share, share)).values():
         Sprt(row.h0, row.h1)
 
 
 @pytest.mark.parametrize("wrong", [0.0, 1.0, -0.1, 1.5, float("nan"), 1 - 1e-16])
 def test_a_threshold_that_is_no_share_is_refused(wrong):
     with pytest.raises(RulesError, match="a threshold must be a share"):
-        matchup_rules(2, Thresholds(heuristic=wrong))
+        matchup_rules(2, GateThresholds(heuristic=wrong))
     with pytest.raises(RulesError, match="leaves no higher win rate"):
-        matchup_rules(2, Thresholds(random=1 - 2e-16))
+        matchup_rules(2, GateThresholds(random=1 - 2e-16))
 
 
 @pytest.mark.parametrize("players", [1, 5])
 def test_other_numbers_of_players_are_refused(players):
     with pytest.raises(RulesError, match="2 to 4 players"):
-        share_at(0.5, players)
+        scale_win_rate(0.5, players)
     with pytest.raises(RulesError, match="2 to 4 players"):
-        matchup_rules(players, DOCUMENTED)
+        matchup_rules(players, DEFAULT_THRESHOLDS)
 
 
 def test_error_rates_of_a_reign_sum_to_the_whole():
-    assert [round(alpha_of(k), 6) for k in (1, 2, 20)] == [0.030396, 0.007599, 0.000076]
-    total = sum(alpha_of(k) for k in range(1, 200_000))
+    assert [round(candidate_alpha(k), 6) for k in (1, 2, 20)] == [0.030396, 0.007599, 0.000076]
+    total = sum(candidate_alpha(k) for k in range(1, 200_000))
     assert 0.04999 < total <= 0.05
-    assert alpha_of(1, 0.1) == 2 * alpha_of(1)
+    assert candidate_alpha(1, 0.1) == 2 * candidate_alpha(1)
 
 
 def test_candidates_are_counted_from_one():
     with pytest.raises(RulesError, match="numbers start at 1"):
-        alpha_of(0)
+        candidate_alpha(0)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.stored_match import StoredMatch, matches_in, write_match
+from ringrift_core.evaluation.stored_match import StoredMatch, read_rated_matches, write_match
 from ringrift_core.evaluation.tournament import Tournament, play_tournament
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import agent_of
@@ -46,7 +46,7 @@ def test_more_players_meet_as_one_against_copies_both_ways_round(players):
 
 def test_every_pairing_is_a_stored_match_of_whole_blocks_from_the_book(tmp_path: Path):
     assert run(tmp_path, 3, names=("random", "greedy", "heuristic")) == 3 * 4
-    matches = list(matches_in(tmp_path))
+    matches = list(read_rated_matches(tmp_path))
     assert [len(match.games) for match in matches] == [4, 4, 4]
     assert {match.purpose for match in matches} == {"tournament"}
     assert all(match.book and match.book.name.startswith("hex8_2p") for match in matches)
@@ -56,7 +56,7 @@ def test_every_pairing_is_a_stored_match_of_whole_blocks_from_the_book(tmp_path:
 def test_other_json_in_the_folder_is_passed_over(tmp_path: Path):
     (tmp_path / "gate.json").write_text('{"mode": "ci"}')
     assert run(tmp_path, 2) == 2
-    assert len(list(matches_in(tmp_path))) == 1
+    assert len(list(read_rated_matches(tmp_path))) == 1
 
 
 def test_a_second_run_adds_nothing_and_a_larger_one_only_what_is_missing(tmp_path: Path):
@@ -66,7 +66,7 @@ def test_a_second_run_adds_nothing_and_a_larger_one_only_what_is_missing(tmp_pat
     assert run(tmp_path, 2, names=("greedy", "random")) == 0
     assert sorted(path.name for path in tmp_path.iterdir()) == before
     assert run(tmp_path, 10) == 6
-    first, second = (openings(match) for match in matches_in(tmp_path))
+    first, second = (openings(match) for match in read_rated_matches(tmp_path))
     assert first.isdisjoint(second)
     assert len(first | second) == 5
     assert run(tmp_path, 10, names=("random", "greedy", "heuristic")) == 20
@@ -82,7 +82,7 @@ def test_the_same_seed_gives_the_same_file_and_another_seed_other_games(tmp_path
 
 def test_only_openings_of_the_same_seed_purpose_and_book_count_as_played(tmp_path: Path):
     run(tmp_path / "all", 4)
-    (match,) = matches_in(tmp_path / "all")
+    (match,) = read_rated_matches(tmp_path / "all")
     for field, value in (("seed", 2), ("purpose", "match"), ("book", None)):
         folder = tmp_path / field
         write_match(folder, match.model_copy(update={field: value}))

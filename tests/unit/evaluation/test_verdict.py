@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from ringrift_core.evaluation.odds import share_of_elo
+from ringrift_core.evaluation.odds import elo_to_win_rate
 from ringrift_core.evaluation.verdict import SEED_ELO, compare_players, compare_seeds, detectable_elo
 
 EXPERIMENTS = 1000
@@ -14,7 +14,7 @@ def simulate(rng, seeds, variants, spread_elo, players=2, true_elo=0.0):
     """Block counts by variant and seed. The variants of a seed share their base, and some openings suit one net."""
     nets = rng.normal(0, spread_elo / 2**0.5, (1 + variants, seeds, 1))
     elo = true_elo + nets[1:] - nets[0] + rng.normal(0, 30, (variants, seeds, GAMES // players))
-    wins = rng.binomial(players, share_of_elo(elo, players))
+    wins = rng.binomial(players, elo_to_win_rate(elo, players))
     return [[np.bincount(seed, minlength=players + 1).tolist() for seed in variant] for variant in wins]
 
 

@@ -10,7 +10,7 @@ import numpy as np
 from ringrift_core.evaluation.odds import ELO_PER_UNIT
 from ringrift_core.evaluation.rating import ANCHOR
 from ringrift_core.evaluation.stored_match import MatchAgent, StoredGame, StoredMatch
-from ringrift_core.evaluation.tally import Placement, Tally
+from ringrift_core.evaluation.tally import FinishOrder, GameTally
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 
@@ -19,9 +19,9 @@ START = datetime(2026, 1, 1, tzinfo=UTC)
 _decisions = count()
 
 
-def tally(finishes: Mapping[Placement, int], board: str = "hex8") -> Tally:
+def tally(finishes: Mapping[FinishOrder, int], board: str = "hex8") -> GameTally:
     """A tally of agents without labels."""
-    return Tally(ConfigKey(board, len(next(iter(finishes)).agents)), dict(finishes), {}, 1)
+    return GameTally(ConfigKey(board, len(next(iter(finishes)).agents)), dict(finishes), {}, 1)
 
 
 def name(number: int) -> str:
@@ -31,14 +31,14 @@ def name(number: int) -> str:
 
 def simulate(
     lineups: Sequence[Sequence[int]], elo: Sequence[float], seats: Sequence[float], seed: int
-) -> Counter[Placement]:
+) -> Counter[FinishOrder]:
     """One game of each line-up (agents by seat) by the Plackett-Luce model: strengths with Gumbel noise, sorted."""
     rng = np.random.default_rng(seed)
     who = np.array(lineups)
     luck = (np.array(elo)[who] + np.array(seats)) / ELO_PER_UNIT + rng.gumbel(size=who.shape)
     places = (-luck).argsort(axis=1).argsort(axis=1) + 1
     return Counter(
-        Placement(tuple(map(name, row)), tuple(map(int, order))) for row, order in zip(who, places, strict=True)
+        FinishOrder(tuple(map(name, row)), tuple(map(int, order))) for row, order in zip(who, places, strict=True)
     )
 
 

@@ -10,8 +10,8 @@ from pydantic import ValidationError
 
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.check import check_match
-from ringrift_core.evaluation.openings import Book
-from ringrift_core.evaluation.stored_match import matches_in, read_match
+from ringrift_core.evaluation.openings import OpeningBook
+from ringrift_core.evaluation.stored_match import read_match, read_rated_matches
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.canary import openings_of, run_canary
 from ringrift_core.jobs.spec import CanarySpec
@@ -34,7 +34,12 @@ def play(asked: CanarySpec, stopped: Callable[[], bool] = lambda: False) -> list
 
 
 def openings_in(folder: Path, opponent: str) -> set[int]:
-    return {game.opening for match in matches_in(folder) for game in match.games if match.agents[1].sha256 == opponent}
+    return {
+        game.opening
+        for match in read_rated_matches(folder)
+        for game in match.games
+        if match.agents[1].sha256 == opponent
+    }
 
 
 @pytest.mark.parametrize(("game", "games"), [("hex8_2p", 6), ("square8_3p", 6)])
@@ -48,7 +53,7 @@ def test_blocks_are_those_of_the_stored_matches(tmp_path, game, games):
         check_match(match)
         assert (match.purpose, len(match.games), block["games"]) == ("canary", games, games)
         counts = [block["wins"].count(won) for won in range(players + 1)]
-        assert (counts, len(block["wins"])) == (match.blocks(), games // players)
+        assert (counts, len(block["wins"])) == (match.blocks_by_wins(), games // players)
         assert datetime.fromisoformat(block["ended_at"]) == match.created_at
     assert len(done["ratings"]) == 3
 
@@ -81,7 +86,7 @@ def test_a_canary_has_other_openings_than_the_one_before(tmp_path):
 
 
 def test_the_whole_book_is_used_before_an_opening_comes_again():
-    book = Book.of("hex8_2p")
+    book = OpeningBook.of("hex8_2p")
     numbers = [it.number for number in range(128) for it in openings_of(book, 8, number, [1])]
     assert sorted(numbers) == list(range(1024))
     assert len(openings_of(book, 8, 128, [1])) == 8
@@ -93,7 +98,7 @@ def test_the_whole_book_is_used_before_an_opening_comes_again():
 def test_the_same_canary_plays_the_same_games(tmp_path):
     for name in ("a", "b"):
         play(spec(tmp_path / name, opponents=["random"]))
-    one, other = (list(matches_in(tmp_path / name)) for name in ("a", "b"))
+    one, other = (list(read_rated_matches(tmp_path / name)) for name in ("a", "b"))
     assert [match.games for match in one] == [match.games for match in other]
 
 

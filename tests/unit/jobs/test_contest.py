@@ -32,7 +32,7 @@ def compete(parent: TrainingSpec, tmp_path: Path, monkeypatch: pytest.MonkeyPatc
 
     def run(number: int, share: float, stopped=lambda: False, behind=lambda: False, **changes: Any) -> list[Any]:
         monkeypatch.setattr(contest, "is_weaker", lambda *_: behind())
-        monkeypatch.setattr(contest, "equal_time_match", lambda *_: EqualTimeResult(share, (12, 64), 400))
+        monkeypatch.setattr(contest, "play_equal_time", lambda *_: EqualTimeResult(share, (12, 64), 400))
         rival = RivalSpec(size="micro", kept=tmp_path / "rivals" / "hex8_2p.pth")
         asked = parent.model_copy(
             update={

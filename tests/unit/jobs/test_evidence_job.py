@@ -4,7 +4,7 @@ import numpy as np
 import torch
 
 from benchmarks.audited_players import evaluator_in
-from ringrift_core.evaluation.second_look import by_search
+from ringrift_core.evaluation.second_look import search_checker
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import evidence
@@ -37,7 +37,7 @@ def made_by(evaluator, batch: GameBatch, version: int = 1):
 def test_decisions_in_int8_are_not_odd():
     net, batch = load_checkpoint(expert_net(KEY, EXPERT_V1), KEY).net, positions(600)
     made = made_by(NetEvaluator(net, dtype=torch.int8), batch)
-    doubted = np.flatnonzero(by_search(NetEvaluator(net), SIMS, 1)(batch, made))
+    doubted = np.flatnonzero(search_checker(NetEvaluator(net), SIMS, 1)(batch, made))
     assert len(doubted) >= 2, "fp32 alone takes rounding for a lie"
     assert not by_net(net, SIMS, 1)(batch.copy(doubted), made[doubted]).any()
 

@@ -17,10 +17,10 @@ import pytest
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation import gauntlet, match
 from ringrift_core.evaluation.check import check_gauntlet, check_match
-from ringrift_core.evaluation.chunk_file import ChunkFile
+from ringrift_core.evaluation.chunk_file import ChunkJournal
 from ringrift_core.evaluation.gauntlet_result import read_gauntlet
-from ringrift_core.evaluation.stored_match import StoredMatch, matches_in, read_match
-from ringrift_core.evaluation.thresholds import Thresholds
+from ringrift_core.evaluation.stored_match import StoredMatch, read_match, read_rated_matches
+from ringrift_core.evaluation.thresholds import GateThresholds
 from ringrift_core.jobs import gauntlet as job
 from ringrift_core.jobs.gauntlet import run_gauntlet
 from ringrift_core.jobs.spec import GauntletSpec, Rates, read_spec
@@ -55,7 +55,7 @@ def play(asked: GauntletSpec, stopped: Callable[[], bool] = lambda: False) -> li
 
 def games_of(out: Path) -> list[tuple[str, tuple[str, ...], Any]]:
     """Everything in the matches of a folder but when they were played."""
-    found: list[StoredMatch] = list(matches_in(out))
+    found: list[StoredMatch] = list(read_rated_matches(out))
     return sorted((it.purpose, tuple(agent.id for agent in it.agents), it.games) for it in found)
 
 
@@ -169,7 +169,7 @@ def test_ratings_are_those_of_the_folder(straight):
     ratings = reports[-1]["ratings"]
     assert {row["sha256"] for row in ratings} >= {HEURISTIC_V1_DIGEST, UNIFORM_DIGEST}
     games = {(row["sha256"], row["sims"]): row["games"] for row in ratings}
-    assert games[HEURISTIC_V1_DIGEST, 0] == sum(len(it.games) for it in matches_in(asked.out))
+    assert games[HEURISTIC_V1_DIGEST, 0] == sum(len(it.games) for it in read_rated_matches(asked.out))
     assert [row["elo"] for row in ratings] == sorted((row["elo"] for row in ratings), reverse=True)
     assert {"se", "margin", "link"} <= set(ratings[0])
 
@@ -265,7 +265,7 @@ def test_places_and_devices_may_change(tmp_path, short):
 def test_two_processes_do_not_play_in_one_folder(tmp_path):
     asked = quick(tmp_path)
     with (
-        ChunkFile(asked.work / "chunks.jsonl", b"", NOW),
+        ChunkJournal(asked.work / "chunks.jsonl", b"", NOW),
         pytest.raises(StorageError, match="another process is playing these games"),
     ):
         play(asked)
@@ -334,14 +334,14 @@ def test_a_spec_is_read_as_it_was_written(tmp_path):
 
 
 def test_rates_that_are_not_wished_for_are_those_of_the_documents():
-    assert Rates().thresholds == Thresholds()
-    assert Rates(heuristic=0.7).thresholds == Thresholds(heuristic=0.7)
+    assert Rates().thresholds == GateThresholds()
+    assert Rates(heuristic=0.7).thresholds == GateThresholds(heuristic=0.7)
 
 
 def test_the_first_game_of_each_chunk_is_kept_with_what_the_search_saw(tmp_path: Path):
     folder = tmp_path / "games"
     play(quick(tmp_path, sims=4, qualify_games=0, record={"folder": folder, "bytes_max": 1 << 20}))
-    (match,) = matches_in(tmp_path / "results")
+    (match,) = read_rated_matches(tmp_path / "results")
     first_of_blocks = {(game.reason, game.plies) for game in match.games if game.rotation == 0}
     kept = [read_game(path) for path in (folder / "gauntlet").iterdir()]
     assert {(game.end.reason, game.end.plies) for game in kept if game.end is not None} <= first_of_blocks
@@ -358,16 +358,16 @@ def test_a_new_search_version_is_recorded_and_linked_once_to_the_earlier_ratings
     out, first = tmp_path / "results", spec(tmp_path, **small)
     play(first)
     assert "search" not in first.model_dump()
-    assert {(match.form, match.book.name) for match in matches_in(out)} == {("ringrift.match/1", "hex8_2p v1")}
+    assert {(match.form, match.book.name) for match in read_rated_matches(out)} == {("ringrift.match/1", "hex8_2p v1")}
     assert not any(b"search" in path.read_bytes() or b"options" in path.read_bytes() for path in out.glob("*.json"))
     for seed in (4, 5):
         done = play(spec(tmp_path, **small, search=2, seed=seed))[-1]
     result = read_gauntlet(out / "gauntlets" / f"{done['result']}.json")
     assert (result.form, result.candidate.search, result.book.name) == ("ringrift.gauntlet/2", 2, "hex8_2p v2")
-    (link,) = (match for match in matches_in(out) if match.purpose == "calibration")
+    (link,) = (match for match in read_rated_matches(out) if match.purpose == "calibration")
     assert [(agent.sha256, agent.search) for agent in link.agents] == [(UNIFORM_DIGEST, 2), (UNIFORM_DIGEST, 1)]
     assert [rating["sha256"] for rating in done["ratings"]].count(UNIFORM_DIGEST) == 1
-    for stored in matches_in(out):
+    for stored in read_rated_matches(out):
         check_match(stored)
 
 

@@ -10,11 +10,11 @@ from managers.state.jobs import Job, JobStatus
 from managers.state.proposer import Proposer
 from managers.state.tasks import GateOptions, GauntletOutcome, GauntletTask
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.gauntlet import build_matchup_result, reason_of
-from ringrift_core.evaluation.gauntlet_result import GauntletResult, SearchParameters, verdict_of
+from ringrift_core.evaluation.gauntlet import build_matchup_result, explain_verdict
+from ringrift_core.evaluation.gauntlet_result import GauntletResult, SearchParameters, overall_verdict
 from ringrift_core.evaluation.sprt import Sprt
-from ringrift_core.evaluation.stored_match import Book
-from ringrift_core.evaluation.thresholds import OpponentRole, Thresholds, alpha_of, matchup_rules
+from ringrift_core.evaluation.stored_match import BookRef
+from ringrift_core.evaluation.thresholds import GateThresholds, OpponentRole, candidate_alpha, matchup_rules
 from ringrift_core.players.roster import agent_of
 from tests.commanded import GAME, KEY, NODE, START, Commanded, added
 from tests.sim.hidden_strengths import net_agent, told_row
@@ -30,10 +30,10 @@ def played(task: GauntletTask, blocks: tuple[int, ...] = STRONG) -> GauntletResu
     ]
     met += [(OpponentRole.CHAMPION, net_agent(task.champion))] if task.champion else []
     met += [(OpponentRole.ANCHOR, net_agent(anchor)) for anchor in task.anchors]
-    rules = matchup_rules(KEY.players, Thresholds(task.form.random, task.form.heuristic, task.form.champion))
+    rules = matchup_rules(KEY.players, GateThresholds(task.form.random, task.form.heuristic, task.form.champion))
     rows = []
     for number, (role, agent) in enumerate(met):
-        test = Sprt(rules[role].h0, rules[role].h1, alpha_of(task.candidate_number))
+        test = Sprt(rules[role].h0, rules[role].h1, candidate_alpha(task.candidate_number))
         rows.append(build_matchup_result(rules[role], agent, test, blocks, f"{number:016x}"))
         if not rows[-1].passes:
             break
@@ -42,12 +42,12 @@ def played(task: GauntletTask, blocks: tuple[int, ...] = STRONG) -> GauntletResu
         candidate=net_agent(task.candidate),
         candidate_number=task.candidate_number,
         search=SearchParameters(considered=16, visit_weight=50.0, value_weight=0.1),
-        book=Book(name="book", sha256="0" * 64),
+        book=BookRef(name="book", sha256="0" * 64),
         seed=task.seed,
         games_min=task.form.games or 50,
         rows=tuple(rows),
-        verdict=verdict_of(tuple(rows)),
-        reason=reason_of(rows),
+        verdict=overall_verdict(tuple(rows)),
+        reason=explain_verdict(rows),
         created_at=datetime(2026, 1, 1, tzinfo=UTC),
     )
 

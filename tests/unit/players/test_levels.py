@@ -7,7 +7,7 @@ import pytest
 
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.match import play_match
-from ringrift_core.evaluation.odds import share_at
+from ringrift_core.evaluation.odds import scale_win_rate
 from ringrift_core.evaluation.openings import random_openings
 from ringrift_core.game.batch import Ragged
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
@@ -52,7 +52,7 @@ def test_the_expert_beats_the_heuristic(game):
     expert = PolicyPlayer("expert", NetEvaluator(net), np.random.default_rng(1))
     others = [player_of("heuristic", key, np.random.default_rng(1)) for _ in range(key.players - 1)]
     openings = random_openings(key, OPENINGS.get(game, 30 if key.board_type in ("hex8", "square8") else 2), 7)
-    assert play_match(key, [expert, *others], openings).share(0)[0] > share_at(0.65, key.players)
+    assert play_match(key, [expert, *others], openings).share(0)[0] > scale_win_rate(0.65, key.players)
 
 
 def test_the_expert_is_found_by_its_name_as_people_type_it():

@@ -13,10 +13,10 @@ from pydantic import ValidationError
 
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.gauntlet import build_matchup_result
-from ringrift_core.evaluation.gauntlet_result import GauntletResult, MatchupResult, SearchParameters, verdict_of
+from ringrift_core.evaluation.gauntlet_result import GauntletResult, MatchupResult, SearchParameters, overall_verdict
 from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.stored_match import Book, MatchAgent
-from ringrift_core.evaluation.thresholds import OpponentRole, PassRule, Thresholds, alpha_of, matchup_rules
+from ringrift_core.evaluation.stored_match import BookRef, MatchAgent
+from ringrift_core.evaluation.thresholds import GateThresholds, OpponentRole, PassRule, candidate_alpha, matchup_rules
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import agent_of
@@ -41,17 +41,17 @@ AGENTS = {
 
 
 def row(
-    role: OpponentRole, blocks: tuple[int, ...], thresholds: Thresholds | None = None, **changes: Any
+    role: OpponentRole, blocks: tuple[int, ...], thresholds: GateThresholds | None = None, **changes: Any
 ) -> MatchupResult:
     """A row as a gauntlet makes it; `changes` pass the checks of the record."""
-    rule = matchup_rules(len(blocks) - 1, thresholds or Thresholds())[role]
-    test = Sprt(rule.h0, rule.h1, alpha_of(1))
+    rule = matchup_rules(len(blocks) - 1, thresholds or GateThresholds())[role]
+    test = Sprt(rule.h0, rule.h1, candidate_alpha(1))
     return build_matchup_result(rule, AGENTS[role], test, blocks, STEMS[role]).model_copy(update=changes)
 
 
 def gauntlet(*rows: MatchupResult, **changes: Any) -> GauntletResult:
     """A gauntlet of these rows, past the checks of the record."""
-    book = Book(name="book", sha256="0" * 64)
+    book = BookRef(name="book", sha256="0" * 64)
     search = SearchParameters(considered=16, visit_weight=50.0, value_weight=0.1)
     first = row(OpponentRole.RANDOM, (0, 2, 60))
     return GauntletResult(
@@ -66,7 +66,7 @@ def gauntlet(*rows: MatchupResult, **changes: Any) -> GauntletResult:
         verdict=SprtOutcome.PASSED,
         reason="reason",
         created_at=NOW,
-    ).model_copy(update={"rows": rows, "verdict": verdict_of(rows) if rows else SprtOutcome.PASSED} | changes)
+    ).model_copy(update={"rows": rows, "verdict": overall_verdict(rows) if rows else SprtOutcome.PASSED} | changes)
 
 
 RANDOM, HEURISTIC = row(OpponentRole.RANDOM, (0, 2, 60)), row(OpponentRole.HEURISTIC, (2, 30, 88))
@@ -157,13 +157,13 @@ def test_no_rows_and_rows_without_games_are_not_even_read():
 
 
 def test_thresholds_are_settings_and_a_gauntlet_below_them_is_refused():
-    strict = PromotionPolicy(Thresholds(heuristic=0.7))
+    strict = PromotionPolicy(GateThresholds(heuristic=0.7))
     assert "against heuristic" in strict.decide(RESULT, PRESENT).reason
-    proven = row(OpponentRole.HEURISTIC, (2, 30, 88), Thresholds(heuristic=0.7))
+    proven = row(OpponentRole.HEURISTIC, (2, 30, 88), GateThresholds(heuristic=0.7))
     for policy in (strict, POLICY):
         assert policy.decide(gauntlet(RANDOM, proven, PREVIOUS), PRESENT).promoted
     with pytest.raises(RulesError, match="threshold"):
-        PromotionPolicy(Thresholds(random=1 - 2e-16))
+        PromotionPolicy(GateThresholds(random=1 - 2e-16))
 
 
 def test_force_promotes_without_games_and_also_what_is_blocked_but_not_another_game_or_other_rules():

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringrift_core.evaluation.odds import elo_of_share, share_after_drop, share_of_elo
+from ringrift_core.evaluation.odds import elo_to_win_rate, win_rate_after_drop, win_rate_to_elo
 from ringrift_core.registry.wager import STAKES, log_capital, log_evidence, log_factors, lowest_credible_mean
 
 SHARES = st.floats(0.01, 0.99)
@@ -21,14 +21,14 @@ SHARES = st.floats(0.01, 0.99)
     (0, 2, 0.5), (0, 3, 1 / 3), (0, 4, 0.25), (400, 2, 10 / 11), (400, 3, 10 / 12), (400, 4, 10 / 13), (-50, 2, 0.4285),
 ])  # fmt: skip
 def test_a_share_is_odds_over_odds_and_opponents(elo, players, share):
-    assert share_of_elo(elo, players) == pytest.approx(share, abs=5e-5)
-    assert elo_of_share(share, players) == pytest.approx(elo, abs=0.05)
+    assert elo_to_win_rate(elo, players) == pytest.approx(share, abs=5e-5)
+    assert win_rate_to_elo(share, players) == pytest.approx(elo, abs=0.05)
 
 
 @given(st.floats(-800, 800), st.floats(-400, 400), st.sampled_from([2, 3, 4]))
 def test_a_drop_lowers_the_elo_by_itself_for_any_number_of_players(elo, drop, players):
-    left = float(share_after_drop(share_of_elo(elo, players), drop))
-    assert elo_of_share(left, players) == pytest.approx(elo - drop, abs=1e-6)
+    left = float(win_rate_after_drop(elo_to_win_rate(elo, players), drop))
+    assert win_rate_to_elo(left, players) == pytest.approx(elo - drop, abs=1e-6)
 
 
 # ---- wagers ----

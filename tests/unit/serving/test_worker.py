@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 import torch
 
-from ringrift_core.evaluation.openings import Book
+from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.record import plies_of, read_records
@@ -269,7 +269,7 @@ def test_the_response_names_the_search_version_and_levels_keep_theirs(asked: Ask
 
 def test_lines_and_hints_show_a_proven_win_to_its_end(asked: Asked):
     lengths, thinker = [], PlayEngine(np.random.default_rng(0))
-    for opening in Book.of("square8_2p", 1).openings[:60]:
+    for opening in OpeningBook.of("square8_2p", 1).openings[:60]:
         game = Game.start("square8_2p")
         for choice in opening.choices:
             game.decide_legal(choice)

@@ -19,7 +19,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Assign, Complete, QueueGauntlet, Release
 from managers.state.tasks import GauntletOutcome, GauntletPartOutcome
 from ringrift_core.evaluation.gauntlet_result import read_gauntlet, write_gauntlet
-from ringrift_core.evaluation.stored_match import rated_files
+from ringrift_core.evaluation.stored_match import list_rated_files
 from ringrift_core.storage import make_folder
 from tests.commanded import GAME, A
 from tests.game_settings import settings_of
@@ -68,7 +68,7 @@ class Desk:
     @property
     def rated(self) -> int:
         """How many matches count for the ratings."""
-        return len(rated_files(self.folder.results(GAME)))
+        return len(list_rated_files(self.folder.results(GAME)))
 
     @property
     def decided(self) -> str:

@@ -9,7 +9,7 @@ from managers.state.learners import ChampionBaseline, DataCount, NetStatus
 from managers.state.record import TEXT_MAX
 from managers.state.tasks import GateOptions, GauntletTask
 from managers.state.wording import net_status_reason
-from ringrift_core.evaluation.odds import share_of_elo
+from ringrift_core.evaluation.odds import elo_to_win_rate
 from tests.commanded import (
     GAME,
     GAME_OF_THREE,
@@ -184,7 +184,7 @@ def test_a_disaster_plays_no_selfplay(cluster: Commanded, game, players):
     cluster.crowned(A, game)
     job = cluster.candidate(B, game)
     fence = cluster.leased(job)
-    wins = int(share_of_elo(-150.0, players) * 1000)
+    wins = int(elo_to_win_rate(-150.0, players) * 1000)
     assert "too weak" in cluster.refused(asked.QualifyCandidate(job=job, fence=fence, games=1000, wins=wins))
     assert cluster.learner(game).current == A
     cluster.do(asked.QualifyCandidate(job=job, fence=fence, games=1000, wins=wins + 1))
