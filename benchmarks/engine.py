@@ -19,7 +19,7 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import drivers
 from ringrift_core.game.rules import layout as at
-from ringrift_core.game.rules.jit import for_kernel
+from ringrift_core.game.rules.jit import as_kernel_arg
 from ringrift_core.game.state import PHASE_NAMES, scratch_length
 
 DEFAULT = ("square8_2p", "hex8_2p", "square19_2p", "hexagonal_2p")
@@ -60,7 +60,7 @@ def phase_times(key: ConfigKey) -> dict[str, dict[str, float]]:
 
 def arrays(*given: npt.NDArray[Any]) -> list[Any]:
     """Convert arrays to arguments of a kernel."""
-    return [for_kernel(array) for array in given]
+    return [as_kernel_arg(array) for array in given]
 
 
 class PhaseClock:

@@ -70,20 +70,20 @@ def play_game(
     """Play one game; its number selects the seats and the seed."""
     start, rng, upper_seat = Game.start(key, swap=False), np.random.default_rng(number), 1 + number % 2
     position, decisions, has_long_line, claim_turn = Position(start.board, start.row), [], False, 0
-    while legal := position.legal():
+    while legal := position.legal_decisions():
         reset_rounds(position.state)
-        has_claimed_region = claim_turn == position.read[at.TURN]
+        has_claimed_region = claim_turn == position.fields[at.TURN]
         accepted = list_accepted(position, caller, has_claimed_region=has_claimed_region) or legal[-1:]
         decision = accepted[0]
-        if len(accepted) > 1 and (caller is Caller.SANDBOX or position.read[at.PHASE] < at.LINES):
-            player = upper if position.read[at.PLAYER] == upper_seat else lower
+        if len(accepted) > 1 and (caller is Caller.SANDBOX or position.fields[at.PHASE] < at.LINES):
+            player = upper if position.fields[at.PLAYER] == upper_seat else lower
             decision = (yield from player.choose(position, accepted, caller, rng)).decision
-        has_long_line |= position.read[at.PHASE] == at.LINES and is_long_line(position, decision)
+        has_long_line |= position.fields[at.PHASE] == at.LINES and is_long_line(position, decision)
         decisions.append(decision)
         position.apply(decision)
-        if position.read[at.REGION_DUE]:
-            claim_turn = position.read[at.TURN]
-    return Outcome(position.read[at.WINNER] == upper_seat, has_long_line, hash(tuple(decisions)))
+        if position.fields[at.REGION_DUE]:
+            claim_turn = position.fields[at.TURN]
+    return Outcome(position.fields[at.WINNER] == upper_seat, has_long_line, hash(tuple(decisions)))
 
 
 def measure_pair(

@@ -12,7 +12,7 @@ import numpy as np
 
 from managers.files.game_folders import infer_game, is_data_dir, list_shard_folders
 from ringrift_core.errors import InvalidArgumentError, StorageError
-from ringrift_core.game.batch import Ragged
+from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.fault import ShardError
 from ringrift_core.selfplay.manifest import MANIFEST
@@ -93,4 +93,4 @@ def _concatenate(batches: Sequence[Samples]) -> Samples:
     names = [field.name for field in fields(Samples) if field.name != "legal"]
     arrays: dict[str, Any] = {name: np.concatenate([getattr(batch, name) for batch in batches]) for name in names}
     offsets = np.concatenate([[0], *(np.diff(batch.legal.offsets) for batch in batches)]).cumsum()
-    return Samples(legal=Ragged(np.concatenate([batch.legal.ids for batch in batches]), offsets), **arrays)
+    return Samples(legal=RaggedIds(np.concatenate([batch.legal.ids for batch in batches]), offsets), **arrays)

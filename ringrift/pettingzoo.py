@@ -8,7 +8,7 @@ import numpy.typing as npt
 
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game import Game, GameBatch
-from ringrift_core.game.batch import Ragged
+from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.encoder import Encoder
 from ringrift_core.search.evaluator import Positions
@@ -101,7 +101,7 @@ class RingRiftEnv(AECEnv[str, Observation, int | None], EzPickle):
         """The position; the mask is empty unless this agent is to move."""
         game, players = self.game, len(self.possible_agents)
         # Unlike GameBatch.observe, the encoder starts no threads, so vector environments can fork this process.
-        no_actions = Ragged(np.zeros(0, np.uint16), np.zeros(2, np.int64))
+        no_actions = RaggedIds(np.zeros(0, np.uint16), np.zeros(2, np.int64))
         fields = self._encoder.encode(Positions(game.board, players, game.row[None], np.zeros(1, np.int64), no_actions))
         seat = game.agent_of_seat.index(self.possible_agents.index(agent) + 1) + 1
         planes, split = np.zeros(self._shape, np.int16), len(GameBatch.CELL_FIELDS)

@@ -269,7 +269,7 @@ def compile_entries(names: Sequence[str]) -> bool:
         started = time.perf_counter()
         entry = jit.ENTRIES[name]
         entry.compiled.compile(entry.arguments)
-        problem = entry.files.error if entry.files is not None else "no writable folder"
+        problem = entry.cache.error if entry.cache is not None else "no writable folder"
         if not problem:
             mark_entry_ready(name)
         was_cached = bool(entry.compiled.stats.cache_hits)

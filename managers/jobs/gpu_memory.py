@@ -28,7 +28,7 @@ def estimate_training_bytes(task: TrainingTask, parent_size: str | None, gpus: i
         arch = Arch.parse(size)
     except RulesError:
         return TRAINING_BYTES_MIN
-    cells = len(geometry.cells_of(geometry.SHAPES[ConfigKey.parse(task.game).board_type]))
+    cells = len(geometry.list_cells(geometry.SHAPES[ConfigKey.parse(task.game).board_type]))
     samples = task.batch // max(1, min(gpus, usable_devices(task)))
     activations = ACTIVATION_BYTES * samples * cells * arch.channels * (arch.blocks + OUTER_BLOCKS)
     weights = WEIGHT_COPIES * WEIGHT_BYTES * weights_of(task.game, size)

@@ -14,7 +14,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.tasks import TrainingTask
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.geometry import SHAPES, cells_of
+from ringrift_core.game.geometry import SHAPES, list_cells
 
 CELLS = 64  # of the board on which the costs were measured
 HEURISTIC_GAME = (0.025, 1.9)  # seconds, and the power of the number of cells with which they grow
@@ -80,4 +80,4 @@ class DefaultTimeModel:
 def scale_to_board(game: str, cost: tuple[float, float]) -> float:
     """A cost on a game's board, from that on square8 and the power of the number of cells with which it grows."""
     seconds, power = cost
-    return float(seconds * (len(cells_of(SHAPES[ConfigKey.parse(game).board_type])) / CELLS) ** power)
+    return float(seconds * (len(list_cells(SHAPES[ConfigKey.parse(game).board_type])) / CELLS) ** power)

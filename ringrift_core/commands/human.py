@@ -10,11 +10,11 @@ from rich.text import Text
 
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
-from ringrift_core.game.explain import MEANINGS, ply_letters
+from ringrift_core.game.explain import PLY_MEANINGS, legal_ply_prefixes
 from ringrift_core.game.svg import SEAT_COLOURS
-from ringrift_core.game.text_board import CELL_WIDTH, LEGEND, cell_width_within, text_board
-from ringrift_core.game.typed_ply import normalise_ply, plies_meant
-from ringrift_core.game.words import describe, turn_prompt
+from ringrift_core.game.text_board import CELL_WIDTH, LEGEND, fit_cell_width, render_text_board
+from ringrift_core.game.typed_ply import match_abbreviation, normalise_ply
+from ringrift_core.game.words import describe_ply, turn_prompt
 from ringrift_core.play.hint import hint_in
 from ringrift_core.play.lessons import LESSONS, Lesson, lessons_about
 from ringrift_core.play.thinker import PlayEngine
@@ -92,11 +92,11 @@ class HumanPlayer:
         if text in plies:
             return [text]
         numbered = [ply for number, ply in enumerate(self._menu, 1) if text == str(number)]
-        return numbered or plies_meant(line, plies)
+        return numbered or match_abbreviation(line, plies)
 
     def _build_ply_menu(self, game: Game, plies: Sequence[str]) -> str:
         self._menu, state = plies[:LISTED_PLIES_MAX], game.row
-        lines = [f"{number:4}  {describe(game.board, state, ply)}" for number, ply in enumerate(self._menu, 1)]
+        lines = [f"{number:4}  {describe_ply(game.board, state, ply)}" for number, ply in enumerate(self._menu, 1)]
         return "\n".join(lines) + _truncation_note(plies)
 
     def _handle_command(self, game: Game, line: str, hint: str) -> str:
@@ -138,18 +138,18 @@ def explain_phase(game: Game, prefix: str) -> str:
             else f"no legal move begins with {prefix!r}"
         )
     kinds = []
-    for letter in ply_letters(plies):
+    for letter in legal_ply_prefixes(plies):
         of_kind = [ply for ply in plies if ply.split(" ", 1)[0] == letter]
         examples = "; ".join(of_kind[:4]) + ("; ..." if len(of_kind) > 4 else "")
-        kinds.append(f"  {letter:4}{MEANINGS[letter]} ({len(of_kind)}): {examples}")
+        kinds.append(f"  {letter:4}{PLY_MEANINGS[letter]} ({len(of_kind)}): {examples}")
     return "\n".join([_format_rules(lessons_about(plies)), *kinds, f"Board: {LEGEND}", HELP])
 
 
 def show_board(console: Console, game: Game) -> None:
     """Print the board, with each seat in its colour."""
     view = game.view()
-    cell_width = cell_width_within(view, console.width) if console.is_terminal else CELL_WIDTH
-    text = Text(text_board(view, named=True, cell_width=cell_width))
+    cell_width = fit_cell_width(view, console.width) if console.is_terminal else CELL_WIDTH
+    text = Text(render_text_board(view, named=True, cell_width=cell_width))
     text.highlight_regex(r"-?\d+,-?\d+", "dim")
     for seat, style in SEAT_STYLES.items():
         text.highlight_regex(rf"(?<=[\s])([*#]{seat}|[1-4]{{0,3}}{seat}|{seat}:\d+/\d+)(?=\s)", style)
@@ -172,9 +172,9 @@ def save_game_file(path: Path, kind: str, game: Game) -> str:
 
 
 def _input_instructions(plies: Sequence[str]) -> str:
-    letters = ply_letters(plies)
+    letters = legal_ply_prefixes(plies)
     how = "a cell and the number of rings, such as 0,0 2" if "P" in letters else "the cell to move from or to, or both"
-    passes = "".join(f"; {letter} to {MEANINGS[letter]}" for letter in letters if letter in plies)
+    passes = "".join(f"; {letter} to {PLY_MEANINGS[letter]}" for letter in letters if letter in plies)
     return f"Type {how}{passes}; ? for help."
 
 

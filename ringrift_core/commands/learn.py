@@ -8,7 +8,7 @@ from ringrift_core.commands.human import RESIGN, UNDO, HumanPlayer, print_plain,
 from ringrift_core.commands.play import TerminalGame, make_agents
 from ringrift_core.game import Game
 from ringrift_core.game.text_board import LEGEND
-from ringrift_core.game.words import PASSES, describe
+from ringrift_core.game.words import PASSES, describe_ply
 from ringrift_core.play.attempt import Attempt
 from ringrift_core.play.lessons import FIRST_OPPONENT, GAME, LESSONS, Lesson
 
@@ -38,7 +38,7 @@ def _run_lesson(lesson: Lesson, learner: HumanPlayer, console: Console) -> bool:
     attempt = Attempt(lesson)
     while attempt.verdict != "solved":
         game, played = attempt.replay.game, len(attempt.replay.plies)
-        hint = f"In one solution, seat 1 {describe(game.board, game.row, attempt.solutions[0])}."
+        hint = f"In one solution, seat 1 {describe_ply(game.board, game.row, attempt.solutions[0])}."
         choice = learner.choose(game, attempt.says, hint)
         if choice is None or choice == RESIGN:
             return False

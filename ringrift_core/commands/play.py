@@ -13,7 +13,7 @@ from ringrift_core.commands.human import RESIGN, UNDO, HumanPlayer, print_plain,
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.words import PASSES, ending
+from ringrift_core.game.words import PASSES, describe_victory
 from ringrift_core.play.tape import limits_of, told
 from ringrift_core.players.names import player_name
 from ringrift_core.players.player import Player
@@ -117,7 +117,9 @@ class TerminalGame:
         people = [number for number, agent in enumerate(self.agents, 1) if isinstance(agent, HumanPlayer)]
         who = "You win" if people == [outcome.winner_agent] else f"Seat {outcome.winner} wins"
         places = "" if len(self.agents) == 2 else f" Places: {', '.join(_format_ranking(outcome.ranks))}."
-        self.console.print(f"{who} {ending(self.game)}, after {self.game.turn} turns.{places}", soft_wrap=True)
+        self.console.print(
+            f"{who} {describe_victory(self.game)}, after {self.game.turn} turns.{places}", soft_wrap=True
+        )
 
 
 def _format_ranking(ranks: Sequence[int]) -> Iterator[str]:

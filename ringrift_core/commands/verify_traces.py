@@ -10,7 +10,7 @@ from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.record import GameRecord, read_records
 from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import PHASE_CODES, PHASE_NAMES, per_seat
+from ringrift_core.game.state import PHASE_CODES, PHASE_NAMES, seat_values
 
 RAW = "-raw"  # part of the names of files that the unpatched reference recorded
 TRACE_REASONS = {  # reason code -> reason string of the reference engine
@@ -142,8 +142,8 @@ def _verify_end(game: Game, end: object) -> None:
 def _final_seat_counts(game: Game) -> dict[str, list[Any]]:
     """Territory, eliminated rings, markers and turn of permanent elimination by seat."""
     blocks = {"t": at.TERRITORY, "e": at.ELIMINATED, "m": at.MARKERS, "x": at.OUT_TURN}
-    values: dict[str, list[Any]] = {key: list(per_seat(game.row, block)) for key, block in blocks.items()}
-    owned = zip(per_seat(game.row, at.HAND), per_seat(game.row, at.RINGS), strict=True)
+    values: dict[str, list[Any]] = {key: list(seat_values(game.row, block)) for key, block in blocks.items()}
+    owned = zip(seat_values(game.row, at.HAND), seat_values(game.row, at.RINGS), strict=True)
     for seat, (hand, rings) in enumerate(owned):
         if values["x"][seat] == at.NONE:  # the engine sets it at the end of the turn, records at once
             values["x"][seat] = None if hand or rings else game.turn

@@ -17,22 +17,22 @@ from config.text_file import decode_text
 from ringrift_core.commands.paths import find_input_files
 from ringrift_core.commands.verify_traces import TRACE_REASONS, MismatchError
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.game.actions import ActionKind, GameAction, Special
+from ringrift_core.game.actions import ActionKind, GameAction, SpecialAction
 from ringrift_core.game.board import Board
-from ringrift_core.game.notation import Position, legal_sequences, ply_text
+from ringrift_core.game.notation import Position, format_ply, iter_legal_plies
 from ringrift_core.game.rules import entries
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.state import (
+    END_REASONS,
     PHASE_CODES,
     PHASE_NAMES,
-    REASONS,
+    GameVariant,
     StateVector,
-    Variant,
-    codes,
+    cell_codes,
     initial_state,
-    per_seat,
+    load_json_state,
     rings_at,
-    write_state,
+    seat_values,
 )
 
 STATUS_FILE = "ts-status.json"
@@ -193,7 +193,7 @@ def read_position(state: dict[str, Any], move: dict[str, Any]) -> Position:
     def text(key: str) -> str:
         return board.cell_text[parse_vector_cell(board, key)]
 
-    array = initial_state(board, Variant(players, board.line_length(players), swap=False))
+    array = initial_state(board, GameVariant(players, board.line_length(players), swap=False))
     phase = PHASE_CODES[PHASE_NAMES.index(state["currentPhase"])]
     document = {
         **counts,
@@ -203,7 +203,7 @@ def read_position(state: dict[str, Any], move: dict[str, Any]) -> Position:
         "p": state["currentPlayer"],
         "f": phase,
     }
-    write_state(board, array, document, complete=False)
+    load_json_state(board, array, document, complete=False)
     if phase in {"cp", "cc"}:
         array[at.ACTIVE] = parse_vector_cell(board, move["from"])
     if move["type"] == "eliminate_rings_from_stack":  # the state lacks what is due; the move implies it
@@ -222,9 +222,9 @@ def find_line_by_index(position: Position, state: dict[str, Any], index: int) ->
     board = position.board
     order = [parse_vector_cell(board, key) for key in state["board"]["markers"]]
     found = []
-    for action in map(board.decode, position.legal()):
+    for action in map(board.decode, position.legal_decisions()):
         if action.kind is ActionKind.LINE_ALL:
-            cells = position.line(action.cell, action.number, whole=True)
+            cells = position.line_cells(action.cell, action.number, whole=True)
             found.append((min(map(order.index, cells)), action.number, cells))
     if index not in range(len(found)):
         raise MismatchError(f"lineIndex is {index}, but the player to move has {len(found)} lines")
@@ -249,11 +249,11 @@ def play_move(position: Position, move: dict[str, Any]) -> bool:
     kind = move["type"]
     if kind in NO_EFFECT and not move.get(NO_EFFECT[kind]):
         return False
-    if kind == "process_line" and len(move["formedLines"][0]["positions"]) > position.read[at.LINE_LENGTH]:
+    if kind == "process_line" and len(move["formedLines"][0]["positions"]) > position.fields[at.LINE_LENGTH]:
         return False  # a line that is longer than needed stays until `choose_line_option`
     wanted = tuple(f"{prefix} " for prefix in _ply_prefixes(position, move))
-    for ids in legal_sequences(position):
-        if f"{ply_text(position, ids)} ".startswith(wanted):
+    for ids in iter_legal_plies(position):
+        if f"{format_ply(position, ids)} ".startswith(wanted):
             for action_id in ids:
                 position.apply(action_id)
             return True
@@ -272,7 +272,7 @@ def _force_region_claim(position: Position, move: dict[str, Any]) -> None:
 
 def _force_elimination(position: Position, move: dict[str, Any]) -> None:
     cell = parse_vector_cell(position.board, move["to"])
-    if position.read[at.CODE + cell] != at.STACK + position.read[at.PLAYER]:
+    if position.fields[at.CODE + cell] != at.STACK + position.fields[at.PLAYER]:
         raise MismatchError(f"the player to move does not control a stack on {position.board.cell_text[cell]}")
     position.apply(position.board.encode(GameAction(ActionKind.ELIM, cell, 0)))
 
@@ -280,9 +280,9 @@ def _force_elimination(position: Position, move: dict[str, Any]) -> None:
 def _force_capture(position: Position, move: dict[str, Any]) -> None:
     board = position.board
     source, target, landing = (parse_vector_cell(board, move[key]) for key in ("from", "captureTarget", "to"))
-    ray = board.actions.ray_number(source, landing)
-    controlled = position.read[at.CODE + source] == at.STACK + position.read[at.PLAYER]
-    if ray is None or not controlled or position.target(ray) != target:
+    ray = board.actions.find_ray_id(source, landing)
+    controlled = position.fields[at.CODE + source] == at.STACK + position.fields[at.PLAYER]
+    if ray is None or not controlled or position.capture_target(ray) != target:
         raise MismatchError(
             "the capture does not start from a stack of the player to move, or another stack is in its way"
         )
@@ -333,15 +333,15 @@ def _ply_prefixes(position: Position, move: dict[str, Any]) -> tuple[str, ...]:
 
 def finish_turn(position: Position) -> None:
     """Play the rest of a capture chain and the bookkeeping, as the reference's test runner does."""
-    turn = position.read[at.TURN]
-    no_action = position.board.actions.first[ActionKind.SPECIAL] + list(Special).index(Special.NO_ACTION)
-    while position.read[at.TURN] == turn and not position.read[at.REASON]:
-        if position.read[at.PHASE] in {at.LINES, at.TERRITORY_PHASE}:
+    turn = position.fields[at.TURN]
+    no_action = position.board.actions.first[ActionKind.SPECIAL] + list(SpecialAction).index(SpecialAction.NO_ACTION)
+    while position.fields[at.TURN] == turn and not position.fields[at.REASON]:
+        if position.fields[at.PHASE] in {at.LINES, at.TERRITORY_PHASE}:
             position.apply(no_action)
             continue
-        if position.read[at.PHASE] not in {at.CAPTURE, at.CHAIN}:
+        if position.fields[at.PHASE] not in {at.CAPTURE, at.CHAIN}:
             return
-        position.apply(position.legal()[0])
+        position.apply(position.legal_decisions()[0])
 
 
 def failed_assertions(
@@ -374,8 +374,8 @@ def _assertion_values(position: Position, before: StateVector) -> dict[str, Any]
         "markerCount": markers,
         "collapsedCount": collapsed,
         "victoryWinner": int(array[at.WINNER]) or None,
-        "victoryReason": TRACE_REASONS.get(REASONS[array[at.REASON]]),
-        "extractionCount": sum(per_seat(array, at.ELIMINATED)) - sum(per_seat(before, at.ELIMINATED)),
+        "victoryReason": TRACE_REASONS.get(END_REASONS[array[at.REASON]]),
+        "extractionCount": sum(seat_values(array, at.ELIMINATED)) - sum(seat_values(before, at.ELIMINATED)),
         "noLineCollapse": collapsed == collapsed_before,
         "markersCreated": markers - markers_before,
     }
@@ -384,14 +384,14 @@ def _assertion_values(position: Position, before: StateVector) -> dict[str, Any]
         (at.ELIMINATED, "EliminatedRings"),
         (at.TERRITORY, "TerritorySpaces"),
     ):
-        for seat, value in enumerate(per_seat(array, block), 1):
+        for seat, value in enumerate(seat_values(array, block), 1):
             values[f"player{seat}{name}"] = value
     return values
 
 
 def _count_cell_kinds(board: Board, array: StateVector) -> tuple[int, int, int]:
     """Stacks, markers and collapsed cells."""
-    kinds = codes(board, array)
+    kinds = cell_codes(board, array)
     return (
         sum(at.STACK < code <= at.STACK_LAST for code in kinds),
         sum(at.EMPTY < code <= at.MARKER_LAST for code in kinds),

@@ -19,7 +19,7 @@ from ringrift_core.evaluation.match import MatchGame
 from ringrift_core.evaluation.openings import OpeningBook, play_openings
 from ringrift_core.evaluation.stored_match import StoredGame
 from ringrift_core.game import GameBatch
-from ringrift_core.game.batch import Int16Array, IntArray, Ragged
+from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds
 from ringrift_core.players.heuristic import HEURISTIC_V1, score_positions
 from ringrift_core.players.player import positions_of
 from ringrift_core.search.evaluator import Evaluator
@@ -144,7 +144,7 @@ def check_heuristic_moves(batch: GameBatch, made: IntArray) -> MismatchMask:
     return _is_below_best(positions.legal, score_positions(HEURISTIC_V1, positions).scores, made, 1)
 
 
-def _is_below_best(legal: Ragged, scores: IntArray, made: IntArray, share: float) -> MismatchMask:
+def _is_below_best(legal: RaggedIds, scores: IntArray, made: IntArray, share: float) -> MismatchMask:
     """Whether the score of a decision is below a share of the highest one, for each position."""
     starts = legal.offsets[:-1]
     highest = np.maximum.reduceat(scores, starts)

@@ -28,7 +28,7 @@ class ActionKind(StrEnum):
     SPECIAL = "special"  # number = one of Special
 
 
-class Special(StrEnum):
+class SpecialAction(StrEnum):
     """The SPECIAL ids in order; two more ids are reserved."""
 
     SKIP_PLACEMENT = "skip_placement"
@@ -48,7 +48,7 @@ class GameAction:
     number: int
 
 
-BLOCKS = (
+ID_BLOCKS = (
     (ActionKind.PLACE, None),
     (ActionKind.RAY, at.RAY_ID),
     (ActionKind.LINE_ALL, at.LINE_ALL_ID),
@@ -66,7 +66,7 @@ class ActionTable:
         self, blocks: dict[int, int], axes: int, ray_start: Int32Array, ray_from: Int32Array, ray_to: Int32Array
     ) -> None:
         self.size = blocks[at.ACTIONS]
-        self.first = {kind: 0 if key is None else blocks[key] for kind, key in BLOCKS}
+        self.first = {kind: 0 if key is None else blocks[key] for kind, key in ID_BLOCKS}
         self._per_cell = {
             ActionKind.PLACE: at.PLACE_MAX,
             ActionKind.LINE_ALL: axes,
@@ -81,7 +81,7 @@ class ActionTable:
         self._rays = list(zip(ray_from.tolist(), ray_to.tolist(), strict=True))
         self._ray_number = {pair: i for i, pair in enumerate(self._rays)}
 
-    def number(self, action_id: int) -> int:
+    def validate_id(self, action_id: int) -> int:
         """Convert an id to a plain int; RulesError when it is not an integer or outside the table."""
         try:
             number = index(action_id)
@@ -93,25 +93,25 @@ class ActionTable:
 
     def kind(self, action_id: int) -> ActionKind:
         """Kind of a valid id."""
-        return BLOCKS[bisect_right(self._starts, action_id) - 1][0]
+        return ID_BLOCKS[bisect_right(self._starts, action_id) - 1][0]
 
-    def ray(self, action_id: int) -> tuple[int, int]:
+    def ray_endpoints(self, action_id: int) -> tuple[int, int]:
         """(from, to) of a RAY id."""
         return self._rays[action_id - self.first[ActionKind.RAY]]
 
-    def ray_number(self, source: int, landing: int) -> int | None:
+    def find_ray_id(self, source: int, landing: int) -> int | None:
         """RAY id of a pair of cells, None when no ray joins them."""
         ray = self._ray_number.get((source, landing))
         return None if ray is None else self.first[ActionKind.RAY] + ray
 
-    def between(self, action_id: int) -> list[int]:
+    def cells_between(self, action_id: int) -> list[int]:
         """Cells strictly between departure and landing of a RAY id, in order."""
         ray = action_id - self.first[ActionKind.RAY]
         return self._ray_to[self._ray_begin[ray] : ray]
 
     def decode(self, action_id: int) -> GameAction:
         """Action of an id; RulesError when it is outside the table."""
-        action_id = self.number(action_id)
+        action_id = self.validate_id(action_id)
         kind = self.kind(action_id)
         rest = action_id - self.first[kind]
         if kind is ActionKind.RAY:

@@ -17,7 +17,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.game import Game
 from ringrift_core.game.rules import drivers, jit, observation, playout
 from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import REASONS, Variant, scratch_length, state_length
+from ringrift_core.game.state import END_REASONS, GameVariant, scratch_length, state_length
 
 IntArray = npt.NDArray[np.int64]
 Uint16Array = npt.NDArray[np.uint16]
@@ -25,7 +25,7 @@ Int16Array = npt.NDArray[np.int16]
 Int8Array = npt.NDArray[np.int8]
 GameIndices = IntArray | Sequence[int] | None
 
-ONE_AT_A_TIME = Lock()
+PARALLEL_KERNEL_LOCK = Lock()
 FORCED_PER_CALL = 64  # forced decisions played per kernel call; longer runs take another call
 GAMES_PER_THREAD = 64  # waking a thread for fewer games costs more than it saves, the more so on a busy machine
 CHUNKS_PER_THREAD = 4  # parallel tasks per thread, so that an uneven load still fills every core
@@ -33,7 +33,7 @@ LEHMER_MODULUS = playout.LEHMER_MODULUS
 
 
 @dataclass(frozen=True, slots=True)
-class Ragged:
+class RaggedIds:
     """Lists of action ids in one array: list i is ids[offsets[i] : offsets[i + 1]]."""
 
     ids: Uint16Array  # [total]
@@ -59,27 +59,27 @@ class Ragged:
         return self.ids[self.offsets[i] : self.offsets[i + 1]]
 
 
-def threads_max() -> int:
+def kernel_threads_max() -> int:
     """Threads that kernels may use; numba alone would count the machine's cores, not those of the container."""
-    return min(int(numba.get_num_threads()), _cores())
+    return min(int(numba.get_num_threads()), _cached_usable_cores())
 
 
 @cache
-def _cores() -> int:
+def _cached_usable_cores() -> int:
     """Usable cores, cached because reading the container's limits takes longer than a small batch."""
     return usable_cores()
 
 
 @contextmanager
-def kernel_threads(games: int | None = None) -> Iterator[None]:
+def limit_kernel_threads(games: int | None = None) -> Iterator[None]:
     """Context for calling a parallel kernel: takes a global lock and limits the threads to what `games` games need.
 
     `games` None allows all threads. The lock is needed because numba's `workqueue` layer, the only one on some systems,
     aborts the process when two threads run parallel kernels at the same time.
     """
-    with ONE_AT_A_TIME:
+    with PARALLEL_KERNEL_LOCK:
         allowed = numba.get_num_threads()
-        threads = min(allowed, _cores())
+        threads = min(allowed, _cached_usable_cores())
         if games is not None:
             threads = max(1, min(threads, games // GAMES_PER_THREAD))
         if threads == allowed:
@@ -102,7 +102,7 @@ class GameBatch:
     CELL_FIELDS = observation.CELL_FIELDS
     GLOBAL_FIELDS = observation.GLOBAL_FIELDS
 
-    def __init__(self, board: Board, variant: Variant, states: Int16Array) -> None:
+    def __init__(self, board: Board, variant: GameVariant, states: Int16Array) -> None:
         """Wrap existing state rows [batch, words], usually without copying: the caller must not use them afterwards."""
         self.board = board
         self.variant = variant
@@ -113,7 +113,7 @@ class GameBatch:
         self._states = np.ascontiguousarray(states)
         self._lists: Uint16Array = np.zeros((len(states), board.actions.size), np.uint16)
         self._counts = np.full(len(states), -1, np.int64)  # length of each list; -1: not computed for this state
-        chunks = max(1, min(len(states), CHUNKS_PER_THREAD * threads_max()))
+        chunks = max(1, min(len(states), CHUNKS_PER_THREAD * kernel_threads_max()))
         self._scratch = np.zeros((chunks, scratch_length(board)), np.int16)
         self._out: Uint16Array = np.zeros((chunks, board.actions.size), np.uint16)
 
@@ -180,22 +180,22 @@ class GameBatch:
 
     def reasons(self) -> list[str]:
         """Why each game ended, "active" while it has not."""
-        return [REASONS[reason] for reason in self._states[:, at.REASON].tolist()]
+        return [END_REASONS[reason] for reason in self._states[:, at.REASON].tolist()]
 
     def ranks(self, rows: GameIndices = None) -> IntArray:
         """Competition ranks 1..n of the seats, [k, players]."""
         which = self._unique_indices(rows)
         ranks = np.zeros((len(which), self.variant.players), np.int64)
-        with kernel_threads(len(which)):
-            drivers.rank_many(jit.for_kernel(self._states), jit.for_kernel(which), jit.for_kernel(ranks))
+        with limit_kernel_threads(len(which)):
+            drivers.rank_many(jit.as_kernel_arg(self._states), jit.as_kernel_arg(which), jit.as_kernel_arg(ranks))
         return ranks
 
     def hashes(self, rows: GameIndices = None) -> IntArray:
         """State hash of each game, [k]."""
         which = self._unique_indices(rows)
         hashes = np.zeros(len(which), np.int64)
-        with kernel_threads(len(which)):
-            drivers.hash_many(*self._kernel_games(which), jit.for_kernel(hashes))
+        with limit_kernel_threads(len(which)):
+            drivers.hash_many(*self._kernel_args(which), jit.as_kernel_arg(hashes))
         return hashes
 
     def observe(self, rows: GameIndices = None) -> tuple[Int8Array, Int16Array]:
@@ -206,30 +206,30 @@ class GameBatch:
         which = self._unique_indices(rows)
         cells = np.zeros((len(which), len(self.CELL_FIELDS) * self.board.cell_count), np.int8)
         values = np.zeros((len(which), len(self.GLOBAL_FIELDS)), np.int16)
-        with kernel_threads(len(which)):
-            drivers.observe_many(*self._kernel_games(which), jit.for_kernel(cells), jit.for_kernel(values))
+        with limit_kernel_threads(len(which)):
+            drivers.observe_many(*self._kernel_args(which), jit.as_kernel_arg(cells), jit.as_kernel_arg(values))
         return cells.reshape(len(which), len(self.CELL_FIELDS), self.board.cell_count), values
 
     # ---- legal decisions and play ----
 
-    def legal(self, rows: GameIndices = None) -> Ragged:
+    def legal(self, rows: GameIndices = None) -> RaggedIds:
         """Legal decisions of each game, ascending; an empty list when it is over."""
         which = self._unique_indices(rows)
-        self._list_legal(which)
-        return self._gather(self._lists, which, self._counts[which])
+        self._fill_legal_cache(which)
+        return self._gather_ragged(self._lists, which, self._counts[which])
 
     def apply(self, actions: npt.ArrayLike, rows: GameIndices = None) -> None:
         """Play one decision per game, [k]; if any of them is illegal, raise RulesError and play none."""
         which = self._unique_indices(rows)
-        chosen = _integers("decisions", actions)
+        chosen = _to_int64_array("decisions", actions)
         if chosen.shape != which.shape:
             raise RulesError(
                 f"expected one decision for each of the {len(which)} games, not an array of shape {chosen.shape}"
             )
-        self._list_legal(which)
+        self._fill_legal_cache(which)
         arrays = (self._scratch, self._out, chosen, self._lists, self._counts)
-        with kernel_threads(len(which)):
-            bad = drivers.apply_many(*self._kernel_games(which), *(jit.for_kernel(array) for array in arrays))
+        with limit_kernel_threads(len(which)):
+            bad = drivers.apply_many(*self._kernel_args(which), *(jit.as_kernel_arg(array) for array in arrays))
         if bad != at.NONE:
             listed = self.legal(which[bad : bad + 1])[0]
             raise RulesError(
@@ -242,21 +242,21 @@ class GameBatch:
             )
         self._counts[which] = -1
 
-    def advance(self, rows: GameIndices = None) -> Ragged:
+    def advance(self, rows: GameIndices = None) -> RaggedIds:
         """Play forced decisions in each game up to its next real choice or end; return the ids played."""
         which = self._unique_indices(rows)
         forced: Uint16Array = np.zeros((len(which), FORCED_PER_CALL), np.uint16)
         played = np.zeros(len(which), np.int64)
-        with kernel_threads(len(which)):
+        with limit_kernel_threads(len(which)):
             drivers.advance_many(
-                *self._kernel_games(which),
-                jit.for_kernel(self._scratch),
-                jit.for_kernel(self._lists),
-                jit.for_kernel(self._counts),
-                jit.for_kernel(forced),
-                jit.for_kernel(played),
+                *self._kernel_args(which),
+                jit.as_kernel_arg(self._scratch),
+                jit.as_kernel_arg(self._lists),
+                jit.as_kernel_arg(self._counts),
+                jit.as_kernel_arg(forced),
+                jit.as_kernel_arg(played),
             )
-        ragged = self._gather(forced, np.arange(len(which)), played)
+        ragged = self._gather_ragged(forced, np.arange(len(which)), played)
         unfinished = np.flatnonzero(played == FORCED_PER_CALL)
         if not len(unfinished):
             return ragged
@@ -265,25 +265,25 @@ class GameBatch:
         for i, index in enumerate(unfinished):
             parts[index] = np.concatenate([parts[index], rest[i]])
         lengths = np.array([len(part) for part in parts], np.int64)
-        return Ragged(np.concatenate(parts), np.concatenate([[0], np.cumsum(lengths)]))
+        return RaggedIds(np.concatenate(parts), np.concatenate([[0], np.cumsum(lengths)]))
 
     def play_random(self, seeds: npt.ArrayLike, plies: int = 30_000) -> IntArray:
         """Continue every game with uniformly random decisions until it ends or has `plies` plies, on all threads.
 
         `seeds` [batch], 1 .. 2^31 - 2, one random generator per game; returns the final states of the generators.
         """
-        values = _integers("seeds", seeds).copy()
+        values = _to_int64_array("seeds", seeds).copy()
         if values.shape != (len(self),) or values.min() < 1 or values.max() >= LEHMER_MODULUS:
             raise RulesError(f"each of the {len(self)} games needs a seed between 1 and {LEHMER_MODULUS - 1}")
         if type(plies) is not int:
             raise RulesError(f"plies must be an integer, not {plies!r}")
-        with kernel_threads():
+        with limit_kernel_threads():
             playout.play_random(
-                jit.for_kernel(self.board.flat),
-                jit.for_kernel(self._states),
-                jit.for_kernel(self._scratch),
-                jit.for_kernel(self._out),
-                jit.for_kernel(values),
+                jit.as_kernel_arg(self.board.flat),
+                jit.as_kernel_arg(self._states),
+                jit.as_kernel_arg(self._scratch),
+                jit.as_kernel_arg(self._out),
+                jit.as_kernel_arg(values),
                 plies,
             )
         self._counts[:] = -1
@@ -310,13 +310,15 @@ class GameBatch:
         """The images of the games under board symmetries, [k] indices into Board.symmetries."""
         which = self._unique_indices(rows)
         images = np.zeros((len(which), self._states.shape[1]), np.int16)
-        with kernel_threads(len(which)):
+        with limit_kernel_threads(len(which)):
             drivers.map_states(
-                *self._kernel_games(which), jit.for_kernel(self._symmetries(symmetries, which)), jit.for_kernel(images)
+                *self._kernel_args(which),
+                jit.as_kernel_arg(self._validate_symmetries(symmetries, which)),
+                jit.as_kernel_arg(images),
             )
         return GameBatch(self.board, self.variant, images)
 
-    def map_ids(self, symmetries: npt.ArrayLike, lists: Ragged, rows: GameIndices = None) -> Uint16Array:
+    def map_ids(self, symmetries: npt.ArrayLike, lists: RaggedIds, rows: GameIndices = None) -> Uint16Array:
         """Convert legal decisions to the ids that they have in the games returned by `mapped`.
 
         Returns one id per id of `lists`, in the same order, so the result for an ascending list may not be ascending.
@@ -327,13 +329,13 @@ class GameBatch:
                 f"expected one list of ids for each of the {len(which)} games, as returned by `legal(rows)`"
             )
         ids = lists.ids.copy()
-        with kernel_threads(len(which)):
+        with limit_kernel_threads(len(which)):
             drivers.map_actions(
-                *self._kernel_games(which),
-                jit.for_kernel(self._symmetries(symmetries, which)),
-                jit.for_kernel(self._scratch),
-                jit.for_kernel(lists.offsets),
-                jit.for_kernel(ids),
+                *self._kernel_args(which),
+                jit.as_kernel_arg(self._validate_symmetries(symmetries, which)),
+                jit.as_kernel_arg(self._scratch),
+                jit.as_kernel_arg(lists.offsets),
+                jit.as_kernel_arg(ids),
             )
         return ids
 
@@ -345,37 +347,37 @@ class GameBatch:
             raise RulesError("each game may appear only once per call")
         return which
 
-    def _symmetries(self, symmetries: npt.ArrayLike, which: IntArray) -> IntArray:
-        numbers = _integers("symmetries", symmetries)
+    def _validate_symmetries(self, symmetries: npt.ArrayLike, which: IntArray) -> IntArray:
+        numbers = _to_int64_array("symmetries", symmetries)
         count = len(self.board.symmetries)
         if numbers.shape != which.shape or (len(numbers) and (numbers.min() < 0 or numbers.max() >= count)):
             raise RulesError(f"each game needs one symmetry, 0..{count - 1}")
         return numbers
 
-    def _kernel_games(self, which: IntArray) -> tuple[jit.Table, jit.Rows, jit.Words]:
-        return jit.for_kernel(self.board.flat), jit.for_kernel(self._states), jit.for_kernel(which)
+    def _kernel_args(self, which: IntArray) -> tuple[jit.Table, jit.Rows, jit.Words]:
+        return jit.as_kernel_arg(self.board.flat), jit.as_kernel_arg(self._states), jit.as_kernel_arg(which)
 
-    def _list_legal(self, which: IntArray) -> None:
+    def _fill_legal_cache(self, which: IntArray) -> None:
         """Make the legal lists of the games that have none for their state."""
         unknown = which[self._counts[which] < 0]
         if len(unknown):
             arrays = (self._scratch, self._lists, self._counts)
-            with kernel_threads(len(unknown)):
-                drivers.legal_many(*self._kernel_games(unknown), *(jit.for_kernel(array) for array in arrays))
+            with limit_kernel_threads(len(unknown)):
+                drivers.legal_many(*self._kernel_args(unknown), *(jit.as_kernel_arg(array) for array in arrays))
 
     @staticmethod
-    def _gather(lists: Uint16Array, which: IntArray, counts: IntArray) -> Ragged:
+    def _gather_ragged(lists: Uint16Array, which: IntArray, counts: IntArray) -> RaggedIds:
         offsets = np.zeros(len(which) + 1, np.int64)
         np.cumsum(counts, out=offsets[1:])
         ids: Uint16Array = np.zeros(offsets[-1], np.uint16)
-        with kernel_threads(len(which)):
+        with limit_kernel_threads(len(which)):
             drivers.gather_many(
-                jit.for_kernel(lists), jit.for_kernel(which), jit.for_kernel(offsets), jit.for_kernel(ids)
+                jit.as_kernel_arg(lists), jit.as_kernel_arg(which), jit.as_kernel_arg(offsets), jit.as_kernel_arg(ids)
             )
-        return Ragged(ids, offsets)
+        return RaggedIds(ids, offsets)
 
 
-def _integers(what: str, values: npt.ArrayLike) -> IntArray:
+def _to_int64_array(what: str, values: npt.ArrayLike) -> IntArray:
     """Convert an argument to an int64 array; RulesError when it holds anything but integers that fit."""
     try:
         array = np.asarray(values)
@@ -392,7 +394,7 @@ def _game_indices(games: int, rows: GameIndices) -> IntArray:
     """Indices of the selected games as an array; RulesError if one is out of range."""
     if rows is None:
         return np.arange(games)
-    which = _integers("rows", rows)
+    which = _to_int64_array("rows", rows)
     if which.ndim != 1 or (len(which) and (which.min() < 0 or which.max() >= games)):
         raise RulesError(f"rows must be game indices, 0..{games - 1}")
     return which

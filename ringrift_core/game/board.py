@@ -21,7 +21,7 @@ class Board:
     """
 
     board_type: str
-    shape: geo.Shape
+    shape: geo.BoardSpec
     cells: tuple[Cell, ...]  # (x, y) of each cell; axial on hex boards
     index: dict[Cell, int]  # number of the cell at (x, y)
     directions: tuple[Cell, ...]  # ray directions
@@ -43,7 +43,7 @@ class Board:
         """The board of a type (square8, square19, hex8, hexagonal); RulesError for an unknown one."""
         if board_type not in geo.BOARD_TYPES:
             raise RulesError(f"unknown board type {board_type!r}; choose one of {', '.join(geo.BOARD_TYPES)}")
-        return _build(board_type)
+        return _build_board(board_type)
 
     @property
     def cell_count(self) -> int:
@@ -82,29 +82,29 @@ class Board:
 
 
 @cache
-def _build(board_type: str) -> Board:
+def _build_board(board_type: str) -> Board:
     shape = geo.SHAPES[board_type]
-    cells = geo.cells_of(shape)
+    cells = geo.list_cells(shape)
     index = {cell: i for i, cell in enumerate(cells)}
     dirs = geo.HEX_DIRS if shape.hexagonal else geo.SQUARE_DIRS
     axes = geo.HEX_AXES if shape.hexagonal else geo.SQUARE_AXES
-    rays = geo.rays(cells, index, dirs)
-    sides = geo.neighbours(cells, index, geo.HEX_DIRS if shape.hexagonal else geo.SQUARE_SIDES)
-    axis_next = geo.neighbours(cells, index, axes)
-    axis_prev = geo.neighbours(cells, index, tuple((-x, -y) for x, y in axes))
+    rays = geo.build_ray_table(cells, index, dirs)
+    sides = geo.build_neighbour_table(cells, index, geo.HEX_DIRS if shape.hexagonal else geo.SQUARE_SIDES)
+    axis_next = geo.build_neighbour_table(cells, index, axes)
+    axis_prev = geo.build_neighbour_table(cells, index, tuple((-x, -y) for x, y in axes))
     matrices = geo.symmetry_matrices(shape)
-    symmetries = geo.symmetry_cells(shape, cells, index, matrices)
+    symmetries = geo.cell_symmetries(shape, cells, index, matrices)
     tables = {
         **dict(zip((at.RAY_START, at.RAY_TO, at.RAY_FROM, at.RAY_DIR), rays, strict=True)),
         at.SIDE: sides,
-        at.KING: geo.neighbours(cells, index, geo.SQUARE_DIRS),
+        at.KING: geo.build_neighbour_table(cells, index, geo.SQUARE_DIRS),
         at.AXIS_NEXT: axis_next,
         at.AXIS_PREV: axis_prev,
         at.SYM_CELL: symmetries,
-        at.SYM_DIR: geo.images(matrices, dirs, signed=True),
-        at.SYM_AXIS: geo.images(matrices, axes, signed=False),
+        at.SYM_DIR: geo.direction_symmetries(matrices, dirs, signed=True),
+        at.SYM_AXIS: geo.direction_symmetries(matrices, axes, signed=False),
     }
-    blocks = geo.action_blocks(len(cells), len(axes), len(rays[1]))
+    blocks = geo.action_id_offsets(len(cells), len(axes), len(rays[1]))
     sizes = {
         at.CELLS: len(cells),
         at.DIRS: len(dirs),
@@ -121,5 +121,5 @@ def _build(board_type: str) -> Board:
     exact = geo.symmetries_preserving(matrices, geo.SQUARE_DIRS if shape.border_grows else dirs)
     table = ActionTable(blocks, len(axes), rays[0], rays[2], rays[1])
     text = tuple(f"{x},{y}" for x, y in cells)
-    flat = geo.flatten(sizes, tables)
+    flat = geo.pack_kernel_tables(sizes, tables)
     return Board(board_type, shape, cells, index, dirs, axes, *arrays, exact, table, flat, text)

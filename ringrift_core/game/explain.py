@@ -8,7 +8,7 @@ from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.state import PHASE_NAMES, rings_at
 
-NEARBY = 6  # legal plies named in an error message
+SUGGESTIONS_MAX = 6  # legal plies named in an error message
 CELL = r"(-?[0-9]{1,4},-?[0-9]{1,4})"
 CELLS = rf"{CELL}(?: {CELL})*"
 PLY_PATTERNS = {
@@ -27,7 +27,7 @@ PLY_PATTERNS = {
     **dict.fromkeys(("EL", "ET", "ER", "F"), CELL),
     **dict.fromkeys(("SP", "NP", "SW", "SC", "NM", "SR", "NL", "ST", "NT"), ""),
 }
-MEANINGS = {
+PLY_MEANINGS = {
     "P": "place rings: P cell count",
     "SP": "skip the placement",
     "NP": "no placement is possible",
@@ -58,53 +58,51 @@ MEANINGS = {
 
 def explain_illegal_ply(position: Position, legal: Collection[str], text: str) -> str:
     """Error message for a ply that is not in the legal list."""
-    return f"{text!r} is not legal: {_reason(position, legal, text)}.{_alternatives(legal, text)}"
+    return f"{text!r} is not legal: {_find_reason(position, legal, text)}.{_suggest_plies(legal, text)}"
 
 
-def ply_letters(legal: Collection[str]) -> list[str]:
-    """The letters that legal plies begin with, in the order of MEANINGS."""
+def legal_ply_prefixes(legal: Collection[str]) -> list[str]:
+    """The letters that legal plies begin with, in the order of PLY_MEANINGS."""
     present = {ply.split(" ", 1)[0] for ply in legal}
-    return [letter for letter in MEANINGS if letter in present]
+    return [letter for letter in PLY_MEANINGS if letter in present]
 
 
-def _reason(position: Position, legal: Collection[str], text: str) -> str:
+def _find_reason(position: Position, legal: Collection[str], text: str) -> str:
     letter, _, rest = text.partition(" ")
     if not legal:
         return "the game is over"
     if letter not in PLY_PATTERNS:
-        return f"no move begins with {letter!r}; available now: {', '.join(ply_letters(legal))}"
+        return f"no move begins with {letter!r}; available now: {', '.join(legal_ply_prefixes(legal))}"
     parsed = re.fullmatch(PLY_PATTERNS[letter], rest)
     if parsed is None:
-        return f"invalid notation; to {MEANINGS[letter]}"
+        return f"invalid notation; to {PLY_MEANINGS[letter]}"
     try:
         cells = [position.board.parse_cell(word) for word in re.findall(CELL, rest)]
     except RulesError as error:
         return str(error)
-    if letter not in ply_letters(legal):
-        return _not_now(position, legal, letter)
-    return _CHECKS.get(letter, _other)(position, cells, rest)
+    if letter not in legal_ply_prefixes(legal):
+        return _explain_wrong_phase(position, legal, letter)
+    return _EXPLAINERS.get(letter, _generic_reason)(position, cells, rest)
 
 
-def _not_now(position: Position, legal: Collection[str], letter: str) -> str:
-    phase = PHASE_NAMES[position.read[at.PHASE]]
+def _explain_wrong_phase(position: Position, legal: Collection[str], letter: str) -> str:
+    phase = PHASE_NAMES[position.fields[at.PHASE]]
     due = " (R070)"
-    if position.read[at.LINE_DUE]:
+    if position.fields[at.LINE_DUE]:
         due = ": you must first pay for the line (R123)"
-    elif position.read[at.REGION_DUE]:
+    elif position.fields[at.REGION_DUE]:
         due = ": you must first pay for the region (R145)"
-    elif position.read[at.PENDING]:
+    elif position.fields[at.PENDING]:
         due = ": you must first complete the recovery slide (R112)"
-    possible = ", ".join(ply_letters(legal))
-    return f"{letter} ({MEANINGS[letter]}) is not allowed in {phase}{due}; available now: {possible}"
+    possible = ", ".join(legal_ply_prefixes(legal))
+    return f"{letter} ({PLY_MEANINGS[letter]}) is not allowed in {phase}{due}; available now: {possible}"
 
 
-def _placement(position: Position, cells: list[int], rest: str) -> str:
-    code, count = position.read[at.CODE + cells[0]], int(rest.rsplit(maxsplit=1)[-1])
-    hand = position.read[at.HAND + position.read[at.PLAYER]]
+def _explain_placement(position: Position, cells: list[int], rest: str) -> str:
+    code, count = position.fields[at.CODE + cells[0]], int(rest.rsplit(maxsplit=1)[-1])
+    hand = position.fields[at.HAND + position.fields[at.PLAYER]]
     if at.EMPTY < code <= at.MARKER_LAST or code > at.COLLAPSED:
-        return (
-            f"the cell holds {_content(position, cells[0])}; rings can be placed only on empty cells or stacks (R080)"
-        )
+        return f"the cell holds {_describe_cell(position, cells[0])}; rings can be placed only on empty cells or stacks (R080)"
     if not 1 <= count <= at.PLACE_MAX:
         return f"you can place 1 to {at.PLACE_MAX} rings, not {count} (R080)"
     if code > at.MARKER_LAST and count > 1:
@@ -114,31 +112,31 @@ def _placement(position: Position, cells: list[int], rest: str) -> str:
     return "the stack would have no legal move or capture afterwards (R081)"
 
 
-def _source(position: Position, cell: int) -> str:
+def _explain_source_stack(position: Position, cell: int) -> str:
     """Why the stack on `cell` may not move or capture now; empty if it may."""
-    code, player = position.read[at.CODE + cell], position.read[at.PLAYER]
+    code, player = position.fields[at.CODE + cell], position.fields[at.PLAYER]
     if code != at.STACK + player:
         name = position.board.cell_text[cell]
-        return f"{name} holds {_content(position, cell)}, not a stack that seat {player} controls (R090)"
+        return f"{name} holds {_describe_cell(position, cell)}, not a stack that seat {player} controls (R090)"
     for field, reason in ((at.MUST_MOVE, "after its placement"), (at.ACTIVE, "now")):
-        only = position.read[field]
+        only = position.fields[field]
         if only not in {at.NONE, cell}:
             return f"only the stack on {position.board.cell_text[only]} may act {reason} (R080, R103)"
     return ""
 
 
-def _ray(position: Position, source: int, landing: int) -> list[int] | None:
+def _cells_between(position: Position, source: int, landing: int) -> list[int] | None:
     """Cells between two cells of one ray, None when no ray joins them."""
     actions = position.board.actions
-    number = actions.ray_number(source, landing)
-    return None if number is None else actions.between(number)
+    number = actions.find_ray_id(source, landing)
+    return None if number is None else actions.cells_between(number)
 
 
-def _movement(position: Position, cells: list[int], _rest: str) -> str:
+def _explain_movement(position: Position, cells: list[int], _rest: str) -> str:
     source, landing = cells
-    if reason := _source(position, source):
+    if reason := _explain_source_stack(position, source):
         return reason
-    between = _ray(position, source, landing)
+    between = _cells_between(position, source, landing)
     if between is None:
         return "the two cells are not in a straight line (R091)"
     tall = len(rings_at(position.board, position.state, source))
@@ -147,27 +145,27 @@ def _movement(position: Position, cells: list[int], _rest: str) -> str:
             f"a stack of height {tall} must move at least {tall} cells, but this move covers only "
             f"{len(between) + 1} (R091)"
         )
-    return _blocked(position, [*between, landing])
+    return _explain_blocked_path(position, [*between, landing])
 
 
-def _blocked(position: Position, path: list[int]) -> str:
+def _explain_blocked_path(position: Position, path: list[int]) -> str:
     for cell in path:
-        if position.read[at.CODE + cell] > at.MARKER_LAST:
-            return f"{position.board.cell_text[cell]} is in the way: it holds {_content(position, cell)} (R091)"
+        if position.fields[at.CODE + cell] > at.MARKER_LAST:
+            return f"{position.board.cell_text[cell]} is in the way: it holds {_describe_cell(position, cell)} (R091)"
     return "the stack cannot land on that cell (R091)"
 
 
-def _capture(position: Position, cells: list[int], _rest: str) -> str:
+def _explain_capture(position: Position, cells: list[int], _rest: str) -> str:
     source, target, landing = cells
-    if reason := _source(position, source):
+    if reason := _explain_source_stack(position, source):
         return reason
-    between = _ray(position, source, landing)
+    between = _cells_between(position, source, landing)
     if between is None or target not in between:
         return "the three cells must be in a straight line, in the order from, over, to (R101)"
     rings, targets = rings_at(position.board, position.state, source), rings_at(position.board, position.state, target)
     if not targets:
         return (
-            f"{position.board.cell_text[target]} holds {_content(position, target)}, so nothing can be captured "
+            f"{position.board.cell_text[target]} holds {_describe_cell(position, target)}, so nothing can be captured "
             "there (R101)"
         )
     cap, other = (len(r) - len(r.rstrip(r[-1])) for r in (rings, targets))
@@ -178,40 +176,40 @@ def _capture(position: Position, cells: list[int], _rest: str) -> str:
             f"a stack of height {len(rings)} must land at least {len(rings)} cells away, but this capture covers "
             f"only {len(between) + 1} (R101)"
         )
-    return _blocked(position, [cell for cell in (*between, landing) if cell != target])
+    return _explain_blocked_path(position, [cell for cell in (*between, landing) if cell != target])
 
 
-def _line(_position: Position, _cells: list[int], _rest: str) -> str:
+def _explain_line(_position: Position, _cells: list[int], _rest: str) -> str:
     return "these cells are not a line that you can take with this option (R121, R122)"
 
 
-def _region(_position: Position, _cells: list[int], _rest: str) -> str:
+def _explain_region(_position: Position, _cells: list[int], _rest: str) -> str:
     return (
         "you cannot claim these cells: a region must be cut off, must not contain stacks of every player, and "
         "must be paid for (R142-R144)"
     )
 
 
-def _slide(_position: Position, _cells: list[int], _rest: str) -> str:
+def _explain_recovery_slide(_position: Position, _cells: list[int], _rest: str) -> str:
     return (
         "this recovery is not legal: slide your own marker by one cell, complete a line if you can, and pay with "
         "a buried ring (R111-R113)"
     )
 
 
-def _elimination(position: Position, cells: list[int], _rest: str) -> str:
+def _explain_elimination(position: Position, cells: list[int], _rest: str) -> str:
     return (
-        f"{position.board.cell_text[cells[0]]} holds {_content(position, cells[0])}, so it cannot pay the "
+        f"{position.board.cell_text[cells[0]]} holds {_describe_cell(position, cells[0])}, so it cannot pay the "
         "required rings (R122, R145, R100)"
     )
 
 
-def _other(_position: Position, _cells: list[int], _rest: str) -> str:
+def _generic_reason(_position: Position, _cells: list[int], _rest: str) -> str:
     return "the rules do not allow this move now"
 
 
-def _content(position: Position, cell: int) -> str:
-    code = position.read[at.CODE + cell]
+def _describe_cell(position: Position, cell: int) -> str:
+    code = position.fields[at.CODE + cell]
     if code == at.EMPTY:
         return "nothing"
     if code <= at.MARKER_LAST:
@@ -221,7 +219,7 @@ def _content(position: Position, cell: int) -> str:
     return f"territory of seat {code - at.COLLAPSED}"
 
 
-def _alternatives(legal: Collection[str], text: str) -> str:
+def _suggest_plies(legal: Collection[str], text: str) -> str:
     """The legal plies that have the most leading characters in common with the text."""
     if not legal:
         return ""
@@ -234,18 +232,18 @@ def _alternatives(legal: Collection[str], text: str) -> str:
             common += 1
         return -common, ply
 
-    near = sorted(legal, key=distance)[:NEARBY]
+    near = sorted(legal, key=distance)[:SUGGESTIONS_MAX]
     more = f" (of {len(legal)})" if len(legal) > len(near) else ""
     return f" Legal nearby{more}: {'; '.join(near)}"
 
 
-_CHECKS: dict[str, Callable[[Position, list[int], str], str]] = {
-    "P": _placement,
-    "M": _movement,
-    "C": _capture,
-    "K": _capture,
-    **dict.fromkeys(("L", "O1", "O2"), _line),
-    "T": _region,
-    **dict.fromkeys(("RL1", "RL2", "RF", "RS"), _slide),
-    **dict.fromkeys(("EL", "ET", "ER", "F"), _elimination),
+_EXPLAINERS: dict[str, Callable[[Position, list[int], str], str]] = {
+    "P": _explain_placement,
+    "M": _explain_movement,
+    "C": _explain_capture,
+    "K": _explain_capture,
+    **dict.fromkeys(("L", "O1", "O2"), _explain_line),
+    "T": _explain_region,
+    **dict.fromkeys(("RL1", "RL2", "RF", "RS"), _explain_recovery_slide),
+    **dict.fromkeys(("EL", "ET", "ER", "F"), _explain_elimination),
 }

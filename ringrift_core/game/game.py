@@ -8,23 +8,23 @@ from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.explain import explain_illegal_ply
 from ringrift_core.game.game_view import GameOutcome, GameView
-from ringrift_core.game.notation import Ids, Position, legal_sequences, likely_id, ply_text
-from ringrift_core.game.record import RECORD_VERSION, GameRecord, as_number, parse_header, plies_of
+from ringrift_core.game.notation import Ids, Position, format_ply, guess_action_id, iter_legal_plies
+from ringrift_core.game.record import RECORD_VERSION, GameRecord, coerce_int, extract_plies, parse_header
 from ringrift_core.game.rules import entries, jit
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state import (
+    END_REASONS,
     PHASE_NAMES,
-    REASONS,
+    GameVariant,
     StateVector,
-    Variant,
     initial_state,
-    per_seat,
-    state_json,
-    write_state,
+    load_json_state,
+    seat_values,
+    state_to_json,
 )
-from ringrift_core.game.svg import svg_board
-from ringrift_core.game.text_board import text_board
+from ringrift_core.game.svg import render_svg
+from ringrift_core.game.text_board import render_text_board
 from ringrift_core.game.typed_ply import normalise_ply
 
 SHORT_PLY_CHARS = 32  # placements, moves and captures are shorter
@@ -39,15 +39,15 @@ class Game:
 
     RULES_DIGEST = RULES_DIGEST
 
-    def __init__(self, board: Board, variant: Variant, row: StateVector, start: dict[str, Any] | None) -> None:
+    def __init__(self, board: Board, variant: GameVariant, row: StateVector, start: dict[str, Any] | None) -> None:
         """Use `start`, `from_state` or `from_json` instead. `row` is a position whose first turn has begun."""
         self.board = board
         self.variant = variant
         self.start_state = start  # JSON state, None for the empty board
-        self._first = row
-        self._at = Position(board, row.copy())
+        self._initial_state = row
+        self._position = Position(board, row.copy())
         self._record: list[tuple[str, Ids]] = []  # complete plies
-        self._open: Ids = ()  # decisions of the unfinished ply
+        self._pending_ids: Ids = ()  # decisions of the unfinished ply
 
     @classmethod
     def start(cls, game: str | ConfigKey, *, swap: bool | None = None) -> "Game":
@@ -57,7 +57,7 @@ class Game:
         offered = key.players == 2 if swap is None else swap
         if offered and key.players != 2:
             raise RulesError("the swap option exists only in two-player games (R180)")
-        return cls._begin(board, Variant(key.players, board.line_length(key.players), offered), None)
+        return cls._start_from_state(board, GameVariant(key.players, board.line_length(key.players), offered), None)
 
     @classmethod
     def from_state(cls, game: str | ConfigKey, state: dict[str, Any]) -> "Game":
@@ -69,8 +69,8 @@ class Game:
         if type(state) is not dict:
             raise RulesError("invalid game state: it must be a JSON object")
         board = Board.of(key.board_type)
-        variant = Variant(key.players, board.line_length(key.players), swap=False)
-        return cls._begin(board, variant, deepcopy(state))
+        variant = GameVariant(key.players, board.line_length(key.players), swap=False)
+        return cls._start_from_state(board, variant, deepcopy(state))
 
     @classmethod
     def from_json(cls, record: GameRecord, *, plies: int | None = None) -> "Game":
@@ -93,7 +93,7 @@ class Game:
                 f"invalid game record: the line length L is {header.line_length}, but in this game lines have "
                 f"{game.variant.line_length} markers (R120)"
             )
-        for number, text in enumerate(plies_of(record, plies), 1):
+        for number, text in enumerate(extract_plies(record, plies), 1):
             try:
                 game.play(text)
             except RulesError as error:
@@ -109,13 +109,13 @@ class Game:
         if not isinstance(end, dict):
             raise RulesError("invalid game record: 'end' must be a JSON object or null")
         here = {
-            "r": REASONS[self._at.read[at.REASON]] if self.over else "truncated",
-            "w": self._at.read[at.WINNER] or None,
+            "r": END_REASONS[self._position.fields[at.REASON]] if self.over else "truncated",
+            "w": self._position.fields[at.WINNER] or None,
             "n": len(self._record),
             "hash": f"{self.hash():016x}",
         }
         for key, value in here.items():
-            if key in end and as_number(end[key]) != value:
+            if key in end and coerce_int(end[key]) != value:
                 raise RulesError(
                     f"the game record has an inconsistent end: {key} is {end[key]!r}, but replaying the plies "
                     f"gives {value!r}"
@@ -146,16 +146,16 @@ class Game:
         return {**header, "plies": self.plies, "end": end}
 
     @classmethod
-    def _begin(cls, board: Board, variant: Variant, state: dict[str, Any] | None) -> "Game":
+    def _start_from_state(cls, board: Board, variant: GameVariant, state: dict[str, Any] | None) -> "Game":
         vector = initial_state(board, variant)
         if state is not None:
-            write_state(board, vector, state)
+            load_json_state(board, vector, state)
             if vector[at.PHASE] != at.PLACEMENT or set(state) & {"mm", "cc", "le", "rt"}:
                 raise RulesError(
                     "invalid game state: a game can only begin at the start of a turn ('f' must be rp, without "
                     "'mm', 'cc', 'le' or 'rt')"
                 )
-        entries.begin_game(jit.for_kernel(board.flat), jit.for_kernel(vector))
+        entries.begin_game(jit.as_kernel_arg(board.flat), jit.as_kernel_arg(vector))
         return cls(board, variant, vector, state)
 
     # ---- state ----
@@ -168,27 +168,27 @@ class Game:
     @property
     def player(self) -> int:
         """Seat to move."""
-        return self._at.read[at.PLAYER]
+        return self._position.fields[at.PLAYER]
 
     @property
     def phase(self) -> str:
         """Name of the phase, such as "ring_placement"."""
-        return PHASE_NAMES[self._at.read[at.PHASE]]
+        return PHASE_NAMES[self._position.fields[at.PHASE]]
 
     @property
     def over(self) -> bool:
         """True when the game has ended."""
-        return self._at.read[at.REASON] != 0
+        return self._position.fields[at.REASON] != 0
 
     @property
     def turn(self) -> int:
         """Number of the turn, from 1."""
-        return self._at.read[at.TURN]
+        return self._position.fields[at.TURN]
 
     @property
     def agent_of_seat(self) -> list[int]:
         """The agent in each seat, seat 1 first; swap_sides exchanges them."""
-        return per_seat(self._at.state, at.AGENT)
+        return seat_values(self._position.state, at.AGENT)
 
     @property
     def plies(self) -> list[str]:
@@ -203,55 +203,61 @@ class Game:
     @property
     def decisions(self) -> list[int]:
         """Every decision so far, those of an unfinished ply included."""
-        return [action_id for _, ids in self._record for action_id in ids] + list(self._open)
+        return [action_id for _, ids in self._record for action_id in ids] + list(self._pending_ids)
 
     @property
     def row(self) -> StateVector:
         """A copy of the state row (rules/layout.py)."""
-        return self._at.state.copy()
+        return self._position.state.copy()
 
     def state(self) -> dict[str, Any]:
         """The state in the JSON form of game records."""
-        return state_json(self.board, self._at.state)
+        return state_to_json(self.board, self._position.state)
 
     def hash(self) -> int:
         """62-bit hash of the state, stable across versions and machines."""
-        return int(entries.hash_state(self._at.g, self._at.s))
+        return int(entries.hash_state(self._position.g, self._position.s))
 
     @property
     def outcome(self) -> GameOutcome | None:
         """The result, None while the game is active."""
         if not self.over:
             return None
-        state = self._at.state
-        entries.ranking(self._at.s, self._at.w)
-        ranks = list(self._at.w[: self.variant.players])
-        hands = per_seat(state, at.HAND) if state[at.REASON] >= at.STALEMATE_TERRITORY else [0] * self.variant.players
+        state = self._position.state
+        entries.ranking(self._position.s, self._position.w)
+        ranks = list(self._position.w[: self.variant.players])
+        hands = (
+            seat_values(state, at.HAND) if state[at.REASON] >= at.STALEMATE_TERRITORY else [0] * self.variant.players
+        )
         winner = int(state[at.WINNER])
         return GameOutcome(
-            reason=REASONS[state[at.REASON]],
+            reason=END_REASONS[state[at.REASON]],
             winner=winner,
             winner_agent=int(state[at.AGENT + winner]),
             ranks=[int(rank) for rank in ranks],
             agents=self.agent_of_seat,
-            territory=per_seat(state, at.TERRITORY),
-            eliminated=[a + b for a, b in zip(per_seat(state, at.ELIMINATED), hands, strict=True)],
-            markers=per_seat(state, at.MARKERS),
-            out_turns=[None if turn == at.NONE else turn for turn in per_seat(state, at.OUT_TURN)],
+            territory=seat_values(state, at.TERRITORY),
+            eliminated=[a + b for a, b in zip(seat_values(state, at.ELIMINATED), hands, strict=True)],
+            markers=seat_values(state, at.MARKERS),
+            out_turns=[None if turn == at.NONE else turn for turn in seat_values(state, at.OUT_TURN)],
         )
 
     # ---- legal moves ----
 
     def legal_decisions(self) -> list[int]:
         """Ids of the legal decisions, ascending; empty when the game is over."""
-        return self._at.legal()
+        return self._position.legal_decisions()
 
     def legal(self) -> dict[str, Ids]:
         """Text and ids of every legal ply; during an unfinished ply, only of the plies that complete it."""
-        if not self._open:
-            return {ply_text(self._at, ids): ids for ids in legal_sequences(self._at)}
-        before = self._before_ply()
-        return {ply_text(before, ids): ids for ids in legal_sequences(before) if ids[: len(self._open)] == self._open}
+        if not self._pending_ids:
+            return {format_ply(self._position, ids): ids for ids in iter_legal_plies(self._position)}
+        before = self._position_before_ply()
+        return {
+            format_ply(before, ids): ids
+            for ids in iter_legal_plies(before)
+            if ids[: len(self._pending_ids)] == self._pending_ids
+        }
 
     def legal_plies(self) -> list[str]:
         """Texts of the legal plies, sorted by code point."""
@@ -270,70 +276,74 @@ class Game:
     def ids_of(self, ply: str) -> Ids:
         """The decisions that play a ply, or complete it if it is unfinished; errors as `play`."""
         text = str(ply)
-        if (ids := self._common_ply(text)) is not None:
+        if (ids := self._parse_simple_ply(text)) is not None:
             return ids
         text = normalise_ply(text)
-        if (ids := self._common_ply(text)) is not None:
+        if (ids := self._parse_simple_ply(text)) is not None:
             return ids
         legal = self.legal()
         ids = legal.get(text)
         if ids is None:
-            raise RulesError(explain_illegal_ply(self._before_ply(), legal, text))
-        return ids[len(self._open) :]
+            raise RulesError(explain_illegal_ply(self._position_before_ply(), legal, text))
+        return ids[len(self._pending_ids) :]
 
     def decide(self, action_id: int) -> None:
         """Play one decision by its id; RulesError if it is not legal."""
-        number = self.board.actions.number(action_id)
-        legal = self._at.legal()
+        number = self.board.actions.validate_id(action_id)
+        legal = self._position.legal_decisions()
         if number not in legal:
             kind = self.board.actions.kind(number)
             raise RulesError(
                 f"decision {number} ({kind}) is not legal in {self.phase}; "
-                + (f"there are {len(legal)}: {_some(legal)}" if legal else "the game is over")
+                + (f"there are {len(legal)}: {_format_first_ids(legal)}" if legal else "the game is over")
             )
         self.decide_legal(number)
 
     def advance(self) -> list[int]:
         """Play forced decisions up to the next real choice or the end; return their ids."""
         played = []
-        while len(legal := self._at.legal()) == 1:
+        while len(legal := self._position.legal_decisions()) == 1:
             self.decide_legal(legal[0])
             played.append(legal[0])
         return played
 
     def undo(self) -> None:
         """Take back the unfinished ply or, if there is none, the last complete one."""
-        if self._open:
-            self._at = self._at.before_ply()
-            self._open = ()
+        if self._pending_ids:
+            self._position = self._position.before_ply()
+            self._pending_ids = ()
             return
         if not self._record:
             raise RulesError("there is nothing to undo: this is the start of the game")
         self._record.pop()
-        self._at = Position(self.board, self._first.copy())
+        self._position = Position(self.board, self._initial_state.copy())
         for _, ids in self._record:
             for action_id in ids:
-                self._at.apply(action_id)
+                self._position.apply(action_id)
 
     def decide_legal(self, action_id: int) -> None:
         """Play a decision without checking it; it must be legal, such as one of `legal_decisions()`."""
-        open_ids = (*self._open, action_id)
-        if self._at.leaves_ply_open(action_id):
-            self._open = open_ids
+        open_ids = (*self._pending_ids, action_id)
+        if self._position.leaves_ply_open(action_id):
+            self._pending_ids = open_ids
         else:
-            self._record.append((ply_text(self._before_ply(), open_ids), open_ids))
-            self._open = ()
-        self._at.apply(action_id)
+            self._record.append((format_ply(self._position_before_ply(), open_ids), open_ids))
+            self._pending_ids = ()
+        self._position.apply(action_id)
 
-    def _common_ply(self, text: str) -> Ids | None:
+    def _parse_simple_ply(self, text: str) -> Ids | None:
         """The decision of a legal placement, move, capture or skip, found without writing out all legal plies."""
-        action_id = None if self._open or len(text) > SHORT_PLY_CHARS else likely_id(self.board, text)
-        if action_id is None or action_id not in self._at.legal() or self._at.leaves_ply_open(action_id):
+        action_id = None if self._pending_ids or len(text) > SHORT_PLY_CHARS else guess_action_id(self.board, text)
+        if (
+            action_id is None
+            or action_id not in self._position.legal_decisions()
+            or self._position.leaves_ply_open(action_id)
+        ):
             return None
-        return (action_id,) if ply_text(self._at, (action_id,)) == text else None
+        return (action_id,) if format_ply(self._position, (action_id,)) == text else None
 
-    def _before_ply(self) -> Position:
-        return self._at.before_ply() if self._open else self._at
+    def _position_before_ply(self) -> Position:
+        return self._position.before_ply() if self._pending_ids else self._position
 
     # ---- display ----
 
@@ -346,12 +356,12 @@ class Game:
 
     def text(self) -> str:
         """The board and the hands as plain text."""
-        return text_board(self.view())
+        return render_text_board(self.view())
 
     def svg(self, *, targets: bool = True) -> str:
         """A picture of the position with the last ply and, if `targets`, the legal targets."""
-        return svg_board(self.view(), targets=targets)
+        return render_svg(self.view(), targets=targets)
 
 
-def _some(ids: list[int]) -> str:
+def _format_first_ids(ids: list[int]) -> str:
     return ", ".join(map(str, ids[:12])) + (", ..." if len(ids) > 12 else "")

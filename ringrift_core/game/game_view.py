@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.notation import Ids
-from ringrift_core.game.state import StateVector, Variant
+from ringrift_core.game.state import GameVariant, StateVector
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +28,7 @@ class GameView:
     """The properties of a `Game` at one moment."""
 
     board: Board
-    variant: Variant
+    variant: GameVariant
     config_key: ConfigKey
     row: StateVector
     player: int

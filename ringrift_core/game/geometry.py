@@ -1,6 +1,6 @@
 """Computes the cells, rays, neighbours, axes and symmetries of each board type (R001, R020, R061).
 
-Plain numpy and Python, no kernels. board.py calls these functions once per process and board type; `flatten` packs the
+Plain numpy and Python, no kernels. board.py calls these functions once per process and board type; `pack_kernel_tables` packs the
 tables into the array `g` that the kernels read (rules/layout.py lists its fields).
 """
 
@@ -30,7 +30,7 @@ SQUARE_SYMMETRIES = (
 
 
 @dataclass(frozen=True, slots=True)
-class Shape:
+class BoardSpec:
     """The parameters of a board type."""
 
     hexagonal: bool
@@ -40,17 +40,17 @@ class Shape:
     border_grows: bool  # R145: a claim also takes markers that king steps connect to the region's border markers
 
 
-SHAPES: dict[str, Shape] = {
-    "square8": Shape(hexagonal=False, size=8, rings_per_player=18, line_lengths=(4, 3, 3), border_grows=True),
-    "square19": Shape(hexagonal=False, size=19, rings_per_player=72, line_lengths=(4, 4, 4), border_grows=True),
-    "hex8": Shape(hexagonal=True, size=4, rings_per_player=18, line_lengths=(4, 3, 3), border_grows=True),
-    "hexagonal": Shape(hexagonal=True, size=12, rings_per_player=96, line_lengths=(4, 4, 4), border_grows=False),
+SHAPES: dict[str, BoardSpec] = {
+    "square8": BoardSpec(hexagonal=False, size=8, rings_per_player=18, line_lengths=(4, 3, 3), border_grows=True),
+    "square19": BoardSpec(hexagonal=False, size=19, rings_per_player=72, line_lengths=(4, 4, 4), border_grows=True),
+    "hex8": BoardSpec(hexagonal=True, size=4, rings_per_player=18, line_lengths=(4, 3, 3), border_grows=True),
+    "hexagonal": BoardSpec(hexagonal=True, size=12, rings_per_player=96, line_lengths=(4, 4, 4), border_grows=False),
 }
 BOARD_TYPES = tuple(SHAPES)
 PLAYER_COUNTS = (2, 3, 4)
 
 
-def cells_of(shape: Shape) -> tuple[Cell, ...]:
+def list_cells(shape: BoardSpec) -> tuple[Cell, ...]:
     """All cells in (x, y) order."""
     n = shape.size
     if not shape.hexagonal:
@@ -59,7 +59,7 @@ def cells_of(shape: Shape) -> tuple[Cell, ...]:
     return tuple((x, y) for x in span for y in span if abs(x + y) <= n)
 
 
-def rays(
+def build_ray_table(
     cells: tuple[Cell, ...], index: dict[Cell, int], dirs: tuple[Cell, ...]
 ) -> tuple[Int32Array, Int32Array, Int32Array, Int32Array]:
     """Return the ray table: start [cells * dirs + 1], then destination, source and direction of each entry [rays].
@@ -80,13 +80,13 @@ def rays(
     return _int32(start), _int32(to), _int32(source), _int32(direction)
 
 
-def neighbours(cells: tuple[Cell, ...], index: dict[Cell, int], steps: tuple[Cell, ...]) -> Int32Array:
+def build_neighbour_table(cells: tuple[Cell, ...], index: dict[Cell, int], steps: tuple[Cell, ...]) -> Int32Array:
     """The cell that each step leads to, [cells, steps]; the number of cells where it leads off the board."""
     outside = len(cells)
     return _int32([[index.get((x + dx, y + dy), outside) for dx, dy in steps] for x, y in cells])
 
 
-def symmetry_matrices(shape: Shape) -> tuple[Matrix, ...]:
+def symmetry_matrices(shape: BoardSpec) -> tuple[Matrix, ...]:
     """The symmetries as linear maps of the coordinates, the identity first: 8 on squares, 12 on hexes."""
     if not shape.hexagonal:
         return SQUARE_SYMMETRIES
@@ -99,8 +99,8 @@ def symmetry_matrices(shape: Shape) -> tuple[Matrix, ...]:
     return tuple(matrices)
 
 
-def symmetry_cells(
-    shape: Shape,
+def cell_symmetries(
+    shape: BoardSpec,
     cells: tuple[Cell, ...],
     index: dict[Cell, int],
     matrices: tuple[Matrix, ...],
@@ -125,7 +125,7 @@ def symmetries_preserving(matrices: tuple[Matrix, ...], steps: tuple[Cell, ...])
     )
 
 
-def images(matrices: tuple[Matrix, ...], steps: tuple[Cell, ...], *, signed: bool) -> Int32Array:
+def direction_symmetries(matrices: tuple[Matrix, ...], steps: tuple[Cell, ...], *, signed: bool) -> Int32Array:
     """Index of the image of each step, [symmetries, steps]; unless `signed`, a step and its opposite have one index."""
     number = {step: i for i, step in enumerate(steps)}
     if not signed:
@@ -133,7 +133,7 @@ def images(matrices: tuple[Matrix, ...], steps: tuple[Cell, ...], *, signed: boo
     return _int32([[number[(a * x + b * y, c * x + d * y)] for x, y in steps] for a, b, c, d in matrices])
 
 
-def action_blocks(cells: int, axes: int, rays: int) -> dict[int, int]:
+def action_id_offsets(cells: int, axes: int, rays: int) -> dict[int, int]:
     """First id of each block of the action table (see docs/formats/actions.md)."""
     sizes = {
         at.RAY_ID: at.PLACE_MAX * cells,
@@ -152,7 +152,7 @@ def action_blocks(cells: int, axes: int, rays: int) -> dict[int, int]:
     return blocks
 
 
-def flatten(sizes: dict[int, int], tables: dict[int, Int32Array]) -> Int32Array:
+def pack_kernel_tables(sizes: dict[int, int], tables: dict[int, Int32Array]) -> Int32Array:
     """The array `g`: header, then the tables at the offsets that the header gives."""
     header = np.zeros(at.GEOMETRY_HEADER, np.int32)
     for key, size in sizes.items():

@@ -24,9 +24,9 @@ GameRecord = dict[str, Any]
 RECORD_VERSION = 1
 WHOLE_BYTES_MAX = 1 << 28  # of one line, such as a stored match, and of games that are not on one line each
 GZIP = b"\x1f\x8b"  # first bytes of a compressed file; its name may not end in .gz
-START = re.compile(r"[^\s\ufeff]")  # first character of a game; joined files have byte-order marks in the middle
+VALUE_START = re.compile(r"[^\s\ufeff]")  # first character of a game; joined files have byte-order marks in the middle
 DECODER = json.JSONDecoder()
-SHOWN = 24  # characters of wrong input that an error message quotes
+SHOWN_CHARS_MAX = 24  # characters of wrong input that an error message quotes
 
 
 def read_records(path: Path) -> Iterator[tuple[int, GameRecord]]:
@@ -36,30 +36,32 @@ def read_records(path: Path) -> Iterator[tuple[int, GameRecord]]:
     game, the rest is read at once: it may have games on several lines, lists of games or another encoding than UTF-8.
     """
     reject_original_data([path])
-    for number, record in _read_lines(path):
+    for number, record in _iter_file_records(path):
         if is_original_game(record):  # in a layout or an encoding that only parsing reveals
             raise StorageError(describe_original_data(path, GAMES))
         yield number, record
 
 
-def _read_lines(path: Path) -> Iterator[tuple[int, GameRecord]]:
+def _iter_file_records(path: Path) -> Iterator[tuple[int, GameRecord]]:
     number = 0
     try:
         with path.open("rb") as file:
             lines = gzip.GzipFile(fileobj=file) if file.peek(len(GZIP)).startswith(GZIP) else file
             for number, line in enumerate(iter(lambda: lines.readline(WHOLE_BYTES_MAX + 1), b""), 1):
-                record = _game_of(line)
+                record = _parse_record_line(line)
                 if record is not None:
                     yield number, record
                 elif not line.isspace():
-                    yield from _games_in(path, number, line + lines.read(WHOLE_BYTES_MAX + 1 - len(line)))
+                    yield from _parse_multiline_records(
+                        path, number, line + lines.read(WHOLE_BYTES_MAX + 1 - len(line))
+                    )
     except FileNotFoundError:
         raise StorageError(f"{path}: this file does not exist") from None
     except (OSError, EOFError, zlib.error) as error:
         raise StorageError(f"{path}: damaged after line {number}: {error}") from error
 
 
-def _game_of(line: bytes) -> GameRecord | None:
+def _parse_record_line(line: bytes) -> GameRecord | None:
     """Parse a line as one game; None when it is not a JSON object in UTF-8."""
     try:
         record = json.loads(line.decode())
@@ -68,7 +70,7 @@ def _game_of(line: bytes) -> GameRecord | None:
     return record if isinstance(record, dict) else None
 
 
-def _games_in(path: Path, first: int, content: bytes) -> Iterator[tuple[int, GameRecord]]:
+def _parse_multiline_records(path: Path, first: int, content: bytes) -> Iterator[tuple[int, GameRecord]]:
     """Yield (line number, record) for `content`, which begins at line `first`; games of a list get the list's line."""
     if len(content) > WHOLE_BYTES_MAX:
         raise StorageError(
@@ -77,7 +79,7 @@ def _games_in(path: Path, first: int, content: bytes) -> Iterator[tuple[int, Gam
         )
     try:
         text = decode_text(content, str(path) if first == 1 else f"{path} from line {first} on")
-        for line, value in _json_values(text):
+        for line, value in _iter_json_values(text):
             for record in value if isinstance(value, list) else [value]:
                 if not isinstance(record, dict):
                     raise StorageError(f"{path}:{first + line}: a game must be a JSON object")
@@ -86,17 +88,19 @@ def _games_in(path: Path, first: int, content: bytes) -> Iterator[tuple[int, Gam
         raise StorageError(f"{path}:{first}: the JSON is nested too deeply to be a game record") from None
     except json.JSONDecodeError as error:
         location = (
-            f"column {error.colno}, {error.doc[error.pos :][:SHOWN]!r}" if error.pos < len(error.doc) else "its end"
+            f"column {error.colno}, {error.doc[error.pos :][:SHOWN_CHARS_MAX]!r}"
+            if error.pos < len(error.doc)
+            else "its end"
         )
         raise StorageError(f"{path}:{first + error.lineno - 1}: not valid JSON: {error.msg}, at {location}") from None
     except ValueError as error:
         raise StorageError(str(error)) from None
 
 
-def _json_values(text: str) -> Iterator[tuple[int, object]]:
+def _iter_json_values(text: str) -> Iterator[tuple[int, object]]:
     """Yield (line number from 0, value) for every JSON value of a string."""
     line = counted = 0
-    while found := START.search(text, counted):
+    while found := VALUE_START.search(text, counted):
         start = found.start()
         line += text.count("\n", counted, start)
         value, end = DECODER.raw_decode(text, start)
@@ -118,27 +122,29 @@ def parse_header(record: GameRecord) -> RecordHeader:
     """Parse the head of a record; RulesError says what is missing or wrong."""
     if not isinstance(record, dict):
         raise RulesError("invalid game record: it must be a JSON object")
-    if as_number(version := record.get("record_version", 1)) != RECORD_VERSION:
-        raise RulesError(f"the game record has the unknown version {repr(version)[:SHOWN]}: upgrade RingRift")
-    board_type, players, swap = record.get("bd"), as_number(record.get("n")), as_number(record.get("sw", 0))
+    if coerce_int(version := record.get("record_version", 1)) != RECORD_VERSION:
+        raise RulesError(f"the game record has the unknown version {repr(version)[:SHOWN_CHARS_MAX]}: upgrade RingRift")
+    board_type, players, swap = record.get("bd"), coerce_int(record.get("n")), coerce_int(record.get("sw", 0))
     if not isinstance(board_type, str) or type(players) is not int or swap not in (0, 1):
-        found = ", ".join(f"{key} {repr(record.get(key))[:SHOWN]}" for key in ("bd", "n", "sw") if key in record)
+        found = ", ".join(
+            f"{key} {repr(record.get(key))[:SHOWN_CHARS_MAX]}" for key in ("bd", "n", "sw") if key in record
+        )
         raise RulesError(
             "invalid game record: it needs bd (board type), n (players) and sw (0 or 1), but has "
             f"{found or 'none of them'}"
         )
-    state, length = record.get("init"), as_number(record.get("L"))
+    state, length = record.get("init"), coerce_int(record.get("L"))
     if "init" in record and not isinstance(state, dict):
         raise RulesError("invalid game record: init (the starting position) must be a JSON object")
     if length is not None and type(length) is not int:
         raise RulesError("invalid game record: L (the line length) must be an integer")
     if state is not None:
         # stacks ("s") are strings of digits, not numbers
-        state = {key: value if key == "s" else _with_numbers(value) for key, value in state.items()}
+        state = {key: value if key == "s" else _coerce_nested_ints(value) for key, value in state.items()}
     return RecordHeader(ConfigKey(normalize_keyword(board_type), players), bool(swap), length, state)
 
 
-def as_number(value: object) -> object:
+def coerce_int(value: object) -> object:
     """Convert a whole number that a program wrote as 2.0 or "2" to int; return any other value unchanged."""
     if isinstance(value, float) and value.is_integer():
         return int(value)
@@ -147,27 +153,27 @@ def as_number(value: object) -> object:
     return value
 
 
-def _with_numbers(value: object) -> object:
-    """Apply `as_number` to a value of a state, or to the items of a list or mapping."""
+def _coerce_nested_ints(value: object) -> object:
+    """Apply `coerce_int` to a value of a state, or to the items of a list or mapping."""
     if isinstance(value, list):
-        return [as_number(item) for item in value]
+        return [coerce_int(item) for item in value]
     if isinstance(value, dict):
-        return {key: as_number(item) for key, item in value.items()}
-    return as_number(value)
+        return {key: coerce_int(item) for key, item in value.items()}
+    return coerce_int(value)
 
 
-def plies_of(record: GameRecord, count: int | None = None) -> list[str]:
+def extract_plies(record: GameRecord, count: int | None = None) -> list[str]:
     """Texts of the first `count` plies (None: all) of a record, ours or one of the reference engine."""
     plies = record.get("plies")
     if not isinstance(plies, list):
         raise RulesError("invalid game record: 'plies' must be a list")
     if count is not None and not 0 <= count <= len(plies):
         raise RulesError(f"the game has only {len(plies)} plies, not {count}")
-    return [_text_of(number, ply) for number, ply in enumerate(plies[:count], 1)]
+    return [_extract_ply_text(number, ply) for number, ply in enumerate(plies[:count], 1)]
 
 
-def _text_of(number: int, ply: object) -> str:
-    index = as_number(ply.get("i")) if isinstance(ply, dict) else None
+def _extract_ply_text(number: int, ply: object) -> str:
+    index = coerce_int(ply.get("i")) if isinstance(ply, dict) else None
     if isinstance(ply, dict) and isinstance(ply.get("l"), list) and type(index) is int:
         legal = ply["l"]
         if not 0 <= index < len(legal):

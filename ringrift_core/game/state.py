@@ -1,6 +1,6 @@
 """Creates state rows and converts them from and to JSON (docs/formats/game-record.md).
 
-A state row is one flat int16 array (rules/layout.py). `write_state` checks states that come from files: it rejects
+A state row is one flat int16 array (rules/layout.py). `load_json_state` checks states that come from files: it rejects
 impossible positions and says what is wrong with them.
 """
 
@@ -27,7 +27,7 @@ PHASE_NAMES = (
     "territory_processing",
     "forced_elimination",
 )
-REASONS = (
+END_REASONS = (
     "active",
     "ring",
     "territory",
@@ -43,7 +43,7 @@ CELL_FIELDS = 5  # code, height, cap, top, bottom
 
 
 @dataclass(frozen=True, slots=True)
-class Variant:
+class GameVariant:
     """Options that are fixed before the first ply."""
 
     players: int
@@ -61,7 +61,7 @@ def scratch_length(board: Board) -> int:
     return 6 * (board.cell_count + 1)
 
 
-def initial_state(board: Board, variant: Variant) -> StateVector:
+def initial_state(board: Board, variant: GameVariant) -> StateVector:
     """The empty board with all rings in hand; the first turn has not begun."""
     vector = np.zeros(state_length(board, variant.players), np.int16)
     seats = slice(1, variant.players + 1)
@@ -78,13 +78,13 @@ def initial_state(board: Board, variant: Variant) -> StateVector:
     return vector
 
 
-def per_seat(vector: StateVector, block: int) -> list[int]:
+def seat_values(vector: StateVector, block: int) -> list[int]:
     """Values of a per-seat block of the row, such as at.HAND, seat 1 first."""
     values: list[int] = vector[block + 1 : block + 1 + vector[at.SEATS]].tolist()
     return values
 
 
-def codes(board: Board, vector: StateVector) -> list[int]:
+def cell_codes(board: Board, vector: StateVector) -> list[int]:
     """The code of every cell: what is on it, see rules/layout.py."""
     values: list[int] = vector[at.CODE : at.CODE + board.cell_count].tolist()
     return values
@@ -106,10 +106,10 @@ def rings_at(board: Board, vector: StateVector, cell: int) -> str:
     return "".join(reversed(digits))
 
 
-def state_json(board: Board, vector: StateVector) -> dict[str, Any]:
+def state_to_json(board: Board, vector: StateVector) -> dict[str, Any]:
     """The state in the JSON form of game records, without player `p` and phase `f`; flags that are off are absent."""
     stacks, markers, collapsed = {}, {}, {}
-    for cell, code in enumerate(codes(board, vector)):
+    for cell, code in enumerate(cell_codes(board, vector)):
         if code == at.EMPTY:
             continue
         if code <= at.MARKER_LAST:
@@ -122,9 +122,9 @@ def state_json(board: Board, vector: StateVector) -> dict[str, Any]:
         "s": stacks,
         "m": markers,
         "c": collapsed,
-        "h": per_seat(vector, at.HAND),
-        "e": per_seat(vector, at.ELIMINATED),
-        "t": per_seat(vector, at.TERRITORY),
+        "h": seat_values(vector, at.HAND),
+        "e": seat_values(vector, at.ELIMINATED),
+        "t": seat_values(vector, at.TERRITORY),
     }
     if vector[at.LINE_DUE]:
         state["le"] = 1
@@ -139,7 +139,7 @@ def state_json(board: Board, vector: StateVector) -> dict[str, Any]:
     return state
 
 
-def write_state(board: Board, vector: StateVector, state: dict[str, Any], *, complete: bool = True) -> None:
+def load_json_state(board: Board, vector: StateVector, state: dict[str, Any], *, complete: bool = True) -> None:
     """Write a JSON state into a new row; RulesError says what is wrong with it.
 
     With `complete`, ring and territory counts must add up (R052), as they do in every position of a real game. Without
@@ -150,21 +150,21 @@ def write_state(board: Board, vector: StateVector, state: dict[str, Any], *, com
         raise RulesError(f"invalid game state: unknown key {unknown[0]!r}; choose from {' '.join(sorted(STATE_KEYS))}")
     players = int(vector[at.SEATS])
     for key, block in (("h", at.HAND), ("e", at.ELIMINATED), ("t", at.TERRITORY)):
-        vector[block + 1 : block + 1 + players] = _counts(state, key, players)
-    for text, rings in _cells(state, "s"):
-        _write_stack(board, vector, _free_cell(board, vector, "s", text), text, rings)
-    for text, owner in _cells(state, "m"):
-        _write_owned(board, vector, "m", text, owner)
-    for text, owner in _cells(state, "c"):
-        _write_owned(board, vector, "c", text, owner)
-    _write_turn(board, vector, state)
-    _check_supply(board, vector, complete=complete)
+        vector[block + 1 : block + 1 + players] = _parse_seat_counts(state, key, players)
+    for text, rings in _parse_cell_map(state, "s"):
+        _write_stack(board, vector, _parse_empty_cell(board, vector, "s", text), text, rings)
+    for text, owner in _parse_cell_map(state, "m"):
+        _write_marker_or_territory(board, vector, "m", text, owner)
+    for text, owner in _parse_cell_map(state, "c"):
+        _write_marker_or_territory(board, vector, "c", text, owner)
+    _write_player_and_phase(board, vector, state)
+    _check_ring_counts(board, vector, complete=complete)
     for seat in range(1, players + 1):
         if vector[at.HAND + seat] == 0 and vector[at.RINGS + seat] == 0:
             vector[at.OUT_TURN + seat] = 0
 
 
-def _counts(state: dict[str, Any], key: str, players: int) -> list[int]:
+def _parse_seat_counts(state: dict[str, Any], key: str, players: int) -> list[int]:
     values = state.get(key)
     if (
         not isinstance(values, list)
@@ -175,14 +175,14 @@ def _counts(state: dict[str, Any], key: str, players: int) -> list[int]:
     return values
 
 
-def _cells(state: dict[str, Any], key: str) -> list[tuple[str, Any]]:
+def _parse_cell_map(state: dict[str, Any], key: str) -> list[tuple[str, Any]]:
     cells = state.get(key, {})
     if not isinstance(cells, dict):
         raise RulesError(f"invalid game state: {key!r} must map cells to their content, not {cells!r}")
     return list(cells.items())
 
 
-def _free_cell(board: Board, vector: StateVector, key: str, text: str) -> int:
+def _parse_empty_cell(board: Board, vector: StateVector, key: str, text: str) -> int:
     try:
         cell = board.parse_cell(text)
     except RulesError as error:
@@ -224,8 +224,8 @@ def _write_stack(board: Board, vector: StateVector, cell: int, text: str, rings:
     vector[at.STACKS + controller] += 1
 
 
-def _write_owned(board: Board, vector: StateVector, key: str, text: str, owner: object) -> None:
-    cell = _free_cell(board, vector, key, text)
+def _write_marker_or_territory(board: Board, vector: StateVector, key: str, text: str, owner: object) -> None:
+    cell = _parse_empty_cell(board, vector, key, text)
     if type(owner) is not int or not 1 <= owner <= vector[at.SEATS]:
         raise RulesError(
             f"invalid game state: {key!r}: {text} must belong to a seat 1..{vector[at.SEATS]}, not {owner!r}"
@@ -237,7 +237,7 @@ def _write_owned(board: Board, vector: StateVector, key: str, text: str, owner: 
         vector[at.CODE + cell] = at.COLLAPSED + owner
 
 
-def _write_turn(board: Board, vector: StateVector, state: dict[str, Any]) -> None:
+def _write_player_and_phase(board: Board, vector: StateVector, state: dict[str, Any]) -> None:
     player = state.get("p", 1)
     if type(player) is not int or not 1 <= player <= vector[at.SEATS]:
         raise RulesError(
@@ -256,7 +256,7 @@ def _write_turn(board: Board, vector: StateVector, state: dict[str, Any]) -> Non
             vector[field] = board.parse_cell(str(state[key]))
 
 
-def _check_supply(board: Board, vector: StateVector, *, complete: bool) -> None:
+def _check_ring_counts(board: Board, vector: StateVector, *, complete: bool) -> None:
     players = int(vector[at.SEATS])
     supply = board.shape.rings_per_player
     if not complete:
@@ -270,13 +270,13 @@ def _check_supply(board: Board, vector: StateVector, *, complete: bool) -> None:
                 f"invalid game state: seat {seat} has {owned} rings on the board and in hand, but each player has "
                 f"only {supply} (R020)"
             )
-        given, counted = int(vector[at.TERRITORY + seat]), codes(board, vector).count(at.COLLAPSED + seat)
+        given, counted = int(vector[at.TERRITORY + seat]), cell_codes(board, vector).count(at.COLLAPSED + seat)
         if counted != given:
             raise RulesError(
                 f"invalid game state: the territory count 't' of seat {seat} is {given}, but 'c' lists {counted} "
                 "collapsed cells for that seat"
             )
-    on_board, in_hand, credited = (sum(per_seat(vector, block)) for block in (at.RINGS, at.HAND, at.ELIMINATED))
+    on_board, in_hand, credited = (sum(seat_values(vector, block)) for block in (at.RINGS, at.HAND, at.ELIMINATED))
     if on_board + in_hand + credited != players * supply:
         raise RulesError(
             f"invalid game state: {on_board} rings on the board + {in_hand} in hands + {credited} eliminated do "

@@ -7,7 +7,7 @@ from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.game_view import GameView
 from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import codes, per_seat, rings_at
+from ringrift_core.game.state import cell_codes, rings_at, seat_values
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,7 @@ FONT = "font-family='Inter, Segoe UI, Helvetica, Arial, sans-serif'"
 
 
 @dataclass(frozen=True, slots=True)
-class CellPlacement:
+class BoardLayout:
     """Places the cells of a board in the picture; lengths are in px."""
 
     board: Board
@@ -47,56 +47,56 @@ class CellPlacement:
     top: float
 
     @property
-    def step(self) -> float:
+    def cell_spacing(self) -> float:
         """Distance between neighbouring cells."""
         return self.unit * sqrt(3) if self.board.shape.hexagonal else self.unit
 
-    def centre(self, cell: int) -> tuple[float, float]:
+    def cell_centre(self, cell: int) -> tuple[float, float]:
         """Centre of a cell in px."""
         x, y = self.board.cells[cell]
         if self.board.shape.hexagonal:
-            return self.left + self.step * (x + y / 2), self.top + self.unit * 1.5 * y
+            return self.left + self.cell_spacing * (x + y / 2), self.top + self.unit * 1.5 * y
         return self.left + self.unit * (x + 0.5), self.top + self.unit * (y + 0.5)
 
 
-def view_of(board: Board) -> tuple[CellPlacement, float, float]:
+def layout_board(board: Board) -> tuple[BoardLayout, float, float]:
     """The view and the width and height of the board area without margins."""
     unit = UNIT_PX[board.board_type]
     if not board.shape.hexagonal:
         side = unit * board.shape.size
-        return CellPlacement(board, unit, MARGIN_PX, HEADER_PX + MARGIN_PX), side, side
+        return BoardLayout(board, unit, MARGIN_PX, HEADER_PX + MARGIN_PX), side, side
     radius = board.shape.size
     width = unit * sqrt(3) * (2 * radius + 1)
     height = unit * (3 * radius + 2)
-    return CellPlacement(board, unit, MARGIN_PX + width / 2, HEADER_PX + MARGIN_PX + height / 2), width, height
+    return BoardLayout(board, unit, MARGIN_PX + width / 2, HEADER_PX + MARGIN_PX + height / 2), width, height
 
 
-def svg_board(game: GameView, *, targets: bool) -> str:
+def render_svg(game: GameView, *, targets: bool) -> str:
     """The whole picture as one SVG document."""
     board = game.board
-    view, board_width, board_height = view_of(board)
+    view, board_width, board_height = layout_board(board)
     width = board_width + 2 * MARGIN_PX + PANEL_PX
     panel_height = 96.0 * game.variant.players + 40
     height = HEADER_PX + max(board_height + 2 * MARGIN_PX, panel_height + MARGIN_PX)
     parts = [
         f"<svg xmlns='http://www.w3.org/2000/svg' width='{width:.0f}' height='{height:.0f}' "
         f"viewBox='0 0 {width:.0f} {height:.0f}' role='img' aria-label='{_heading(game)}' {FONT}>",
-        _definitions(),
+        _svg_defs(),
         f"<rect width='100%' height='100%' fill='{PAPER}'/>",
         f"<text x='{MARGIN_PX}' y='36' font-size='20' font-weight='650' fill='{INK}'>{_heading(game)}</text>",
         f"<text x='{MARGIN_PX}' y='57' font-size='13' fill='{FAINT}'>{_subheading(game)}</text>",
-        *_cells(game, view),
-        *_coordinates(view),
-        *_last_ply(game, view),
-        *(_targets(game, view) if targets else []),
-        *_pieces(game, view),
-        *_panel(game, board_width + 2 * MARGIN_PX),
+        *_draw_cells(game, view),
+        *_draw_coordinates(view),
+        *_draw_last_ply(game, view),
+        *(_draw_legal_targets(game, view) if targets else []),
+        *_draw_pieces(game, view),
+        *_draw_score_panel(game, board_width + 2 * MARGIN_PX),
         "</svg>",
     ]
     return "\n".join(parts) + "\n"
 
 
-def _definitions() -> str:
+def _svg_defs() -> str:
     hatches = "".join(
         f"<pattern id='t{seat}' width='7' height='7' patternUnits='userSpaceOnUse' "
         f"patternTransform='rotate({style.hatch})'><rect width='7' height='7' fill='{CELL_FILL}'/>"
@@ -120,22 +120,22 @@ def _heading(game: GameView) -> str:
 
 def _subheading(game: GameView) -> str:
     plies = [text for text, _ in game.record]
-    last = f" · last ply {_escape(_short(plies[-1]))}" if plies else ""
+    last = f" · last ply {_escape_xml(_truncate_ply(plies[-1]))}" if plies else ""
     phase = "" if game.outcome else f" · {game.phase.replace('_', ' ')}"
     return f"turn {game.turn} · ply {len(plies)}{phase}{last}"
 
 
-def _short(ply: str) -> str:
+def _truncate_ply(ply: str) -> str:
     return ply if len(ply) <= 40 else ply[:37] + "..."
 
 
-def _escape(text: str) -> str:
+def _escape_xml(text: str) -> str:
     return text.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
 
 
-def _outline(view: CellPlacement, cell: int, scale: float) -> str:
+def _cell_corners(view: BoardLayout, cell: int, scale: float) -> str:
     """Corner points of a cell, scaled by `scale` around its centre."""
-    x, y = view.centre(cell)
+    x, y = view.cell_centre(cell)
     if view.board.shape.hexagonal:
         corners = [(view.unit * scale, pi / 6 + i * pi / 3) for i in range(6)]
     else:
@@ -143,15 +143,15 @@ def _outline(view: CellPlacement, cell: int, scale: float) -> str:
     return " ".join(f"{x + r * cos(a):.1f},{y + r * sin(a):.1f}" for r, a in corners)
 
 
-def _cells(game: GameView, view: CellPlacement) -> list[str]:
+def _draw_cells(game: GameView, view: BoardLayout) -> list[str]:
     parts = [f"<g stroke='{CELL_EDGE}' stroke-width='1' stroke-linejoin='round'>"]
-    for cell, code in enumerate(codes(game.board, game.row)):
+    for cell, code in enumerate(cell_codes(game.board, game.row)):
         fill = f"url(#t{code - at.COLLAPSED})" if code > at.COLLAPSED else CELL_FILL
-        parts.append(f"<polygon points='{_outline(view, cell, 0.965)}' fill='{fill}'/>")
+        parts.append(f"<polygon points='{_cell_corners(view, cell, 0.965)}' fill='{fill}'/>")
     return [*parts, "</g>"]
 
 
-def _coordinates(view: CellPlacement) -> list[str]:
+def _draw_coordinates(view: BoardLayout) -> list[str]:
     """Labels with the coordinates: along two sides of a square board, at both ends of each row of a hex board."""
     board, unit = view.board, view.unit
     size = 11 if unit >= 30 else 9
@@ -160,9 +160,9 @@ def _coordinates(view: CellPlacement) -> list[str]:
         for y in sorted({y for _, y in board.cells}):
             row = [board.index[cell] for cell in board.cells if cell[1] == y]
             for cell, shift in ((row[0], -0.82), (row[-1], 0.82)):
-                cx, cy = view.centre(cell)
+                cx, cy = view.cell_centre(cell)
                 parts.append(
-                    f"<text x='{cx + shift * view.step:.1f}' y='{cy + size / 3:.1f}'>{board.cell_text[cell]}</text>"
+                    f"<text x='{cx + shift * view.cell_spacing:.1f}' y='{cy + size / 3:.1f}'>{board.cell_text[cell]}</text>"
                 )
         return [*parts, "</g>"]
     for i in range(board.shape.size):
@@ -172,67 +172,67 @@ def _coordinates(view: CellPlacement) -> list[str]:
     return [*parts, "</g>"]
 
 
-def _last_ply(game: GameView, view: CellPlacement) -> list[str]:
+def _draw_last_ply(game: GameView, view: BoardLayout) -> list[str]:
     """Draw the last ply: an arrow for a move, capture or slide, else an outline around each cell it names."""
     shown = [(text, ids) for text, ids in game.record if view.board.actions.kind(ids[0]) is not ActionKind.SPECIAL]
     if not shown:
         return []
     text, ids = shown[-1]
     if view.board.actions.kind(ids[0]) is ActionKind.RAY:
-        source, landing = view.board.actions.ray(ids[0])
-        (ax, ay), (bx, by) = view.centre(source), view.centre(landing)
+        source, landing = view.board.actions.ray_endpoints(ids[0])
+        (ax, ay), (bx, by) = view.cell_centre(source), view.cell_centre(landing)
         length = sqrt((bx - ax) ** 2 + (by - ay) ** 2)
-        back = min(0.30 * view.step / length, 0.4)
+        back = min(0.30 * view.cell_spacing / length, 0.4)
         bx, by = bx - (bx - ax) * back, by - (by - ay) * back
         return [
-            f"<polygon points='{_outline(view, landing, 0.93)}' fill='none' stroke='{ACCENT}' stroke-width='2.5'/>",
+            f"<polygon points='{_cell_corners(view, landing, 0.93)}' fill='none' stroke='{ACCENT}' stroke-width='2.5'/>",
             f"<line x1='{ax:.1f}' y1='{ay:.1f}' x2='{bx:.1f}' y2='{by:.1f}' stroke='{ACCENT}' "
-            f"stroke-width='{view.step * 0.075:.1f}' stroke-linecap='round' opacity='.55' marker-end='url(#head)'/>",
+            f"stroke-width='{view.cell_spacing * 0.075:.1f}' stroke-linecap='round' opacity='.55' marker-end='url(#head)'/>",
         ]
     named = [view.board.parse_cell(word) for word in text.split() if "," in word]
     return [
-        f"<polygon points='{_outline(view, cell, 0.93)}' fill='none' stroke='{ACCENT}' stroke-width='2.5'/>"
+        f"<polygon points='{_cell_corners(view, cell, 0.93)}' fill='none' stroke='{ACCENT}' stroke-width='2.5'/>"
         for cell in named
     ]
 
 
-def _targets(game: GameView, view: CellPlacement) -> list[str]:
+def _draw_legal_targets(game: GameView, view: BoardLayout) -> list[str]:
     """A dot on every cell that a legal decision may end on."""
     cells = set()
     for action_id in game.legal_decisions:
         kind = view.board.actions.kind(action_id)
         if kind is ActionKind.RAY:
-            cells.add(view.board.actions.ray(action_id)[1])
+            cells.add(view.board.actions.ray_endpoints(action_id)[1])
         elif kind is not ActionKind.SPECIAL:
             cells.add(view.board.decode(action_id).cell)
     parts = [f"<g fill='{ACCENT}' opacity='.45'>"]
     for cell in sorted(cells):
-        x, y = view.centre(cell)
-        parts.append(f"<circle cx='{x:.1f}' cy='{y:.1f}' r='{view.step * 0.075:.1f}'/>")
+        x, y = view.cell_centre(cell)
+        parts.append(f"<circle cx='{x:.1f}' cy='{y:.1f}' r='{view.cell_spacing * 0.075:.1f}'/>")
     return [*parts, "</g>"]
 
 
-def _pieces(game: GameView, view: CellPlacement) -> list[str]:
+def _draw_pieces(game: GameView, view: BoardLayout) -> list[str]:
     """Markers and stacks, from the top row down so that a tall stack covers what is behind it."""
     occupied = [
-        (view.centre(cell)[1], cell, code)
-        for cell, code in enumerate(codes(game.board, game.row))
+        (view.cell_centre(cell)[1], cell, code)
+        for cell, code in enumerate(cell_codes(game.board, game.row))
         if at.EMPTY < code <= at.STACK_LAST
     ]
     parts = []
     for _, cell, code in sorted(occupied):
         if code <= at.MARKER_LAST:
-            parts.append(_marker(view, cell, code))
+            parts.append(_draw_marker(view, cell, code))
         else:
-            parts.append(_stack(view, cell, rings_at(game.board, game.row, cell)))
+            parts.append(_draw_stack(view, cell, rings_at(game.board, game.row, cell)))
     return parts
 
 
-def _marker(view: CellPlacement, cell: int, seat: int) -> str:
-    return _sign(seat, *view.centre(cell), view.step * 0.165)
+def _draw_marker(view: BoardLayout, cell: int, seat: int) -> str:
+    return _draw_seat_symbol(seat, *view.cell_centre(cell), view.cell_spacing * 0.165)
 
 
-def _sign(seat: int, x: float, y: float, radius: float) -> str:
+def _draw_seat_symbol(seat: int, x: float, y: float, radius: float) -> str:
     """The sign of a seat."""
     style, scale = SEAT_COLOURS[seat], radius / 9
     return (
@@ -241,12 +241,12 @@ def _sign(seat: int, x: float, y: float, radius: float) -> str:
     )
 
 
-def _stack(view: CellPlacement, cell: int, rings: str) -> str:
+def _draw_stack(view: BoardLayout, cell: int, rings: str) -> str:
     """A stack of rings seen from the front, labelled with height/cap when it has more than one ring."""
-    x, y = view.centre(cell)
-    rx, ry = view.step * 0.30, view.step * 0.155
-    thick = view.step * 0.11
-    lift = min(view.step * 0.105, view.step * 0.46 / max(len(rings) - 1, 1))
+    x, y = view.cell_centre(cell)
+    rx, ry = view.cell_spacing * 0.30, view.cell_spacing * 0.155
+    thick = view.cell_spacing * 0.11
+    lift = min(view.cell_spacing * 0.105, view.cell_spacing * 0.46 / max(len(rings) - 1, 1))
     base = y + lift * (len(rings) - 1) / 2
     parts = ["<g>"]
     for i, owner in enumerate(rings):
@@ -259,19 +259,19 @@ def _stack(view: CellPlacement, cell: int, rings: str) -> str:
             )
     if len(rings) > 1:
         cap = len(rings) - len(rings.rstrip(rings[-1]))
-        size = max(8.0, view.step * 0.185)
+        size = max(8.0, view.cell_spacing * 0.185)
         parts.append(
-            f"<text x='{x + view.step * 0.47:.1f}' y='{y + view.step * 0.44:.1f}' font-size='{size:.1f}' "
+            f"<text x='{x + view.cell_spacing * 0.47:.1f}' y='{y + view.cell_spacing * 0.44:.1f}' font-size='{size:.1f}' "
             f"font-weight='600' text-anchor='end' fill='{INK}' paint-order='stroke' stroke='{PAPER}' "
             f"stroke-width='2.4'>{len(rings)}/{cap}</text>"
         )
     return "".join([*parts, "</g>"])
 
 
-def _panel(game: GameView, left: float) -> list[str]:
+def _draw_score_panel(game: GameView, left: float) -> list[str]:
     """Rings in hand, eliminated rings and territory of every seat, and a legend of the symbols."""
     state, n = game.row, game.variant.players
-    hands, eliminated, territory = (per_seat(state, block) for block in (at.HAND, at.ELIMINATED, at.TERRITORY))
+    hands, eliminated, territory = (seat_values(state, block) for block in (at.HAND, at.ELIMINATED, at.TERRITORY))
     supply = game.board.shape.rings_per_player
     outcome = game.outcome
     parts = []
@@ -281,7 +281,7 @@ def _panel(game: GameView, left: float) -> list[str]:
         parts.append(
             f"<rect x='{left}' y='{top}' width='{PANEL_PX - MARGIN_PX}' height='86' rx='8' fill='#ffffff' "
             f"stroke='{ACCENT if to_move else CELL_EDGE}' stroke-width='{2 if to_move else 1}'/>"
-            f"{_sign(seat, left + 20, top + 20, 10)}"
+            f"{_draw_seat_symbol(seat, left + 20, top + 20, 10)}"
         )
         rank = "" if outcome is None else f" · rank {outcome.ranks[seat - 1]}"
         parts.append(
@@ -294,7 +294,7 @@ def _panel(game: GameView, left: float) -> list[str]:
             ("territory", territory[seat - 1], game.board.territory_to_win(n)),
         )
         for i, (label, value, goal) in enumerate(rows):
-            parts.append(_bar(left + 12, top + 44 + 15 * i, label, value, goal, SEAT_COLOURS[seat].fill))
+            parts.append(_draw_progress_bar(left + 12, top + 44 + 15 * i, label, value, goal, SEAT_COLOURS[seat].fill))
     foot = HEADER_PX + MARGIN_PX + 96 * n + 14
     parts.append(
         f"<text x='{left}' y='{foot}' font-size='11' fill='{FAINT}'>3/2 stack height / cap · small sign: marker</text>"
@@ -303,7 +303,7 @@ def _panel(game: GameView, left: float) -> list[str]:
     return parts
 
 
-def _bar(x: float, y: float, label: str, value: int, goal: int, colour: str) -> str:
+def _draw_progress_bar(x: float, y: float, label: str, value: int, goal: int, colour: str) -> str:
     full = 62.0
     return (
         f"<text x='{x}' y='{y + 4}' font-size='11' fill='{FAINT}'>{label}</text>"

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from ringrift_core.game.game_view import GameView
 from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import per_seat, rings_at
+from ringrift_core.game.state import rings_at, seat_values
 
 CELL_WIDTH = 6
 CELL_WIDTH_MIN = 4
@@ -15,7 +15,7 @@ LEGEND = (
 )
 
 
-def cell_token(game: GameView, cell: int) -> str:
+def format_cell(game: GameView, cell: int) -> str:
     """Text for the content of a cell, at most CELL_WIDTH - 1 characters unless a stack is very tall."""
     code = int(game.row[at.CODE + cell])
     if code == at.EMPTY:
@@ -30,7 +30,7 @@ def cell_token(game: GameView, cell: int) -> str:
     return f"{rings[-1]}:{len(rings)}/{len(rings) - len(rings.rstrip(rings[-1]))}"
 
 
-def text_board(game: GameView, *, named: bool = False, cell_width: int = CELL_WIDTH) -> str:
+def render_text_board(game: GameView, *, named: bool = False, cell_width: int = CELL_WIDTH) -> str:
     """The board with its coordinates (x to the right, y downwards, hex rows shifted), hands and counts below.
 
     With `named`, each cell of a hex board has its name below it, or only its x if cells are narrower than usual.
@@ -44,7 +44,7 @@ def text_board(game: GameView, *, named: bool = False, cell_width: int = CELL_WI
     lines = [] if board.shape.hexagonal else [" " * 6 + spread(x if is_narrow else f"x={x}" for x in columns)]
     for y in sorted({y for _, y in board.cells}):
         row = [x for x in columns if (x, y) in board.index]
-        tokens = spread(cell_token(game, board.index[x, y]) for x in row)
+        tokens = spread(format_cell(game, board.index[x, y]) for x in row)
         indent = " " * (cell_width * abs(y) // 2)
         if not board.shape.hexagonal:
             lines.append(f"y={y}".ljust(6) + tokens)
@@ -54,10 +54,10 @@ def text_board(game: GameView, *, named: bool = False, cell_width: int = CELL_WI
             lines += [f"y={y}".ljust(3 + len(indent)) + tokens, f"   {indent}{spread(row)}"]
         else:
             lines += [indent + tokens, indent + spread(f"{x},{y}" for x in row)]
-    return "\n".join([*lines, "", *seat_lines(game)])
+    return "\n".join([*lines, "", *format_seat_scores(game)])
 
 
-def cell_width_within(game: GameView, columns: int) -> int:
+def fit_cell_width(game: GameView, columns: int) -> int:
     """The widest cells with which a named board fits into a terminal, but at least CELL_WIDTH_MIN."""
     board = game.board
     cells = len({x for x, _ in board.cells})
@@ -66,10 +66,10 @@ def cell_width_within(game: GameView, columns: int) -> int:
     return max(CELL_WIDTH_MIN, min(CELL_WIDTH, (columns - (3 if board.shape.hexagonal else 6)) // cells))
 
 
-def seat_lines(game: GameView) -> list[str]:
+def format_seat_scores(game: GameView) -> list[str]:
     """One line per seat: rings in hand, and eliminated rings and territory next to the numbers needed to win."""
     state, n = game.row, game.variant.players
-    hands, eliminated, territory = (per_seat(state, block) for block in (at.HAND, at.ELIMINATED, at.TERRITORY))
+    hands, eliminated, territory = (seat_values(state, block) for block in (at.HAND, at.ELIMINATED, at.TERRITORY))
     lines = []
     for seat in range(1, n + 1):
         turn = ">" if seat == game.player and game.outcome is None else " "

@@ -9,7 +9,9 @@ from ringrift_core.typed_text import normalize_text
 SPACED_SIGN = re.compile(r" ?([,>*]|->) ?|(?<=@) ")
 JOINED = re.compile(r"^([A-Za-z]{1,2})(?=-?[0-9]+,)")  # the letter of a ply without a space before the first cell
 CELL_LISTS = frozenset({"L", "O1", "O2", "T", "RL2"})  # plies that list any number of cells
-SHORT = re.compile(r"(?:([A-Z][A-Z12]{0,2}) )?(-?\d+,-?\d+(?: -?\d+,-?\d+)*)(?: (\d))?")  # letter, cells, rings
+ABBREVIATED_PLY = re.compile(
+    r"(?:([A-Z][A-Z12]{0,2}) )?(-?\d+,-?\d+(?: -?\d+,-?\d+)*)(?: (\d))?"
+)  # letter, cells, rings
 
 
 def normalise_ply(text: str) -> str:
@@ -28,12 +30,12 @@ def normalise_ply(text: str) -> str:
     return " ".join([kind, *words])
 
 
-def plies_meant(text: str, legal: Iterable[str]) -> list[str]:
+def match_abbreviation(text: str, legal: Iterable[str]) -> list[str]:
     """The legal plies that fit an abbreviation: some of their cells, perhaps after the letter and before the rings.
 
     `T 4,-4` fits the regions with that cell, `0,0 2,0` the moves from 0,0 to 2,0, and `0,0 2` a placement.
     """
-    short = SHORT.fullmatch(normalise_ply(text))
+    short = ABBREVIATED_PLY.fullmatch(normalise_ply(text))
     if short is None:
         return []
     letter, cells, rings = short.groups()

@@ -42,7 +42,7 @@ ENDINGS = {
 }
 
 
-def ending(game: Game) -> str:
+def describe_victory(game: Game) -> str:
     """How a game was won, to follow the winner's name; "" while it is played."""
     if game.outcome is None:
         return ""
@@ -51,16 +51,16 @@ def ending(game: Game) -> str:
     return ENDINGS[game.outcome.reason].format(rings=game.board.rings_to_win(game.variant.players))
 
 
-def describe(board: Board, state: StateVector, text: str) -> str:
+def describe_ply(board: Board, state: StateVector, text: str) -> str:
     """What a ply does, to follow the name of the player; `state` is the state before it."""
     letter, _, rest = text.partition(" ")
     if letter in PASSES:
         return PASSES[letter]
-    return _DEEDS[letter](_Ply(board, state, re.findall(CELL, rest), rest))
+    return _DESCRIBERS[letter](_ParsedPly(board, state, re.findall(CELL, rest), rest))
 
 
-def consequences(text: str, territory: int, eliminated: int) -> str:
-    """What a ply gained for its player, to append to what `describe` says; "" if nothing.
+def describe_gains(text: str, territory: int, eliminated: int) -> str:
+    """What a ply gained for its player, to append to what `describe_ply` says; "" if nothing.
 
     `territory` and `eliminated` are the cells and rings that the player gained by it.
     """
@@ -68,14 +68,14 @@ def consequences(text: str, territory: int, eliminated: int) -> str:
     found = []
     if letter in {"M", "C", "K"}:
         if territory:
-            found.append(f"{_count(territory, 'marker')} on the way {_become(territory)} territory")
+            found.append(f"{_count_noun(territory, 'marker')} on the way {_conjugate_become(territory)} territory")
         if eliminated:
             found.append("landing on a marker eliminates the top ring, which scores for the mover")
     elif letter == "T":
         if border := territory - len(rest.split()):
-            found.append(f"{_count(border, 'marker')} around it {_become(border)} territory too")
+            found.append(f"{_count_noun(border, 'marker')} around it {_conjugate_become(border)} territory too")
         if eliminated:
-            found.append(f"{_count(eliminated, 'ring')} in it {'is' if eliminated == 1 else 'are'} eliminated")
+            found.append(f"{_count_noun(eliminated, 'ring')} in it {'is' if eliminated == 1 else 'are'} eliminated")
     return "".join(f"; {it}" for it in found)
 
 
@@ -90,7 +90,7 @@ def turn_prompt(game: Game, legal: Collection[str]) -> str:
         lost = "a buried ring of yours" if state[at.RECOVERY_TURN] else "all rings of your colour on top"
         return f"Choose a stack to pay for the region: it loses {lost}."
     if game.phase == "ring_placement":
-        return _placement(letters)
+        return _placement_prompt(letters)
     if "SR" in letters:
         return "You have no stacks. Slide one of your markers by one cell, or skip."
     if game.phase == "movement" and state[at.MUST_MOVE] != at.NONE:
@@ -99,14 +99,14 @@ def turn_prompt(game: Game, legal: Collection[str]) -> str:
     return PHASE_PROMPTS[game.phase]
 
 
-def _placement(letters: Collection[str]) -> str:
+def _placement_prompt(letters: Collection[str]) -> str:
     if "P" not in letters:
         return "You cannot place a ring; continue with your turn."
     also = ", or swap sides" if "SW" in letters else ", or place nothing" if "SP" in letters else ""
     return f"Place up to 3 rings on an empty cell, or one ring on any stack{also}."
 
 
-class _Ply:
+class _ParsedPly:
     """The cells that a ply names, and the stacks on them before it."""
 
     def __init__(self, board: Board, state: StateVector, names: list[str], rest: str) -> None:
@@ -115,80 +115,82 @@ class _Ply:
         self._board = board
         self._state = state
 
-    def rings(self, number: int) -> str:
+    def rings_on_cell(self, number: int) -> str:
         """The rings on a named cell; "" without a stack."""
         return rings_at(self._board, self._state, self._board.parse_cell(self.names[number]))
 
 
-def _count(number: int, thing: str) -> str:
+def _count_noun(number: int, thing: str) -> str:
     return f"a {thing}" if number == 1 else f"{number} {thing}s"
 
 
-def _become(number: int) -> str:
+def _conjugate_become(number: int) -> str:
     return "becomes" if number == 1 else "become"
 
 
-def _describe_placement(ply: _Ply) -> str:
-    if ply.rings(0):
+def _describe_placement(ply: _ParsedPly) -> str:
+    if ply.rings_on_cell(0):
         return f"places a ring on the stack on {ply.names[0]}"
-    return f"places {_count(int(ply.rest.rsplit(maxsplit=1)[-1]), 'ring')} on {ply.names[0]}"
+    return f"places {_count_noun(int(ply.rest.rsplit(maxsplit=1)[-1]), 'ring')} on {ply.names[0]}"
 
 
-def _move(ply: _Ply) -> str:
-    height = len(ply.rings(0))
+def _describe_move(ply: _ParsedPly) -> str:
+    height = len(ply.rings_on_cell(0))
     return f"moves {'a ring' if height == 1 else f'a stack of {height}'} from {ply.names[0]} to {ply.names[1]}"
 
 
-def _capture(ply: _Ply) -> str:
+def _describe_capture(ply: _ParsedPly) -> str:
     source, over, landing = ply.names
     return f"captures a ring on {over} with the stack on {source}, lands on {landing}"
 
 
-def _capture_on(ply: _Ply) -> str:
+def _describe_chain_capture(ply: _ParsedPly) -> str:
     return f"captures another ring on {ply.names[1]}, lands on {ply.names[2]}"
 
 
-def _line(ply: _Ply) -> str:
+def _describe_line(ply: _ParsedPly) -> str:
     return f"turns the line of {len(ply.names)} markers from {ply.names[0]} to {ply.names[-1]} into territory"
 
 
-def _part_of_line(ply: _Ply) -> str:
+def _describe_partial_line(ply: _ParsedPly) -> str:
     return f"turns part of a longer line ({ply.names[0]} to {ply.names[-1]}) into territory without losing a ring"
 
 
-def _region(ply: _Ply) -> str:
+def _describe_region(ply: _ParsedPly) -> str:
     if len(ply.names) == 1:
         return f"claims the cell {ply.names[0]}"
     return f"claims the region of {len(ply.names)} cells at {ply.names[0]}"
 
 
-def _slide(ply: _Ply) -> str:
+def _describe_slide(ply: _ParsedPly) -> str:
     return f"slides a marker from {ply.names[0]} to {ply.names[1]}"
 
 
-def _cap(ply: _Ply) -> str:
-    rings = ply.rings(0)
-    return f"the cap of the stack on {ply.names[0]} ({_count(len(rings) - len(rings.rstrip(rings[-1])), 'ring')})"
+def _describe_cap(ply: _ParsedPly) -> str:
+    rings = ply.rings_on_cell(0)
+    return f"the cap of the stack on {ply.names[0]} ({_count_noun(len(rings) - len(rings.rstrip(rings[-1])), 'ring')})"
 
 
-_DEEDS: dict[str, Callable[[_Ply], str]] = {
+_DESCRIBERS: dict[str, Callable[[_ParsedPly], str]] = {
     "P": _describe_placement,
-    "M": _move,
-    "C": _capture,
-    "K": _capture_on,
-    "RL1": lambda ply: f"{_slide(ply)}, which completes a line; the stack on {ply.names[2]} gives up a ring",
-    "RL2": lambda ply: f"{_slide(ply)}, which completes a line; {ply.names[2]} to {ply.names[-1]} become territory",
-    "RF": lambda ply: f"{_slide(ply)}; the stack on {ply.names[2]} gives up a ring",
+    "M": _describe_move,
+    "C": _describe_capture,
+    "K": _describe_chain_capture,
+    "RL1": lambda ply: f"{_describe_slide(ply)}, which completes a line; the stack on {ply.names[2]} gives up a ring",
+    "RL2": lambda ply: (
+        f"{_describe_slide(ply)}, which completes a line; {ply.names[2]} to {ply.names[-1]} become territory"
+    ),
+    "RF": lambda ply: f"{_describe_slide(ply)}; the stack on {ply.names[2]} gives up a ring",
     "RS": lambda ply: (
         f"strikes the stack on {ply.names[1]} with the marker on {ply.names[0]}; "
         f"the stack on {ply.names[2]} gives up a ring"
     ),
-    "L": _line,
-    "O1": _line,
-    "O2": _part_of_line,
+    "L": _describe_line,
+    "O1": _describe_line,
+    "O2": _describe_partial_line,
     "EL": lambda ply: f"pays for the line with the top ring of the stack on {ply.names[0]}",
-    "T": _region,
-    "ET": lambda ply: f"pays for the region with {_cap(ply)}",
+    "T": _describe_region,
+    "ET": lambda ply: f"pays for the region with {_describe_cap(ply)}",
     "ER": lambda ply: f"pays for the region with a buried ring of the stack on {ply.names[0]}",
-    "F": lambda ply: f"has no legal move and loses {_cap(ply)}",
+    "F": lambda ply: f"has no legal move and loses {_describe_cap(ply)}",
 }

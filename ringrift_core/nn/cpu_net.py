@@ -65,7 +65,7 @@ class CpuNet:
             logits,
             pooled,
         )
-        forward.run_net(self._trunk, self._rounded, self._policy, self._work, *map(jit.for_kernel, arrays))
+        forward.run_net(self._trunk, self._rounded, self._policy, self._work, *map(jit.as_kernel_arg, arrays))
         win = net.win(net.summary(trim_channels(net, torch.from_numpy(pooled)), vector))
         return Outputs(torch.from_numpy(logits), win, None, None)
 
@@ -82,7 +82,7 @@ def policy_arrays(net: Net, board: Board, matrices: Matrices) -> layers.Policy:
     return layers.Policy(
         planes=matrices.add(pad_channels(net, policy.out.weight, 1)),
         special=matrices.add(pad_channels(net, policy.special.weight, 1)),
-        **{name: jit.for_kernel(array) for name, array in arrays.items()},
+        **{name: jit.as_kernel_arg(array) for name, array in arrays.items()},
     )
 
 

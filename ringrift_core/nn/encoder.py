@@ -26,7 +26,7 @@ class Encoder:
         """The arrays serve nets of this version and earlier ones."""
         self._fields = len(CELL_INPUTS[version].fields)
         self._board = board
-        self._g = jit.for_kernel(board.flat)
+        self._g = jit.as_kernel_arg(board.flat)
         self._w = np.zeros((1, scratch_length(board)), np.int16)
         self._capacity = MEMBERS_CAPACITY
         self._tactics_scratch = [
@@ -38,10 +38,10 @@ class Encoder:
         rows, ids = positions.rows, positions.legal.ids
         cells = np.empty((len(rows), self._fields * self._board.cell_count), np.int8)
         values = np.empty((len(rows), len(GLOBAL_FIELDS)), np.int16)
-        encode.observe_states(self._g, *(jit.for_kernel(array) for array in (positions.states, rows, cells, values)))
+        encode.observe_states(self._g, *(jit.as_kernel_arg(array) for array in (positions.states, rows, cells, values)))
         if self._fields > len(CELL_FIELDS):
             arrays: list[npt.NDArray[Any]] = [positions.states, rows, *self._tactics_scratch, cells]
-            observe_tactics(self._g, *map(jit.for_kernel, arrays))
+            observe_tactics(self._g, *map(jit.as_kernel_arg, arrays))
         first = self._board.actions.first
         member_of, member_cell = self._members(positions)
         return {
@@ -66,7 +66,7 @@ class Encoder:
                 of,
                 cells,
             )
-            count = encode.list_members(self._g, *(jit.for_kernel(array) for array in arrays))
+            count = encode.list_members(self._g, *(jit.as_kernel_arg(array) for array in arrays))
             if count <= self._capacity:
                 return of[:count], cells[:count]
             self._capacity = 2 * count

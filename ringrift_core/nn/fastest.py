@@ -8,7 +8,7 @@ import torch
 from llvmlite.binding import get_host_cpu_features, get_host_cpu_name
 
 from config.environment import onednn_isa_max
-from ringrift_core.game.rules.kernel_folder import processor
+from ringrift_core.game.rules.kernel_folder import target_cpu
 from ringrift_core.nn import cards
 from ringrift_core.nn.device_link import CPU
 
@@ -46,7 +46,7 @@ def speed_factors(device: torch.device) -> str:
         return f"torch {torch.__version__} on {cards.name_of(device)}"
     features = " ".join(sorted(name for name, there in get_host_cpu_features().items() if there))
     return (
-        f"own kernels for {processor()[1]}, torch {torch.__version__} with {torch.backends.cpu.get_cpu_capability()}, "
+        f"own kernels for {target_cpu()[1]}, torch {torch.__version__} with {torch.backends.cpu.get_cpu_capability()}, "
         f"oneDNN up to {onednn_isa_max() or 'any'} on {get_host_cpu_name()}: {features}"
     )
 

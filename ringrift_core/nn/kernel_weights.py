@@ -97,7 +97,7 @@ def trunk_arrays(
         "seen": seen[0],
         "first": seen[1],
     }
-    return layers.Trunk(**{name: jit.for_kernel(array) for name, array in arrays.items()})
+    return layers.Trunk(**{name: jit.as_kernel_arg(array) for name, array in arrays.items()})
 
 
 def work_arrays(net: Net, planes: int = 0) -> layers.Work:
@@ -112,7 +112,7 @@ def work_arrays(net: Net, planes: int = 0) -> layers.Work:
         "turned": (size,),
         "planes": (cells + 1, planes),
     }
-    return layers.Work(**{name: jit.for_kernel(aligned_zeros(*shape)) for name, shape in shapes.items()})
+    return layers.Work(**{name: jit.as_kernel_arg(aligned_zeros(*shape)) for name, shape in shapes.items()})
 
 
 def rounded_arrays(net: Net, pairs: Pairs, *, used: bool) -> layers.Rounded:
@@ -140,7 +140,7 @@ def rounded_arrays(net: Net, pairs: Pairs, *, used: bool) -> layers.Rounded:
         "shift": torch.zeros(channels),
         "scale": torch.zeros(channels),
     }
-    return layers.Rounded(**{name: jit.for_kernel(it.contiguous().numpy()) for name, it in tensors.items()})
+    return layers.Rounded(**{name: jit.as_kernel_arg(it.contiguous().numpy()) for name, it in tensors.items()})
 
 
 def rounded_weights(weights: Tensor) -> tuple[Tensor, Tensor, Tensor]:

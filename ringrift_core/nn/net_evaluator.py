@@ -17,7 +17,7 @@ import torch
 
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.fallback import ComputeFallback
-from ringrift_core.game.batch import Ragged
+from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
 from ringrift_core.game.rules import layout as at
@@ -226,7 +226,7 @@ def split(positions: Positions, batch: int) -> list[Positions]:
                 positions.players,
                 positions.states,
                 positions.rows[first:last],
-                Ragged(positions.legal.ids[offsets[0] : offsets[-1]], offsets - offsets[0]),
+                RaggedIds(positions.legal.ids[offsets[0] : offsets[-1]], offsets - offsets[0]),
             )
         )
     return parts

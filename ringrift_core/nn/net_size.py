@@ -49,7 +49,7 @@ def layers_of(game: str, size: str, version: int = NET_VERSION) -> tuple[Layer, 
     """The layers of a net; RulesError for an unknown game or size."""
     key, arch = ConfigKey.parse(game), Arch.parse(size, version)
     shape, channels = geo.SHAPES[key.board_type], arch.channels
-    cells = len(geo.cells_of(shape))
+    cells = len(geo.list_cells(shape))
     directions, axes = (geo.HEX_DIRS, geo.HEX_AXES) if shape.hexagonal else (geo.SQUARE_DIRS, geo.SQUARE_AXES)
     planes = at.PLACE_MAX + 2 * len(axes) + 1 + at.REGION_COLOURS
     pools = len(range(1, arch.blocks, POOL_EVERY))

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gauntlet_result import FOLDER, read_gauntlet
 from ringrift_core.evaluation.stored_match import StoredGame, StoredMatch, read_match
-from ringrift_core.game.words import describe
+from ringrift_core.game.words import describe_ply
 from ringrift_core.play.records import Choice, DecidedPosition, DecisivePositionsResponse, short_name
 from ringrift_core.play.tape import GameReplay, cells_in
 
@@ -106,4 +106,4 @@ def _after(match: StoredMatch, decisions: Sequence[int], at: int) -> _Played:
     replay.replay(decisions[at:], {}, complete=True, plies=number + 1)
     text = replay.plies[number].text
     choice = Choice(text=text, cells=cells_in(replay.board, text), values=None)
-    return _Played(agent, seat, number, choice, describe(replay.board, state, text))
+    return _Played(agent, seat, number, choice, describe_ply(replay.board, state, text))

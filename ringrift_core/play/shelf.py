@@ -16,7 +16,7 @@ import numpy as np
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch, read_match
 from ringrift_core.game.config_key import CONFIG_KEYS
-from ringrift_core.game.state import REASONS
+from ringrift_core.game.state import END_REASONS
 from ringrift_core.play.game_file import KINDS, LIVE, SUFFIX, Findings, GameFile, read_game
 from ringrift_core.play.games_query import GamesQuery, matches_query
 from ringrift_core.play.records import (
@@ -306,7 +306,7 @@ class GameArchive:
             at=at,
             seats=_players(manifest, columns.players[number].tolist()),
             winner=int(columns.winners[number]),
-            reason=REASONS[columns.reasons[number]],
+            reason=END_REASONS[columns.reasons[number]],
             turns=None,
             searched=False,
         )

@@ -15,7 +15,7 @@ from ringrift_core.errors import InvalidArgumentError, RingriftError, StorageErr
 from ringrift_core.game import Board
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state import StateVector
-from ringrift_core.game.words import describe, turn_prompt
+from ringrift_core.game.words import describe_ply, turn_prompt
 from ringrift_core.play.game_file import GAME_FORMAT, new_id, path_of, prune, write_game
 from ringrift_core.play.hint import hint_in
 from ringrift_core.play.records import (
@@ -351,4 +351,4 @@ def legal_ply(board: Board, state: StateVector, text: str) -> LegalPly:
             fields["from"] = cells[0]
         case "line" | "region":
             fields["cells"] = cells
-    return LegalPly.model_validate({"text": text, "says": describe(board, state, text), "kind": kind, **fields})
+    return LegalPly.model_validate({"text": text, "says": describe_ply(board, state, text), "kind": kind, **fields})

@@ -10,10 +10,10 @@ import numpy as np
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Board, Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.notation import Position, legal_sequences, ply_text
+from ringrift_core.game.notation import Position, format_ply, iter_legal_plies
 from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import StateVector, per_seat, rings_at
-from ringrift_core.game.words import PASSES, consequences, describe, ending
+from ringrift_core.game.state import StateVector, rings_at, seat_values
+from ringrift_core.game.words import PASSES, describe_gains, describe_ply, describe_victory
 from ringrift_core.play.game_file import Findings
 from ringrift_core.play.records import RESIGNED, BoardShape, Limits, Phase, PlyDetails, SearchedPly, Standing
 
@@ -147,7 +147,7 @@ def changes(board: Board, before: StateVector, after: StateVector) -> dict[int, 
 
 def told(board: Board, text: str, before: StateVector, after: StateVector) -> str:
     """What a ply did and what it gained, to follow the name of its player."""
-    return describe(board, before, text) + consequences(text, *gains(int(before[at.PLAYER]), before, after))
+    return describe_ply(board, before, text) + describe_gains(text, *gains(int(before[at.PLAYER]), before, after))
 
 
 def turn_along(start: Game, line: Iterable[int]) -> list[PlyDetails]:
@@ -178,7 +178,7 @@ def gains(seat: int, before: StateVector, after: StateVector) -> tuple[int, int]
 
 def standing(state: StateVector) -> tuple[Standing, ...]:
     """The counts of all seats."""
-    columns = (per_seat(state, block) for block in (at.ELIMINATED, at.TERRITORY, at.HAND))
+    columns = (seat_values(state, block) for block in (at.ELIMINATED, at.TERRITORY, at.HAND))
     return tuple(Standing(eliminated=e, territory=t, hand=h) for e, t, h in zip(*columns, strict=True))
 
 
@@ -193,14 +193,14 @@ def searched(position: Position, findings: Findings) -> tuple[SearchedPly, ...]:
 
 def by_seat(state: StateVector, findings: Findings) -> tuple[float, ...]:
     """The chance of each seat to win."""
-    return tuple(findings.values[agent - 1] for agent in per_seat(state, at.AGENT))
+    return tuple(findings.values[agent - 1] for agent in seat_values(state, at.AGENT))
 
 
 def text_of(position: Position, action_id: int) -> str:
     """The text of the ply that a decision begins; of several, which differ in later decisions, the first."""
     if not position.leaves_ply_open(action_id):
-        return ply_text(position, (action_id,))
-    return ply_text(position, next(ids for ids in legal_sequences(position) if ids[0] == action_id))
+        return format_ply(position, (action_id,))
+    return format_ply(position, next(ids for ids in iter_legal_plies(position) if ids[0] == action_id))
 
 
 def cells_in(board: Board, text: str) -> tuple[int, ...]:
@@ -211,7 +211,7 @@ def cells_in(board: Board, text: str) -> tuple[int, ...]:
 
 def ending_of(game: Game, reason: str | None) -> str:
     """How a game was won, to follow the winner's name; `reason` is the recorded one."""
-    return "by resignation" if reason == RESIGNED else ending(game)
+    return "by resignation" if reason == RESIGNED else describe_victory(game)
 
 
 @cache

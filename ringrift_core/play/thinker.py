@@ -15,7 +15,7 @@ from ringrift_core.game import Board, Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
-from ringrift_core.game.state import StateVector, Variant
+from ringrift_core.game.state import GameVariant, StateVector
 from ringrift_core.play.game_file import Findings
 from ringrift_core.play.winning_line import complete_line
 from ringrift_core.players.level_player import level_player
@@ -41,7 +41,7 @@ class Snapshot:
     """A position with a choice, which stays the same while its game continues."""
 
     board: Board
-    variant: Variant
+    variant: GameVariant
     state: StateVector
 
     @staticmethod

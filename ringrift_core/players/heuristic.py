@@ -94,18 +94,18 @@ def score_positions(weights: Weights, positions: Positions) -> HeuristicScores:
     states = np.require(positions.states, np.int16, ("C", "W"))
     table = weights.table(positions.players)
     heuristic.judge_decisions(
-        jit.for_kernel(board.flat),
-        jit.for_kernel(states),
-        jit.for_kernel(positions.rows),
-        jit.for_kernel(table),
-        jit.for_kernel(np.zeros(scratch_length(board), np.int16)),
-        jit.for_kernel(np.zeros(states.shape[1], np.int16)),
-        jit.for_kernel(np.zeros(board.actions.size, np.uint16)),
-        jit.for_kernel(ids),
-        jit.for_kernel(positions.legal.offsets),
-        jit.for_kernel(scores),
-        jit.for_kernel(values),
-        jit.for_kernel(np.zeros((3, 4), np.int64)),
+        jit.as_kernel_arg(board.flat),
+        jit.as_kernel_arg(states),
+        jit.as_kernel_arg(positions.rows),
+        jit.as_kernel_arg(table),
+        jit.as_kernel_arg(np.zeros(scratch_length(board), np.int16)),
+        jit.as_kernel_arg(np.zeros(states.shape[1], np.int16)),
+        jit.as_kernel_arg(np.zeros(board.actions.size, np.uint16)),
+        jit.as_kernel_arg(ids),
+        jit.as_kernel_arg(positions.legal.offsets),
+        jit.as_kernel_arg(scores),
+        jit.as_kernel_arg(values),
+        jit.as_kernel_arg(np.zeros((3, 4), np.int64)),
     )
     return HeuristicScores(scores, values[:, : positions.players])
 

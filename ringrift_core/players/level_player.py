@@ -7,7 +7,7 @@ from math import log
 
 import numpy as np
 
-from ringrift_core.game.batch import GameBatch, IntArray, Ragged
+from ringrift_core.game.batch import GameBatch, IntArray, RaggedIds
 from ringrift_core.players.levels import LEVEL_SEARCH, PREFIX, Level
 from ringrift_core.players.player import Player, best, positions_of
 from ringrift_core.players.search_player import SearchPlayer
@@ -40,7 +40,7 @@ def level_player(level: Level, expert: Evaluator, rng: np.random.Generator) -> P
     return LevelPlayer(name, expert, level.temperature, rng)
 
 
-def plausible_ids(legal: Ragged, logits: Float32Array, temperature: float, rng: np.random.Generator) -> IntArray:
+def plausible_ids(legal: RaggedIds, logits: Float32Array, temperature: float, rng: np.random.Generator) -> IntArray:
     """One id of each list, sampled from softmax(logits / temperature) over the plausible ones; 0 takes the best."""
     highest = np.repeat(np.maximum.reduceat(logits, legal.offsets[:-1]), np.diff(legal.offsets))
     noisy = logits + temperature * rng.gumbel(size=len(logits))

@@ -9,7 +9,7 @@ from typing import Protocol
 import numpy as np
 import numpy.typing as npt
 
-from ringrift_core.game.batch import GameBatch, IntArray, Ragged
+from ringrift_core.game.batch import GameBatch, IntArray, RaggedIds
 from ringrift_core.game.rules import layout as at
 from ringrift_core.players.heuristic import GREEDY, HEURISTIC_V1, Weights, score_positions
 from ringrift_core.search.evaluator import Evaluator, Positions
@@ -111,13 +111,15 @@ def positions_of(batch: GameBatch, rows: IntArray) -> Positions:
     return Positions(batch.board, batch.variant.players, states, np.arange(len(rows)), batch.legal(rows))
 
 
-def random_ids(legal: Ragged, rng: np.random.Generator) -> IntArray:
+def random_ids(legal: RaggedIds, rng: np.random.Generator) -> IntArray:
     """One id of each list, all equally likely."""
     chosen: IntArray = legal.ids[legal.offsets[:-1] + rng.integers(np.diff(legal.offsets))].astype(np.int64)
     return chosen
 
 
-def best(legal: Ragged, scores: npt.NDArray[np.int64] | npt.NDArray[np.float32], rng: np.random.Generator) -> IntArray:
+def best(
+    legal: RaggedIds, scores: npt.NDArray[np.int64] | npt.NDArray[np.float32], rng: np.random.Generator
+) -> IntArray:
     """The id with the highest score of each list, ties broken at random; no list may be empty."""
     starts = legal.offsets[:-1]
     sizes = np.diff(legal.offsets)

@@ -18,7 +18,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ringrift_core.errors import InvalidArgumentError, PreconditionError
-from ringrift_core.game.batch import Int16Array, IntArray, Ragged, Uint16Array
+from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds, Uint16Array
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
@@ -37,7 +37,7 @@ NOTHING = -1
 class Roots:
     """Results of k finished searches."""
 
-    legal: Ragged  # the root's legal ids, ascending
+    legal: RaggedIds  # the root's legal ids, ascending
     target: Float32Array  # [legal ids] improved policy
     values: Float32Array  # [k, players] win probability by agent, agent 1 first
     surprise: Float32Array  # [k] KL divergence of `target` from the prior policy, nats
@@ -66,7 +66,7 @@ class BatchedSearch(ABC):
         self.board = board
         self.players = players
         self.slots = slots
-        self._g = jit.for_kernel(board.flat)
+        self._g = jit.as_kernel_arg(board.flat)
         self._w = np.zeros((1, scratch_length(board)), np.int16)
         self._out: Uint16Array = np.zeros(board.actions.size, np.uint16)
         self._counters = np.zeros(tree.COUNTERS, np.int64)
@@ -79,7 +79,7 @@ class BatchedSearch(ABC):
             0, np.int64
         )  # slots whose leaves the last `collect` returned, until they are evaluated
         self._pending_nodes = np.zeros(0, np.int64)  # those leaves within their slots: rows change when the trees grow
-        self._pending_legal = Ragged(self._ids[:0], self._offsets[:1])
+        self._pending_legal = RaggedIds(self._ids[:0], self._offsets[:1])
         self._restrictions: dict[int, tuple[Mapping[int, float], int]] = {}  # by slot: root logits and evaluator number
         self._restriction_count = 0
         self._slot = np.zeros((slots, slot_columns), np.int32)
@@ -124,7 +124,7 @@ class BatchedSearch(ABC):
         self._check_begun(slots)
         count = self._collect_leaves(slots)
         leaves, offsets = self._leaves[:count].copy(), self._offsets[: count + 1].copy()
-        legal = Ragged(self._ids[: offsets[-1]].copy(), offsets)
+        legal = RaggedIds(self._ids[: offsets[-1]].copy(), offsets)
         self._pending_slots, self._pending_nodes = np.divmod(leaves, self._nodes)
         self._pending_legal = legal
         if count:
@@ -155,7 +155,7 @@ class BatchedSearch(ABC):
         self._feed_leaves(logits, values)
         for slot in restricted:
             _, self._slot[slot, tree.EVALUATOR] = self._restrictions.pop(slot)
-        self._pending_slots, self._pending_legal = pending[:0], Ragged(legal.ids[:0], legal.offsets[:1])
+        self._pending_slots, self._pending_legal = pending[:0], RaggedIds(legal.ids[:0], legal.offsets[:1])
 
     def run(self, evaluator: Evaluator, slots: IntArray) -> Roots:
         """Finish the searches in `slots` with one evaluator and return their results."""
@@ -225,7 +225,7 @@ class BatchedSearch(ABC):
             raise InvalidArgumentError(f"budgets must not be negative, and seeds must be in 1..{LEHMER_MODULUS - 1}")
         rows = np.array(states, np.int16)  # a copy, since the kernel is compiled for writable arrays
         counts = np.zeros(k, np.int64)
-        arrays = (jit.for_kernel(array) for array in (rows, self._w, self._out, counts))
+        arrays = (jit.as_kernel_arg(array) for array in (rows, self._w, self._out, counts))
         if simulate.least_choice(self._g, *arrays) < 2:
             raise InvalidArgumentError(
                 "a search needs a position with a choice: play forced decisions first, and do not search a "
@@ -273,4 +273,4 @@ def allocate_cache(entries: int, logits: int) -> Cache:
         np.zeros(logits, np.float32),
         np.zeros(1, np.int64),
     )
-    return Cache(*(jit.for_kernel(array) for array in arrays))
+    return Cache(*(jit.as_kernel_arg(array) for array in arrays))

@@ -6,7 +6,7 @@ from typing import Protocol
 import numpy as np
 import numpy.typing as npt
 
-from ringrift_core.game.batch import Int16Array, IntArray, Ragged
+from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds
 from ringrift_core.game.board import Board
 
 Float32Array = npt.NDArray[np.float32]
@@ -23,7 +23,7 @@ class Positions:
     players: int
     states: Int16Array  # [many, words], see game/rules/layout.py
     rows: IntArray  # [k] indices into `states`; may repeat
-    legal: Ragged  # k ascending lists of action ids
+    legal: RaggedIds  # k ascending lists of action ids
 
     def __len__(self) -> int:
         return len(self.rows)

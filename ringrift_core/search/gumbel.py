@@ -12,7 +12,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.game.batch import Int16Array, IntArray, Ragged, Uint16Array
+from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds, Uint16Array
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
 from ringrift_core.game.state import state_length
@@ -75,15 +75,15 @@ class GumbelSearch(BatchedSearch):
         offsets = np.zeros(k + 1, np.int64)
         np.cumsum(self._trees["node"][slots, 0, tree.COUNT], out=offsets[1:])
         ids: Uint16Array = np.zeros(offsets[-1], np.uint16)
-        simulate.gather_ids(self._tree, jit.for_kernel(slots), jit.for_kernel(ids))
+        simulate.gather_ids(self._tree, jit.as_kernel_arg(slots), jit.as_kernel_arg(ids))
         target, visits = np.zeros(offsets[-1], np.float32), np.zeros(offsets[-1], np.int64)
         values = np.zeros((k, tree.AGENTS_MAX), np.float32)
         surprise = np.zeros(k, np.float32)
         best, drawn = np.zeros(k, np.int64), np.zeros(k, np.int64)
         arrays = (slots, offsets, target, visits, values, surprise, best, drawn)
-        simulate.read_roots(self._tree, *(jit.for_kernel(array) for array in arrays))
+        simulate.read_roots(self._tree, *(jit.as_kernel_arg(array) for array in arrays))
         values = values[:, : self.players].copy()
-        return Roots(Ragged(ids, offsets), target, values, surprise, best, drawn, self._distinct(slots), visits)
+        return Roots(RaggedIds(ids, offsets), target, values, surprise, best, drawn, self._distinct(slots), visits)
 
     def prior(self, slot: int) -> Float32Array:
         """The evaluator's policy at the root of a slot, over its legal ids in ascending order."""
@@ -108,7 +108,7 @@ class GumbelSearch(BatchedSearch):
 
     def _collect_leaves(self, slots: IntArray) -> int:
         arrays = (slots, self._w, self._out, self._ids, self._leaves, self._offsets)
-        return int(simulate.collect(self._g, self._tree, *(jit.for_kernel(array) for array in arrays)))
+        return int(simulate.collect(self._g, self._tree, *(jit.as_kernel_arg(array) for array in arrays)))
 
     def _feed_leaves(self, logits: Float32Array, values: Float32Array) -> None:
         arrays = (
@@ -119,7 +119,7 @@ class GumbelSearch(BatchedSearch):
             logits,
             values,
         )
-        simulate.feed(self._tree, *(jit.for_kernel(array) for array in arrays))
+        simulate.feed(self._tree, *(jit.as_kernel_arg(array) for array in arrays))
 
     def _distinct(self, slots: IntArray) -> IntArray:
         """Number of distinct positions in the tree of each slot."""
@@ -168,7 +168,7 @@ class GumbelSearch(BatchedSearch):
         rows = {name: trees[name].reshape(-1, trees[name].shape[2]) for name in ("states", "node", "stat")}
         flat = {name: trees[name].reshape(-1) for name in ("keys", "rest", "choice_ids", "choice_scores")}
         self._tree = tree.Tree(
-            **{name: jit.for_kernel(array) for name, array in {**trees, **self._fixed, **rows, **flat}.items()},
+            **{name: jit.as_kernel_arg(array) for name, array in {**trees, **self._fixed, **rows, **flat}.items()},
             cache=self._cache,
             nodes=self._nodes,
             choices=self._choices,

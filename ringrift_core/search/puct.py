@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-from ringrift_core.game.batch import Int16Array, IntArray, Ragged
+from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
 from ringrift_core.game.rules import layout as at
@@ -70,10 +70,10 @@ class PuctSearch(BatchedSearch):
         values, surprise = np.zeros((k, tree.AGENTS_MAX), np.float32), np.zeros(k, np.float32)
         best, drawn = np.zeros(k, np.int64), np.zeros(k, np.int64)
         arrays = (slots, offsets, ids, target, visits, values, surprise, best, drawn)
-        read_results(self._graphs, self._parameters, *(jit.for_kernel(array) for array in arrays))
+        read_results(self._graphs, self._parameters, *(jit.as_kernel_arg(array) for array in arrays))
         distinct = self._slot[slots, tree.NODES].astype(np.int64) - gr.ROOT
         by_agent = values[:, : self.players].copy()
-        return Roots(Ragged(ids, offsets), target, by_agent, surprise, best, drawn, distinct, visits)
+        return Roots(RaggedIds(ids, offsets), target, by_agent, surprise, best, drawn, distinct, visits)
 
     def prior(self, slot: int) -> Float32Array:
         """The evaluator's policy at the root of a slot, over its legal ids in ascending order."""
@@ -109,12 +109,12 @@ class PuctSearch(BatchedSearch):
     def _collect_leaves(self, slots: IntArray) -> int:
         running = slots[self._slot[slots, gr.IS_FINISHED] <= self._slot[slots, tree.WAITING]]
         prefetch = PREFETCH_MAX if len(running) <= self._prefetch_slots_max else 0
-        arrays = (jit.for_kernel(array) for array in (running, self._ids, self._leaves, self._offsets))
+        arrays = (jit.as_kernel_arg(array) for array in (running, self._ids, self._leaves, self._offsets))
         return int(collect_leaves(self._g, self._graphs, self._shared, self._parameters, prefetch, *arrays))
 
     def _feed_leaves(self, logits: Float32Array, values: Float32Array) -> None:
         arrays = (self._pending_slots, self._pending_nodes, self._pending_legal.offsets, logits, values)
-        feed_leaves(self._graphs, self._shared.cache, self._parameters, *(jit.for_kernel(array) for array in arrays))
+        feed_leaves(self._graphs, self._shared.cache, self._parameters, *(jit.as_kernel_arg(array) for array in arrays))
 
     def _limits(self, budgets: IntArray) -> tuple[IntArray, IntArray, IntArray]:
         """The most nodes, choices and descents of searches. Verification may take a quarter more simulations."""
@@ -149,10 +149,10 @@ class PuctSearch(BatchedSearch):
         if nodes >= 2 * self._cached_nodes:
             self._cached_nodes, entries = nodes, nodes * CACHE_ENTRIES_PER_NODE
             cache = allocate_cache(entries, nodes * CACHE_LOGITS_PER_CELL * self.board.cell_count)
-            verdicts = jit.for_kernel(np.zeros(entries + 1, np.int64))
-            legal, counters = jit.for_kernel(self._out), jit.for_kernel(self._counters)
+            verdicts = jit.as_kernel_arg(np.zeros(entries + 1, np.int64))
+            legal, counters = jit.as_kernel_arg(self._out), jit.as_kernel_arg(self._counters)
             self._shared = Shared(cache, verdicts, self._solver, legal, counters)
 
 
-def _by_slot(array: npt.NDArray[Any]) -> Any:  # noqa: ANN401 - as jit.for_kernel
-    return array if jit.COMPILED else [jit.for_kernel(part) for part in array]
+def _by_slot(array: npt.NDArray[Any]) -> Any:  # noqa: ANN401 - as jit.as_kernel_arg
+    return array if jit.COMPILED else [jit.as_kernel_arg(part) for part in array]

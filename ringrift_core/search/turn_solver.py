@@ -28,8 +28,8 @@ def solve(board: Board, players: int, states: Int16Array, effort: int = DEFAULT_
     if states.shape[1:] != (state_length(board, players),) or not 1 <= effort <= EFFORT_MAX:
         raise InvalidArgumentError(f"the solver needs states of the given game, and an effort from 1 to {EFFORT_MAX}")
     verdicts = np.zeros(len(states), np.int8)
-    rows, arrays = jit.for_kernel(np.array(states, np.int16, order="C")), allocate_solver(board, players, effort)
-    solve_turns(jit.for_kernel(board.flat), rows, arrays, effort, jit.for_kernel(verdicts))
+    rows, arrays = jit.as_kernel_arg(np.array(states, np.int16, order="C")), allocate_solver(board, players, effort)
+    solve_turns(jit.as_kernel_arg(board.flat), rows, arrays, effort, jit.as_kernel_arg(verdicts))
     return verdicts
 
 
@@ -50,7 +50,7 @@ def allocate_solver(board: Board, players: int, effort_max: int) -> SolverArrays
         np.empty(DEPTH_MAX, np.int64),
         np.zeros(scratch_length(board), np.int16),
     )
-    return SolverArrays(*(jit.for_kernel(array) for array in arrays))
+    return SolverArrays(*(jit.as_kernel_arg(array) for array in arrays))
 
 
 @cache
@@ -70,7 +70,9 @@ def _build_tables(board: Board) -> IntArray:
                     tables[bitboard.BETWEEN + cell * bitboard.CELLS + other] = _to_bits(ray[:i])
                     tables[bitboard.BEYOND + cell * bitboard.CELLS + other] = _to_bits(ray[i + 1 :])
                     tables[bitboard.DISTANT + cell * bitboard.HEIGHTS + i + 1] |= _to_bits(ray[i:])
-    border = geometry.neighbours(board.cells, board.index, geometry.SQUARE_DIRS if board.shape.border_grows else ())
+    border = geometry.build_neighbour_table(
+        board.cells, board.index, geometry.SQUARE_DIRS if board.shape.border_grows else ()
+    )
     for table, neighbours in (bitboard.SIDE_STEP, board.neighbours), (bitboard.BORDER_STEP, border):
         for cell, others in enumerate(neighbours.tolist()):
             cells = _to_bits(other for other in others if other < board.cell_count)

@@ -33,16 +33,16 @@ def winning_decisions(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.bool_]
     legal, states, board = batch.legal(rows), batch.states[rows], batch.board
     wins = np.zeros(len(legal.ids), np.int8)
     mark_wins(
-        jit.for_kernel(board.flat),
-        jit.for_kernel(states),
-        jit.for_kernel(legal.offsets),
-        jit.for_kernel(legal.ids),
+        jit.as_kernel_arg(board.flat),
+        jit.as_kernel_arg(states),
+        jit.as_kernel_arg(legal.offsets),
+        jit.as_kernel_arg(legal.ids),
         TRIES_MAX,
-        jit.for_kernel(np.zeros(scratch_length(board), np.int16)),
-        jit.for_kernel(np.empty((DEPTH_MAX, states.shape[1]), np.int16)),
-        jit.for_kernel(np.empty((DEPTH_MAX, board.actions.size), np.uint16)),
-        jit.for_kernel(np.empty(DEPTH_MAX, np.int64)),
-        jit.for_kernel(wins),
+        jit.as_kernel_arg(np.zeros(scratch_length(board), np.int16)),
+        jit.as_kernel_arg(np.empty((DEPTH_MAX, states.shape[1]), np.int16)),
+        jit.as_kernel_arg(np.empty((DEPTH_MAX, board.actions.size), np.uint16)),
+        jit.as_kernel_arg(np.empty(DEPTH_MAX, np.int64)),
+        jit.as_kernel_arg(wins),
     )
     return wins.view(np.bool_)
 

@@ -16,7 +16,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ringrift_core.errors import InvariantError, StorageError
-from ringrift_core.game.state import REASONS
+from ringrift_core.game.state import END_REASONS
 from ringrift_core.selfplay.manifest import Counts, Manifest
 from ringrift_core.selfplay.played_game import (
     CHOICES_MAX,
@@ -62,7 +62,7 @@ class Columns:
     hashes: IntArray  # [G] state hashes of the final states
     winners: Uint8Array  # [G] agents
     ranks: Uint8Array  # [G, players] by agent
-    reasons: Uint8Array  # [G] indices into REASONS
+    reasons: Uint8Array  # [G] indices into END_REASONS
     plies: Uint16Array  # [G]
 
     @staticmethod
@@ -84,7 +84,7 @@ class Columns:
             hashes=np.array([ending.hash for ending in endings], np.int64),
             winners=np.array([ending.winner for ending in endings], np.uint8),
             ranks=np.array([ending.ranks for ending in endings], np.uint8),
-            reasons=np.array([REASONS.index(ending.reason) for ending in endings], np.uint8),
+            reasons=np.array([END_REASONS.index(ending.reason) for ending in endings], np.uint8),
             plies=np.array([ending.plies for ending in endings], np.uint16),
         )
 
@@ -272,7 +272,7 @@ def _check(columns: Columns, manifest: Manifest) -> None:
         ),
         (
             "invalid shard: a game ended for an unknown reason",
-            ((columns.reasons >= 1) & (columns.reasons < len(REASONS))).all(),
+            ((columns.reasons >= 1) & (columns.reasons < len(END_REASONS))).all(),
         ),
         ("invalid shard: the largest entry of each policy target must be 255", _peaks(columns)),
     ):

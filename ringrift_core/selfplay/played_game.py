@@ -9,7 +9,7 @@ import numpy.typing as npt
 from ringrift_core.errors import InvariantError
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.state import REASONS
+from ringrift_core.game.state import END_REASONS
 
 Uint8Array = npt.NDArray[np.uint8]
 Uint16Array = npt.NDArray[np.uint16]
@@ -102,7 +102,7 @@ def check_game(game: PlayedGame, key: ConfigKey, table_size: int) -> None:
             not (game.flags & ~np.uint8(FLAGS)).any(),
             all(0 <= player < table_size for player in game.players),
             0 <= game.seed < 1 << 64 and 0 <= game.number < 1 << 63,
-            game.ending.reason in REASONS[1:] and 1 <= game.ending.winner <= key.players,
+            game.ending.reason in END_REASONS[1:] and 1 <= game.ending.winner <= key.players,
             all(1 <= rank <= key.players for rank in game.ending.ranks) and 0 < game.ending.plies < 1 << 15,
         )
     )

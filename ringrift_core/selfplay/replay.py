@@ -9,7 +9,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game import Board, Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import jit
-from ringrift_core.game.state import REASONS, StateVector, scratch_length
+from ringrift_core.game.state import END_REASONS, StateVector, scratch_length
 from ringrift_core.selfplay.columns import Columns, IntArray, offsets_of
 from ringrift_core.selfplay.kernels import replay as kernels
 from ringrift_core.selfplay.played_game import Uint16Array
@@ -72,7 +72,7 @@ class Replayer:
             *(columns.policy_counts[samples], self.sample_offsets[first:last] - samples.start, id_offsets),
             *(replayed.finals, replayed.states, replayed.legal, endings, problems),
         )
-        kernels.replay_games(*map(jit.for_kernel, arrays))
+        kernels.replay_games(*map(jit.as_kernel_arg, arrays))
         self._compare(first, endings, problems)
         return replayed
 
@@ -103,7 +103,7 @@ class Replayer:
                 i = int(wrong[0])
                 says, is_in_truth = recorded[i].tolist(), found[i].tolist()
                 if name == "reason":
-                    says, is_in_truth = REASONS[says], REASONS[is_in_truth]
+                    says, is_in_truth = END_REASONS[says], END_REASONS[is_in_truth]
                 raise StorageError(
                     f"game {first + i} does not replay: {name} {says} was recorded, but the replay gives {is_in_truth}"
                 )

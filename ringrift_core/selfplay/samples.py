@@ -6,7 +6,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ringrift_core.game import GameBatch
-from ringrift_core.game.batch import Ragged
+from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.rules import jit
 from ringrift_core.game.rules import layout as at
 from ringrift_core.selfplay.columns import IntArray, restored
@@ -27,7 +27,7 @@ class Samples:
 
     cells: Int8Array  # [B, len(GameBatch.CELL_FIELDS), cells] as from GameBatch.observe
     globals: Int16Array  # [B, len(GameBatch.GLOBAL_FIELDS)]
-    legal: Ragged  # B lists of ids, ascending
+    legal: RaggedIds  # B lists of ids, ascending
     policy: Float32Array  # [len(legal.ids)] targets over the legal ids, each row sums to one
     win: Float32Array  # [B, players] one-hot winner
     root_value: Float32Array  # [B, players] win probability found by the search
@@ -57,7 +57,7 @@ def samples_of(replayer: Replayer, first: int, last: int) -> Samples:
     return Samples(
         cells=cells,
         globals=values,
-        legal=Ragged(replayed.legal, offsets),
+        legal=RaggedIds(replayed.legal, offsets),
         policy=restored(columns.policy[entries], offsets),
         win=(agents == columns.winners[first:last][game_of, None] - 1).astype(np.float32),
         root_value=np.take_along_axis(root_values, agents, axis=1),
@@ -85,7 +85,10 @@ def _observed(replayer: Replayer, states: Int16Array) -> tuple[Int8Array, Int16A
     cells = np.zeros((len(states), fields * cell_count), np.int8)
     values = np.zeros((len(states), len(GameBatch.GLOBAL_FIELDS)), np.int16)
     observe_samples(
-        jit.for_kernel(replayer.board.flat), jit.for_kernel(states), jit.for_kernel(cells), jit.for_kernel(values)
+        jit.as_kernel_arg(replayer.board.flat),
+        jit.as_kernel_arg(states),
+        jit.as_kernel_arg(cells),
+        jit.as_kernel_arg(values),
     )
     return cells.reshape(len(states), fields, cell_count), values
 

@@ -20,7 +20,7 @@ from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.game.state import REASONS
+from ringrift_core.game.state import END_REASONS
 from ringrift_core.selfplay.columns import Columns, offsets_of, restored
 from ringrift_core.selfplay.manifest import Manifest, ShardHeader
 from ringrift_core.selfplay.played_game import FULL, Ending, PlayedGame
@@ -35,7 +35,7 @@ logger = logging.getLogger(__name__)
 
 def no_ending(players: int) -> Ending:
     """What is recorded as the ending of a game without one."""
-    return Ending(hash=0, winner=1, ranks=(1,) * players, reason=REASONS[1], plies=0)
+    return Ending(hash=0, winner=1, ranks=(1,) * players, reason=END_REASONS[1], plies=0)
 
 
 def write_unfinished(folder: Path, games: Sequence[PlayedGame], header: ShardHeader) -> None:

@@ -12,10 +12,10 @@ from typing import Any
 import numpy as np
 
 from ringrift_core.game import Game, GameBatch
-from ringrift_core.game.batch import Ragged
+from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.state import PHASE_CODES
-from ringrift_core.game.words import describe, ending, turn_prompt
+from ringrift_core.game.words import describe_ply, describe_victory, turn_prompt
 from ringrift_core.play.tables import legal_ply
 from ringrift_core.play.tape import PHASES, shape_of
 from ringrift_core.play.winning_line import complete_line
@@ -67,7 +67,9 @@ def describe_position(start: Game) -> PositionResponse:
 def compute_move(start: Game, spec: MoveSpec, evaluator: NamedEvaluator, task: str, clock: Clock) -> Answering:
     """Choose a ply in the position of `start`; UnplayableError if that game is over."""
     if start.outcome is not None:
-        raise UnplayableError("game_over", f"the game is over: seat {start.outcome.winner} has won {ending(start)}")
+        raise UnplayableError(
+            "game_over", f"the game is over: seat {start.outcome.winner} has won {describe_victory(start)}"
+        )
     game = copy_of(start)
     game.advance()
     if game.outcome is not None:
@@ -127,7 +129,7 @@ def _searched(
 def _chosen(found: SearchResult, spec: MoveSpec) -> int:
     if spec.temperature is None:
         return found.best
-    legal = Ragged(np.array(found.ids, np.uint16), np.array([0, len(found.ids)]))
+    legal = RaggedIds(np.array(found.ids, np.uint16), np.array([0, len(found.ids)]))
     return int(plausible_ids(legal, np.log(found.priors), spec.temperature, np.random.default_rng(spec.form.seed))[0])
 
 
@@ -174,7 +176,7 @@ def _build_response(
         game=str(start.config_key),
         seat=start.player,
         ply=Ply(text=chosen.text, ids=chosen.ids),
-        says=describe(start.board, start.row, chosen.text),
+        says=describe_ply(start.board, start.row, chosen.text),
         chances=_by_seat(start, values),
         considered=tuple(plies),
         line=chosen.line,

@@ -11,7 +11,7 @@ from contextlib import suppress
 
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game import Game
-from ringrift_core.game.record import GameRecord, plies_of
+from ringrift_core.game.record import GameRecord, extract_plies
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state import StateVector
 from ringrift_core.serving.records import PLIES_MAX, PositionRequest, UnplayableError
@@ -36,7 +36,7 @@ class Replays:
                 "other_rules", f"this server uses the rules {RULES_DIGEST}, not {request.rules}; use the same version"
             )
         record = _record_of(request) if request.record is None else request.record
-        start, plies = Game.from_json(record, plies=0), plies_of(record)
+        start, plies = Game.from_json(record, plies=0), extract_plies(record)
         if len(plies) > PLIES_MAX:
             raise InvalidArgumentError(f"the record has {len(plies)} plies; the limit is {PLIES_MAX}")
         continued = self._continued(start, plies) if record.get("end") is None else None

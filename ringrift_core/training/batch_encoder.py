@@ -13,7 +13,7 @@ import numpy.typing as npt
 
 from config.net_sizes import NET_VERSION
 from ringrift_core.game import GameBatch
-from ringrift_core.game.batch import IntArray, Ragged
+from ringrift_core.game.batch import IntArray, RaggedIds
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.encoder import Encoder
 from ringrift_core.search.evaluator import Positions
@@ -49,7 +49,7 @@ class BatchEncoder:
         """Map the rows by their symmetries; returns the fields of `Inputs` and `Targets` as arrays."""
         batch = GameBatch(self._board, self._variant, rows.states)
         images = batch.mapped(symmetries).states.copy()  # kernels accept writable arrays only
-        legal = Ragged(batch.map_ids(symmetries, rows.legal), rows.legal.offsets)
+        legal = RaggedIds(batch.map_ids(symmetries, rows.legal), rows.legal.offsets)
         positions = Positions(self._board, self._variant.players, images, np.arange(len(rows)), legal)
         ownership = np.zeros_like(rows.ownership)
         np.put_along_axis(ownership, self._board.symmetries[symmetries].astype(np.int64), rows.ownership, axis=1)

@@ -15,7 +15,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ringrift_core.errors import StorageError
-from ringrift_core.game.batch import Int16Array, Ragged
+from ringrift_core.game.batch import Int16Array, RaggedIds
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.arch import FINISH_ROUNDS
@@ -59,7 +59,7 @@ class TrainingSamples:
     """R training rows in memory: positions with their targets."""
 
     states: Int16Array  # [R, words]
-    legal: Ragged
+    legal: RaggedIds
     policy: Float32Array  # [legal ids]
     value: Float32Array  # [R, players] target, relative to the mover
     ownership: Int8Array  # [R, cells]
@@ -78,7 +78,7 @@ class TrainingSamples:
         entries = np.repeat(self.legal.offsets[which] - offsets[:-1], sizes) + np.arange(offsets[-1])
         return TrainingSamples(
             self.states[which],
-            Ragged(self.legal.ids[entries], offsets),
+            RaggedIds(self.legal.ids[entries], offsets),
             self.policy[entries],
             self.value[which],
             self.ownership[which],
@@ -262,7 +262,7 @@ def joined(parts: list[TrainingSamples]) -> TrainingSamples:
     offsets = [part.legal.offsets[:-1] + start for part, start in zip(parts, starts, strict=False)]
     return TrainingSamples(
         np.concatenate([part.states for part in parts]),
-        Ragged(np.concatenate([part.legal.ids for part in parts]), np.concatenate([*offsets, starts[-1:]])),
+        RaggedIds(np.concatenate([part.legal.ids for part in parts]), np.concatenate([*offsets, starts[-1:]])),
         np.concatenate([part.policy for part in parts]),
         np.concatenate([part.value for part in parts]),
         np.concatenate([part.ownership for part in parts]),

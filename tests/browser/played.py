@@ -58,7 +58,7 @@ class RandomSearcher:
 
     def choose(self, position: Snapshot, _who: str, _sims: int | None, _seconds: float | None = None) -> Found:
         """A legal decision with made-up findings."""
-        some = self._rng.permutation(Position(position.board, position.state.copy()).legal())[:SEARCHED]
+        some = self._rng.permutation(Position(position.board, position.state.copy()).legal_decisions())[:SEARCHED]
         shares = np.sort(self._rng.dirichlet(np.ones(len(some))))[::-1]
         values = self._rng.dirichlet(np.full(position.variant.players, 8.0))
         top = tuple((int(it), float(share), int(96 * share)) for it, share in zip(some, shares, strict=True))

@@ -7,7 +7,7 @@ import numpy as np
 
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import CONFIG_KEYS
-from ringrift_core.game.record import plies_of, read_records
+from ringrift_core.game.record import extract_plies, read_records
 
 PARITY = Path(__file__).parent / "parity"
 SEEDED_GAMES = 64
@@ -22,7 +22,7 @@ def test_the_rules_digest_is_up_to_date():
     for path in sorted(PARITY.glob("*-scn.jsonl.gz")):
         for _, record in read_records(path):
             game = Game.from_json(record, plies=0)
-            for ply in plies_of(record):
+            for ply in extract_plies(record):
                 game.play(ply)
                 digest.update(packed([game.hash()]))
     for key in CONFIG_KEYS:

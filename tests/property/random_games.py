@@ -80,13 +80,13 @@ class Guarded:
 
 def guard_kernels() -> None:
     """Let every kernel see its arrays through Guarded."""
-    plain = jit.for_kernel
+    plain = jit.as_kernel_arg
 
     def guarded(array: Any) -> Any:
         views = plain(array)
         return [Guarded(view) for view in views] if isinstance(views, list) else Guarded(views)
 
-    jit.for_kernel = guarded
+    jit.as_kernel_arg = guarded
 
 
 if __name__ == "__main__":

@@ -49,5 +49,5 @@ if __name__ == "__main__":
     if "guarded" in sys.argv:
         guard_kernels()
     if "planted" in sys.argv:
-        simulate.advance = list_legal  # type: ignore[attr-defined]  # an import of that module
+        simulate.play_forced_decisions = list_legal  # type: ignore[attr-defined]  # an import of that module
     print(json.dumps(results()))

@@ -4,7 +4,7 @@ import pytest
 
 from ringrift_core.game import Board, Game
 from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import codes, per_seat, rings_at
+from ringrift_core.game.state import cell_codes, rings_at, seat_values
 from tests.property import SCALE
 from tests.property.random_games import KEYS, SMALL, random_game
 
@@ -12,7 +12,7 @@ from tests.property.random_games import KEYS, SMALL, random_game
 def counted(game: Game) -> dict[str, list[int]]:
     """The per-seat counters, from the cells alone."""
     row, seats = game.row, range(1, game.variant.players + 1)
-    kinds = codes(game.board, row)
+    kinds = cell_codes(game.board, row)
     rings = "".join(rings_at(game.board, row, cell) for cell in range(game.board.cell_count))
     return {
         "stacks": [kinds.count(at.STACK + seat) for seat in seats],
@@ -25,13 +25,13 @@ def counted(game: Game) -> dict[str, list[int]]:
 def kept(game: Game) -> dict[str, list[int]]:
     row = game.row
     blocks = {"stacks": at.STACKS, "markers": at.MARKERS, "territory": at.TERRITORY, "rings": at.RINGS}
-    return {name: per_seat(row, block) for name, block in blocks.items()}
+    return {name: seat_values(row, block) for name, block in blocks.items()}
 
 
 def check_stacks(board: Board, game: Game) -> None:
     """Height, cap and controller of every stack are those of its rings; only stacks have any."""
     row, n = game.row, board.cell_count
-    for cell, code in enumerate(codes(board, row)):
+    for cell, code in enumerate(cell_codes(board, row)):
         rings = rings_at(board, row, cell)
         is_stack = at.STACK < code <= at.STACK_LAST
         assert is_stack == (rings != "")
@@ -53,9 +53,9 @@ def test_invariants_hold_after_every_ply(key):
                 supply = game.variant.players * board.shape.rings_per_player
             assert kept(game) == counted(game)
             check_stacks(board, game)
-            eliminated = per_seat(row, at.ELIMINATED)
-            assert sum(per_seat(row, at.RINGS)) + sum(per_seat(row, at.HAND)) + sum(eliminated) == supply
-            raised = sum(per_seat(row, at.MARKERS)) + sum(per_seat(row, at.TERRITORY)) + sum(eliminated)
+            eliminated = seat_values(row, at.ELIMINATED)
+            assert sum(seat_values(row, at.RINGS)) + sum(seat_values(row, at.HAND)) + sum(eliminated) == supply
+            raised = sum(seat_values(row, at.MARKERS)) + sum(seat_values(row, at.TERRITORY)) + sum(eliminated)
             assert raised >= progress
             if plies and game.plies and len(game.plies) > plies:
                 if game.plies[-1][0] in "MCK":

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from ringrift_core.game import Game
-from ringrift_core.game.notation import Position, legal_sequences, ply_text
+from ringrift_core.game.notation import Position, format_ply, iter_legal_plies
 from ringrift_core.game.record import read_records
 from tests.property import SCALE
 from tests.property.random_games import KEYS, random_game
@@ -19,9 +19,9 @@ EVERY = 3 if SCALE == 1 else 1  # of the recorded games one in so many is played
 def check_bijection(position: Position) -> None:
     """Every sequence has its own text, and playing it id by id is legal at each step and completes one ply."""
     ids_of: dict[str, tuple[int, ...]] = {}
-    for ids in legal_sequences(position):
+    for ids in iter_legal_plies(position):
         assert 1 <= len(ids) <= 3
-        text = ply_text(position, ids)
+        text = format_ply(position, ids)
         assert text not in ids_of
         ids_of[text] = ids
     assert len(set(ids_of.values())) == len(ids_of)
@@ -29,7 +29,7 @@ def check_bijection(position: Position) -> None:
         if len(ids) > 1:
             step = Position(position.board, position.state.copy())
             for number, action_id in enumerate(ids, 1):
-                assert action_id in step.legal()
+                assert action_id in step.legal_decisions()
                 assert step.leaves_ply_open(action_id) == (number < len(ids))
                 step.apply(action_id)
 

@@ -11,8 +11,8 @@ import pytest
 from ringrift_core.game import GameBatch
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.rules import layout as at
-from ringrift_core.game.rules.jit import for_kernel
-from ringrift_core.game.rules.recovery import run_after_slide
+from ringrift_core.game.rules.jit import as_kernel_arg
+from ringrift_core.game.rules.recovery import line_after_slide
 from tests.property import SCALE
 from tests.property.random_games import KEYS, SMALL, random_batch
 
@@ -22,14 +22,14 @@ def completes_several_lines(batch: GameBatch, i: int, ids: list[int]) -> bool:
     board, row = batch.board, batch.states[i]
     if row[at.PHASE] != at.MOVEMENT:
         return False
-    slides = [board.actions.ray(a) for a in ids if board.actions.kind(a) is ActionKind.RAY]
+    slides = [board.actions.ray_endpoints(a) for a in ids if board.actions.kind(a) is ActionKind.RAY]
     if row[at.PENDING]:
         slides = [(int(row[at.PENDING_FROM]), int(row[at.PENDING_TO]))]
-    g, s = for_kernel(board.flat), for_kernel(row)
+    g, s = as_kernel_arg(board.flat), as_kernel_arg(row)
     for source, landing in slides:
         if row[at.CODE + source] > at.MARKER_LAST or row[at.CODE + landing] != at.EMPTY:
             continue
-        lengths = [run_after_slide(g, s, source, landing, axis)[1] for axis in range(len(board.axes))]
+        lengths = [line_after_slide(g, s, source, landing, axis)[1] for axis in range(len(board.axes))]
         if sum(length >= row[at.LINE_LENGTH] for length in lengths) > 1:
             return True
     return False

@@ -10,8 +10,8 @@ from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.hashing import state_hash
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.observation import observe_cells, observe_globals
-from ringrift_core.game.rules.outcome import rank_of
-from ringrift_core.game.rules.phases import apply, list_legal
+from ringrift_core.game.rules.outcome import seat_rank
+from ringrift_core.game.rules.phases import apply_action, list_legal
 from ringrift_core.game.rules.symmetry import map_action, map_state
 
 
@@ -25,7 +25,7 @@ def legal_many(g: Table, states: Rows, rows: Words, w: Rows, lists: Rows, counts
 
 
 @kernel
-def first_illegal(rows: Words, lists: Rows, counts: Words, actions: Words) -> int:
+def find_first_illegal(rows: Words, lists: Rows, counts: Words, actions: Words) -> int:
     """The first i for which actions[i] is not in the ascending list of game rows[i]; NONE when all are legal."""
     for i in range(len(rows)):
         ids = lists[rows[i]]
@@ -50,11 +50,11 @@ def apply_many(
 
     Returns NONE, or the number of the first illegal action; then none is carried out.
     """
-    illegal = first_illegal(rows, lists, counts, actions)
+    illegal = find_first_illegal(rows, lists, counts, actions)
     if illegal == at.NONE:
         for chunk in numba.prange(len(w)):
             for i in range(chunk * len(rows) // len(w), (chunk + 1) * len(rows) // len(w)):
-                apply(g, states[rows[i]], w[chunk], out[chunk], actions[i])
+                apply_action(g, states[rows[i]], w[chunk], out[chunk], actions[i])
     return illegal
 
 
@@ -76,7 +76,7 @@ def advance_many(
             while counts[row] == 1 and k < len(forced[i]):
                 forced[i][k] = ids[0]
                 k += 1
-                apply(g, s, w[chunk], ids, ids[0])
+                apply_action(g, s, w[chunk], ids, ids[0])
                 counts[row] = list_legal(g, s, w[chunk], ids)
             played[i] = k
 
@@ -112,7 +112,7 @@ def rank_many(states: Rows, rows: Words, ranks: Rows) -> None:
     for i in numba.prange(len(rows)):
         s = states[rows[i]]
         for seat in range(1, s[at.SEATS] + 1):
-            ranks[i][seat - 1] = rank_of(s, seat)
+            ranks[i][seat - 1] = seat_rank(s, seat)
 
 
 @entry("g states longs longs states", parallel=True)

@@ -3,11 +3,11 @@
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.hashing import state_hash
 from ringrift_core.game.rules.jit import Table, Words, entry
-from ringrift_core.game.rules.lines import run_from
-from ringrift_core.game.rules.outcome import rank_of
-from ringrift_core.game.rules.phases import apply, list_legal
-from ringrift_core.game.rules.recovery import longest_axis
-from ringrift_core.game.rules.territory import REGION, claim_queue, fill_region
+from ringrift_core.game.rules.lines import marker_run_length
+from ringrift_core.game.rules.outcome import seat_rank
+from ringrift_core.game.rules.phases import apply_action, list_legal
+from ringrift_core.game.rules.recovery import longest_line_axis
+from ringrift_core.game.rules.territory import REGION, claim_queued_cells, fill_region
 from ringrift_core.game.rules.turn import begin_turn
 
 
@@ -26,7 +26,7 @@ def legal_decisions(g: Table, s: Words, w: Words, out: Words) -> int:
 @entry("g s s ids int")
 def apply_decision(g: Table, s: Words, w: Words, out: Words, action: int) -> None:
     """Carry out one decision that is known to be legal."""
-    apply(g, s, w, out, action)
+    apply_action(g, s, w, out, action)
 
 
 @entry("g s s int")
@@ -45,7 +45,7 @@ def claim_cells(g: Table, s: Words, w: Words, size: int) -> None:
         w[labels + cell] = 0
     for i in range(size):
         w[labels + w[i]] = REGION
-    claim_queue(g, s, w, labels, size)
+    claim_queued_cells(g, s, w, labels, size)
     s[at.REGION_DUE] = 1
     s[at.ACTED] = 1
 
@@ -53,13 +53,13 @@ def claim_cells(g: Table, s: Words, w: Words, size: int) -> None:
 @entry("g s int int")
 def run_length(g: Table, s: Words, cell: int, axis: int) -> int:
     """Number of consecutive markers of the mover from `cell` on along `axis`."""
-    return run_from(g, s, cell, axis)
+    return marker_run_length(g, s, cell, axis)
 
 
 @entry("g s int int")
 def slide_forms_line(g: Table, s: Words, source: int, landing: int) -> bool:
     """True when a slide to an empty cell puts the marker on an eligible run."""
-    return longest_axis(g, s, source, landing) != at.NONE
+    return longest_line_axis(g, s, source, landing) != at.NONE
 
 
 @entry("g s")
@@ -72,4 +72,4 @@ def hash_state(g: Table, s: Words) -> int:
 def ranking(s: Words, out: Words) -> None:
     """Write the competition rank of seats 1..n into out[0:n]."""
     for seat in range(1, s[at.SEATS] + 1):
-        out[seat - 1] = rank_of(s, seat)
+        out[seat - 1] = seat_rank(s, seat)

@@ -7,7 +7,7 @@ one position have one hash.
 
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.stacks import below, colour, top
+from ringrift_core.game.rules.stacks import ring_below, ring_owner, top
 
 MODULUS = 2147483647
 FACTOR_A = 48271 * 36643
@@ -19,31 +19,31 @@ COLOURS_PER_WORD = 5**12  # a word of ring colours is closed when it reaches thi
 
 
 @kernel
-def residue(value: int) -> int:
+def mod_mersenne(value: int) -> int:
     """value % MODULUS without a division, for 0 <= value < 2^31 * FACTOR_A: 2^31 is 1 there."""
     value = (value & MODULUS) + (value >> LANE_BITS)
     return value - MODULUS if value >= MODULUS else value
 
 
 @kernel
-def mix(a: int, b: int, word: int) -> tuple[int, int]:
+def mix_word(a: int, b: int, word: int) -> tuple[int, int]:
     """Append one word (0 <= word < 2^31 - 1) to both lanes."""
-    return residue(a * FACTOR_A + word + 1), residue(b * FACTOR_B + word + 1)
+    return mod_mersenne(a * FACTOR_A + word + 1), mod_mersenne(b * FACTOR_B + word + 1)
 
 
 @kernel
 def mix_fields(s: Words, a: int, b: int) -> tuple[int, int]:
     """Append the header: phase machine, open decisions, last-player tracking, seats."""
     for field in range(at.PLAYER, at.PHASE + 1):
-        a, b = mix(a, b, s[field])
+        a, b = mix_word(a, b, s[field])
     for field in range(at.REASON, at.RING_COUNT):
-        a, b = mix(a, b, s[field] + 1)
+        a, b = mix_word(a, b, s[field] + 1)
     for seat in range(1, s[at.SEATS] + 1):
-        a, b = mix(a, b, s[at.HAND + seat])
-        a, b = mix(a, b, s[at.ELIMINATED + seat])
-        a, b = mix(a, b, s[at.LPS_ACTION + seat])
-        a, b = mix(a, b, s[at.OUT_TURN + seat] + 1)
-        a, b = mix(a, b, s[at.AGENT + seat])
+        a, b = mix_word(a, b, s[at.HAND + seat])
+        a, b = mix_word(a, b, s[at.ELIMINATED + seat])
+        a, b = mix_word(a, b, s[at.LPS_ACTION + seat])
+        a, b = mix_word(a, b, s[at.OUT_TURN + seat] + 1)
+        a, b = mix_word(a, b, s[at.AGENT + seat])
     return a, b
 
 
@@ -53,16 +53,16 @@ def mix_rings(g: Table, s: Words, cell: int, a: int, b: int) -> tuple[int, int]:
     word = 1
     ring = top(g, s, cell)
     while ring != at.NONE:
-        word = word * COLOUR_BASE + colour(g, s, ring)
-        ring = below(g, s, ring)
+        word = word * COLOUR_BASE + ring_owner(g, s, ring)
+        ring = ring_below(g, s, ring)
         if word >= COLOURS_PER_WORD:
-            a, b = mix(a, b, word)
+            a, b = mix_word(a, b, word)
             word = 1
-    return mix(a, b, word)
+    return mix_word(a, b, word)
 
 
 @kernel
-def occupied(g: Table, s: Words, first: int) -> int:
+def occupied_mask(g: Table, s: Words, first: int) -> int:
     """Bits of the cells that are not empty among BLOCK cells from `first` on."""
     found = 0
     for i in range(min(BLOCK, g[at.CELLS] - first)):
@@ -71,7 +71,7 @@ def occupied(g: Table, s: Words, first: int) -> int:
 
 
 @kernel
-def bit_number(bit: int) -> int:
+def bit_index(bit: int) -> int:
     """Number of the only bit that is set, 0 .. 31."""
     number = int(bit & 0xAAAAAAAA != 0) + 2 * int(bit & 0xCCCCCCCC != 0) + 4 * int(bit & 0xF0F0F0F0 != 0)
     return number + 8 * int(bit & 0xFF00FF00 != 0) + 16 * int(bit & 0xFFFF0000 != 0)
@@ -80,16 +80,16 @@ def bit_number(bit: int) -> int:
 @kernel
 def state_hash(g: Table, s: Words) -> int:
     """Hash of one state, 0 <= hash < 2^62."""
-    a, b = mix(0, 0, g[at.CELLS])
-    a, b = mix(a, b, s[at.SEATS] * 8 + s[at.LINE_LENGTH])
+    a, b = mix_word(0, 0, g[at.CELLS])
+    a, b = mix_word(a, b, s[at.SEATS] * 8 + s[at.LINE_LENGTH])
     a, b = mix_fields(s, a, b)
     for first in range(0, g[at.CELLS], BLOCK):
-        cells = occupied(g, s, first)  # a branch for each cell would take longer, because nothing could predict it
+        cells = occupied_mask(g, s, first)  # a branch for each cell would take longer, because nothing could predict it
         while cells != 0:
-            cell = first + bit_number(cells & -cells)
+            cell = first + bit_index(cells & -cells)
             cells &= cells - 1
             code = s[at.CODE + cell]
-            a, b = mix(a, b, cell * 16 + code)
+            a, b = mix_word(a, b, cell * 16 + code)
             if at.STACK < code <= at.STACK_LAST:
                 a, b = mix_rings(g, s, cell, a, b)
     return a << LANE_BITS | b

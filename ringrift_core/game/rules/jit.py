@@ -2,7 +2,7 @@
 
 `@kernel` marks a scalar function that other kernels call; `@entry` one that Python calls, which is cached on
 disk with all it calls (kernel_folder.py). Kernels stand in the rules and in folders named `kernels`, which import the
-rules and themselves only. With NUMBA_DISABLE_JIT=1 the same source runs as plain Python; `for_kernel` then hands out
+rules and themselves only. With NUMBA_DISABLE_JIT=1 the same source runs as plain Python; `as_kernel_arg` then hands out
 memoryviews, whose items are exact Python ints (a value that would not fit the array raises instead of wrapping).
 """
 
@@ -16,7 +16,7 @@ import numpy.typing as npt
 from numba import config as numba_config
 from numba import types
 
-from ringrift_core.game.rules.kernel_folder import EntryFiles, can_cache, files_of
+from ringrift_core.game.rules.kernel_folder import KernelDiskCache, can_cache, open_disk_cache
 
 # what kernels see: arrays when compiled, memoryviews of them when not
 Table = Sequence[int]
@@ -55,23 +55,23 @@ class KernelEntry:
     compiled: Any
     arguments: tuple[Any, ...]  # numba types
     folder: Path  # of the file that defines it
-    files: EntryFiles | None  # where its compiled form is kept
+    cache: KernelDiskCache | None  # where its compiled form is kept
 
 
 ENTRIES: dict[str, KernelEntry] = {}  # by name
 
 
-def is_linked() -> bool:
+def uses_linked_kernels() -> bool:
     """Whether kernels are compiled as parts of entries only."""
     return COMPILED and ".".join(numba.__version__.split(".")[:2]) in LINKED_VERSIONS
 
 
 def kernel(function: F) -> F:
     """Compile a scalar function that only kernels call (not cached by itself)."""
-    if is_linked():
-        from ringrift_core.game.rules.linked_kernels import Kernel  # noqa: PLC0415 - fails with other versions
+    if uses_linked_kernels():
+        from ringrift_core.game.rules.linked_kernels import KernelDispatcher  # noqa: PLC0415 - fails with other versions
 
-        return cast("F", Kernel(function))
+        return cast("F", KernelDispatcher(function))
     return cast("F", numba.njit(nogil=True, error_model="numpy")(function))
 
 
@@ -86,27 +86,27 @@ def entry(signature: str, *, parallel: bool = False) -> Callable[[F], F]:
         name, folder = function.__name__, Path(function.__code__.co_filename).parent
         if name in ENTRIES:
             raise ValueError(f"there is an entry {name} already, in {ENTRIES[name].folder}; choose another name")
-        compiled = compiled_entry(function, parallel=parallel)
-        files = files_of(function, folder) if COMPILED and can_cache(folder) else None
+        compiled = compile_entry(function, parallel=parallel)
+        files = open_disk_cache(function, folder) if COMPILED and can_cache(folder) else None
         if files is not None:
             compiled._cache = files  # noqa: SLF001 - enable_caching() would fail the job when the disk is full
-            files.loads_directly = is_linked()
+            files.loads_directly = uses_linked_kernels()
         ENTRIES[name] = KernelEntry(compiled, tuple(ARGUMENTS[it] for it in signature.split()), folder, files)
         return cast("F", compiled)
 
     return wrap
 
 
-def compiled_entry(function: Callable[..., Any], *, parallel: bool) -> Any:  # noqa: ANN401 - numba has no types
+def compile_entry(function: Callable[..., Any], *, parallel: bool) -> Any:  # noqa: ANN401 - numba has no types
     """What numba makes of an entry."""
-    if is_linked():
-        from ringrift_core.game.rules.linked_kernels import linked_entry  # noqa: PLC0415 - as above
+    if uses_linked_kernels():
+        from ringrift_core.game.rules.linked_kernels import compile_linked_entry  # noqa: PLC0415 - as above
 
-        return linked_entry(function, parallel=parallel)
+        return compile_linked_entry(function, parallel=parallel)
     return numba.njit(nogil=True, error_model="numpy", parallel=parallel)(function)
 
 
-def for_kernel(array: npt.NDArray[Any]) -> Any:  # noqa: ANN401 - a different type in each mode
+def as_kernel_arg(array: npt.NDArray[Any]) -> Any:  # noqa: ANN401 - a different type in each mode
     """The form in which a kernel takes this array: itself, or memoryviews (one per row) when uncompiled."""
     if COMPILED:
         return array

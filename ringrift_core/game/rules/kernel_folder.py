@@ -34,7 +34,7 @@ RULES = Path(__file__).parent
 UNREADABLE = (OSError, EOFError, ValueError, LookupError, AttributeError, ImportError, UnpicklingError)
 
 
-class Locator(UserProvidedCacheLocator):  # type: ignore[misc] # numba has no types
+class KernelCacheLocator(UserProvidedCacheLocator):  # type: ignore[misc] # numba has no types
     """Where numba keeps an entry within our cache folder: wherever the source lies, which its name stands for."""
 
     @classmethod
@@ -48,7 +48,7 @@ class Locator(UserProvidedCacheLocator):  # type: ignore[misc] # numba has no ty
             Path(self.get_cache_path()).mkdir(parents=True, exist_ok=True)
 
 
-class EntryFiles(FunctionCache):  # type: ignore[misc]
+class KernelDiskCache(FunctionCache):  # type: ignore[misc]
     """The files of one entry. What cannot be read is compiled, what cannot be written is not kept."""
 
     error = ""  # why the entry is not kept
@@ -79,15 +79,15 @@ class EntryFiles(FunctionCache):  # type: ignore[misc]
             self.error = str(error)
 
 
-LOCATOR = f"{Locator.__module__}.{Locator.__name__}"
+LOCATOR = f"{KernelCacheLocator.__module__}.{KernelCacheLocator.__name__}"
 
 
-def files_of(function: Callable[..., Any], folder: Path) -> EntryFiles:
+def open_disk_cache(function: Callable[..., Any], folder: Path) -> KernelDiskCache:
     """The files of an entry that `folder` defines."""
     before = numba_config.CACHE_DIR, numba_config.CACHE_LOCATOR_CLASSES
     numba_config.CACHE_DIR, numba_config.CACHE_LOCATOR_CLASSES = str(cache_folder(folder)), LOCATOR
     try:
-        return EntryFiles(function)
+        return KernelDiskCache(function)
     finally:
         numba_config.CACHE_DIR, numba_config.CACHE_LOCATOR_CLASSES = before
 
@@ -100,7 +100,7 @@ def sources_digest(folder: Path) -> str:
     return digest.hexdigest()
 
 
-def processor() -> tuple[str, str, str]:
+def target_cpu() -> tuple[str, str, str]:
     """What machine code is made for: the system, the CPU and its features; NUMBA_CPU_... choose both."""
     name, features = numba_config.CPU_NAME, numba_config.CPU_FEATURES
     return (
@@ -110,14 +110,14 @@ def processor() -> tuple[str, str, str]:
     )
 
 
-def folder_name(folder: Path) -> Path:
+def relative_cache_path(folder: Path) -> Path:
     """The cache folder of a kernel folder, below that of the user."""
     parts = (
         sources_digest(RULES),
         sources_digest(folder),
         numba.__version__,
         platform.python_version(),
-        *processor(),
+        *target_cpu(),
         str(numba_config.BOUNDSCHECK),
     )
     key = hashlib.sha256("\n".join(parts).encode()).hexdigest()[:16]
@@ -128,21 +128,21 @@ def folder_name(folder: Path) -> Path:
 @cache
 def cache_folder(folder: Path) -> Path:
     """Where the compiled form of the entries of one kernel folder lives, or would if anything could be written."""
-    name = folder_name(folder)
+    name = relative_cache_path(folder)
     usual = cache_dir() / name
-    if is_usable(usual):
+    if is_usable_cache(usual):
         return usual
     spare = fallback_cache_dir()
-    return spare / name if spare is not None and is_usable(spare / name) else usual
+    return spare / name if spare is not None and is_usable_cache(spare / name) else usual
 
 
 @cache
 def can_cache(folder: Path) -> bool:
     """Whether the compiled form of a kernel folder exists or can be kept."""
-    return is_usable(cache_folder(folder))
+    return is_usable_cache(cache_folder(folder))
 
 
-def is_usable(path: Path) -> bool:
+def is_usable_cache(path: Path) -> bool:
     """Whether a cache folder is complete, or can be made and written to."""
     try:
         if (path / COMPLETE).exists():

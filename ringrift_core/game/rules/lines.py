@@ -2,28 +2,28 @@
 
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.stacks import collapse
+from ringrift_core.game.rules.stacks import collapse_cell
 
 
 @kernel
-def step(g: Table, cell: int, axis: int) -> int:
+def next_on_axis(g: Table, cell: int, axis: int) -> int:
     """The next cell along an axis (CELLS when that leaves the board)."""
     return g[g[at.AXIS_NEXT] + cell * g[at.AXES] + axis]
 
 
 @kernel
-def run_from(g: Table, s: Words, cell: int, axis: int) -> int:
+def marker_run_length(g: Table, s: Words, cell: int, axis: int) -> int:
     """Number of consecutive markers of the mover from `cell` on."""
     seat = s[at.PLAYER]
     count = 0
     while s[at.CODE + cell] == seat:
         count += 1
-        cell = step(g, cell, axis)
+        cell = next_on_axis(g, cell, axis)
     return count
 
 
 @kernel
-def begins_run(g: Table, s: Words, cell: int, axis: int) -> bool:
+def is_run_start(g: Table, s: Words, cell: int, axis: int) -> bool:
     """True when the mover's marker on `cell` is the first of its run along the axis."""
     before = g[g[at.AXIS_PREV] + cell * g[at.AXES] + axis]
     return s[at.CODE + before] != s[at.PLAYER]
@@ -42,8 +42,8 @@ def list_lines(g: Table, s: Words, out: Words) -> int:
         if s[at.CODE + cell] != seat:
             continue
         for axis in range(g[at.AXES]):
-            if begins_run(g, s, cell, axis):
-                run = run_from(g, s, cell, axis)
+            if is_run_start(g, s, cell, axis):
+                run = marker_run_length(g, s, cell, axis)
                 if run >= need:
                     out[k] = g[at.LINE_ALL_ID] + cell * g[at.AXES] + axis
                     k += 1
@@ -53,8 +53,8 @@ def list_lines(g: Table, s: Words, out: Words) -> int:
             if s[at.CODE + cell] != seat:
                 continue
             for axis in range(g[at.AXES]):
-                run = run_from(g, s, cell, axis)
-                if run > need or (run == need and not begins_run(g, s, cell, axis)):
+                run = marker_run_length(g, s, cell, axis)
+                if run > need or (run == need and not is_run_start(g, s, cell, axis)):
                     out[k] = g[at.LINE_SEG_ID] + cell * g[at.AXES] + axis
                     k += 1
     return k
@@ -71,7 +71,7 @@ def has_line(g: Table, s: Words) -> bool:
         if s[at.CODE + cell] != seat:
             continue
         for axis in range(g[at.AXES]):
-            if begins_run(g, s, cell, axis) and run_from(g, s, cell, axis) >= need:
+            if is_run_start(g, s, cell, axis) and marker_run_length(g, s, cell, axis) >= need:
                 return True
     return False
 
@@ -80,5 +80,5 @@ def has_line(g: Table, s: Words) -> bool:
 def collapse_along(g: Table, s: Words, cell: int, axis: int, count: int) -> None:
     """Collapse `count` cells from `cell` on along the axis to the mover."""
     for _ in range(count):
-        collapse(s, cell, s[at.PLAYER])
-        cell = step(g, cell, axis)
+        collapse_cell(s, cell, s[at.PLAYER])
+        cell = next_on_axis(g, cell, axis)

@@ -53,14 +53,14 @@ class LinkedLibrary(JITCodeLibrary):  # type: ignore[misc] # numba has no types,
         """Do nothing: no machine code exists."""
 
 
-class LoopLibrary(LinkedLibrary):
+class ParallelLoopLibrary(LinkedLibrary):
     """The body of a parallel loop, and its wrappers: short code around kernels that are optimised already."""
 
     is_optimised = False
 
 
 @contextmanager
-def indices_from_the_start() -> Iterator[None]:
+def no_negative_indices() -> Iterator[None]:
     """Compile array indices as they are; one thread compiles at a time, so that nobody else is affected.
 
     A kernel with a negative index fails in the tests that run uncompiled, and with NUMBA_BOUNDSCHECK=1.
@@ -86,7 +86,7 @@ class KernelLowering(NativeLowering):  # type: ignore[misc]
     def run_pass(self, state: Any) -> bool:  # noqa: ANN401
         """Lower into a library that is only linked."""
         state.library = LinkedLibrary(state.targetctx.codegen(), state.func_id.func_qualname)
-        with indices_from_the_start():
+        with no_negative_indices():
             return bool(super().run_pass(state))
 
 
@@ -101,7 +101,7 @@ class ParallelLowering(NativeParforLowering):  # type: ignore[misc]
         codegen = state.targetctx.codegen()
         state.library = codegen.create_library(state.func_id.func_qualname)
         state.library.enable_object_caching()
-        codegen._library_class = LoopLibrary  # noqa: SLF001
+        codegen._library_class = ParallelLoopLibrary  # noqa: SLF001
         try:
             return bool(super().run_pass(state))
         finally:
@@ -113,7 +113,7 @@ class KernelCompiler(CompilerBase):  # type: ignore[misc]
 
     def define_pipelines(self) -> list[Any]:
         """As usual but for the lowering."""
-        return [with_lowering(self.state, NativeLowering, KernelLowering)]
+        return [pipeline_with_lowering(self.state, NativeLowering, KernelLowering)]
 
 
 class ParallelCompiler(CompilerBase):  # type: ignore[misc]
@@ -121,10 +121,10 @@ class ParallelCompiler(CompilerBase):  # type: ignore[misc]
 
     def define_pipelines(self) -> list[Any]:
         """As usual but for the lowering."""
-        return [with_lowering(self.state, NativeParforLowering, ParallelLowering)]
+        return [pipeline_with_lowering(self.state, NativeParforLowering, ParallelLowering)]
 
 
-def with_lowering(state: Any, usual: type, ours: type) -> Any:  # noqa: ANN401
+def pipeline_with_lowering(state: Any, usual: type, ours: type) -> Any:  # noqa: ANN401
     """Numba's stages with another lowering."""
     stages = DefaultPassBuilder.define_nopython_pipeline(state)
     stages.passes = [(ours if stage is usual else stage, text) for stage, text in stages.passes]
@@ -132,7 +132,7 @@ def with_lowering(state: Any, usual: type, ours: type) -> Any:  # noqa: ANN401
     return stages
 
 
-class Kernel(CPUDispatcher):  # type: ignore[misc]
+class KernelDispatcher(CPUDispatcher):  # type: ignore[misc]
     """A function for kernels. Python may call it too, for tests: that compiles a second, usual form."""
 
     def __init__(self, function: Callable[..., Any]) -> None:
@@ -143,7 +143,9 @@ class Kernel(CPUDispatcher):  # type: ignore[misc]
 
     def get_call_template(self, args: tuple[Any, ...], kws: dict[str, Any]) -> Any:  # noqa: ANN401
         """What a call with arguments of these types calls."""
-        return super().get_call_template(tuple(map(widened, args)), {name: widened(it) for name, it in kws.items()})
+        return super().get_call_template(
+            tuple(map(widen_type, args)), {name: widen_type(it) for name, it in kws.items()}
+        )
 
     def add_overload(self, compiled: Any) -> None:  # noqa: ANN401
         """Keep a compiled form for kernels; Python must not find it, because it has no machine code."""
@@ -154,7 +156,7 @@ class Kernel(CPUDispatcher):  # type: ignore[misc]
         return self._for_python  # type: ignore[no-any-return]
 
 
-def widened(kind: Any) -> Any:  # noqa: ANN401
+def widen_type(kind: Any) -> Any:  # noqa: ANN401
     """The type that an argument of a kernel gets; an unsigned 64-bit integer stays what it is."""
     kind = types.unliteral(kind)
     if isinstance(kind, types.Float):
@@ -162,7 +164,7 @@ def widened(kind: Any) -> Any:  # noqa: ANN401
     return types.int64 if isinstance(kind, types.Integer) and kind != types.uint64 else kind
 
 
-def linked_entry(function: Callable[..., Any], *, parallel: bool) -> Any:  # noqa: ANN401
+def compile_linked_entry(function: Callable[..., Any], *, parallel: bool) -> Any:  # noqa: ANN401
     """Compile a function that Python calls."""
     compiler = {"pipeline_class": ParallelCompiler} if parallel else {}
     options = {"parallel": parallel, "no_cfunc_wrapper": True, "_nrt": False}

@@ -6,7 +6,7 @@ mover; fields that hold a seat hold r + 1, and 0 for nobody. The names are in `C
 
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.stacks import below, bottom, cap, colour, height, top
+from ringrift_core.game.rules.stacks import bottom, cap_height, height, ring_below, ring_owner, top
 
 CELL_FIELDS = (
     "controller",  # seat
@@ -58,7 +58,7 @@ PER_SEAT_START = len(STATE_FIELDS)
 
 
 @kernel
-def relative(s: Words, seat: int) -> int:
+def relative_seat(s: Words, seat: int) -> int:
     """Relative seat + 1 of a seat; 0 for nobody."""
     if seat == 0:
         return 0
@@ -71,18 +71,18 @@ def observe_stack(g: Table, s: Words, cell: int, cells: Words) -> None:
     """The fields of one stack."""
     n = g[at.CELLS]
     cells[HEIGHT * n + cell] = min(height(g, s, cell), CLIP)
-    cells[CAP * n + cell] = min(cap(g, s, cell), CLIP)
-    cells[BOTTOM * n + cell] = relative(s, colour(g, s, bottom(g, s, cell)))
+    cells[CAP * n + cell] = min(cap_height(g, s, cell), CLIP)
+    cells[BOTTOM * n + cell] = relative_seat(s, ring_owner(g, s, bottom(g, s, cell)))
     depth = -1
     ring = top(g, s, cell)
     while ring != at.NONE:
-        seat = relative(s, colour(g, s, ring))
+        seat = relative_seat(s, ring_owner(g, s, ring))
         field = (RINGS + seat - 1) * n + cell
         cells[field] = min(cells[field] + 1, CLIP)
         if 0 <= depth < DEPTHS:
             cells[(SECOND + depth) * n + cell] = seat
         depth += 1
-        ring = below(g, s, ring)
+        ring = ring_below(g, s, ring)
 
 
 @kernel
@@ -93,7 +93,7 @@ def observe_cells(g: Table, s: Words, cells: Words) -> None:
         cells[i] = 0
     seats = 0  # the relative seat of each seat, in digits of four bits
     for seat in range(1, s[at.SEATS] + 1):
-        seats |= relative(s, seat) << (4 * seat)
+        seats |= relative_seat(s, seat) << (4 * seat)
     markers = seats
     stacks = seats << (4 * at.STACK)
     collapsed = seats << (4 * at.COLLAPSED)
@@ -127,13 +127,13 @@ def observe_globals(s: Words, values: Words) -> None:
     values[4] = s[at.RECOVERY_TURN]
     values[5] = s[at.ACTED]
     values[6] = s[at.SWAP_OPEN]
-    values[7] = relative(s, s[at.LPS_EXCLUSIVE])
+    values[7] = relative_seat(s, s[at.LPS_EXCLUSIVE])
     values[8] = s[at.LPS_COUNT]
     values[9] = s[at.SEATS]
     values[10] = s[at.LINE_LENGTH]
     values[11] = s[at.TURN]
     values[12] = s[at.PLAYER]
-    values[13] = relative(s, s[at.LPS_FIRST])
+    values[13] = relative_seat(s, s[at.LPS_FIRST])
     for i in range(PER_SEAT_START, len(GLOBAL_FIELDS)):
         values[i] = 0
     for r in range(s[at.SEATS]):

@@ -2,7 +2,7 @@
 
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.movement import can_act
+from ringrift_core.game.rules.movement import can_move_or_capture
 
 
 @kernel
@@ -24,14 +24,14 @@ def owns_ring(s: Words, seat: int) -> bool:
 
 
 @kernel
-def finish(s: Words, reason: int, winner: int) -> None:
+def end_game(s: Words, reason: int, winner: int) -> None:
     """End the game."""
     s[at.REASON] = reason
     s[at.WINNER] = winner
 
 
 @kernel
-def leader(s: Words, block: int, with_hand: bool) -> int:
+def unique_leader(s: Words, block: int, with_hand: bool) -> int:
     """The only seat with the largest value of a per-seat block (plus hands if asked), 0 when several share it."""
     best = -1
     seat_of_best = 0
@@ -52,17 +52,17 @@ def leader(s: Words, block: int, with_hand: bool) -> int:
 @kernel
 def settle_stalemate(s: Words) -> None:
     """The first rung with a unique leader among all players decides (R173)."""
-    by_territory = leader(s, at.TERRITORY, False)
-    by_rings = leader(s, at.ELIMINATED, True)
-    by_markers = leader(s, at.MARKERS, False)
+    by_territory = unique_leader(s, at.TERRITORY, False)
+    by_rings = unique_leader(s, at.ELIMINATED, True)
+    by_markers = unique_leader(s, at.MARKERS, False)
     if by_territory > 0:
-        finish(s, at.STALEMATE_TERRITORY, by_territory)
+        end_game(s, at.STALEMATE_TERRITORY, by_territory)
     elif by_rings > 0:
-        finish(s, at.STALEMATE_RINGS, by_rings)
+        end_game(s, at.STALEMATE_RINGS, by_rings)
     elif by_markers > 0:
-        finish(s, at.STALEMATE_MARKERS, by_markers)
+        end_game(s, at.STALEMATE_MARKERS, by_markers)
     else:
-        finish(s, at.STALEMATE_LAST_ACTOR, s[at.PLAYER])
+        end_game(s, at.STALEMATE_LAST_ACTOR, s[at.PLAYER])
 
 
 @kernel
@@ -74,13 +74,13 @@ def someone_can_place(g: Table, s: Words) -> bool:
     if held == 0:
         return False
     for cell in range(g[at.CELLS]):
-        if s[at.CODE + cell] == at.EMPTY and can_act(g, s, cell, 1, 1):
+        if s[at.CODE + cell] == at.EMPTY and can_move_or_capture(g, s, cell, 1, 1):
             return True
     return False
 
 
 @kernel
-def test_victory(g: Table, s: Words) -> None:
+def check_victory(g: Table, s: Words) -> None:
     """The tests made when a turn ends, in their order (R170-R173); ends the game if one succeeds."""
     total = 0
     in_control = 0
@@ -95,15 +95,15 @@ def test_victory(g: Table, s: Words) -> None:
             owners += 1
     for seat in range(1, s[at.SEATS] + 1):
         if s[at.ELIMINATED + seat] >= rings_to_win(g, s):
-            finish(s, at.BY_RINGS, seat)
+            end_game(s, at.BY_RINGS, seat)
             return
     for seat in range(1, s[at.SEATS] + 1):
         mine = s[at.TERRITORY + seat]
         if mine >= territory_to_win(g, s) and mine > total - mine:
-            finish(s, at.BY_TERRITORY, seat)
+            end_game(s, at.BY_TERRITORY, seat)
             return
     if in_control == 1 and owners == 1:
-        finish(s, at.BY_LPS_EARLY, controller)
+        end_game(s, at.BY_LPS_EARLY, controller)
     elif in_control == 0 and not someone_can_place(g, s):
         settle_stalemate(s)
 
@@ -134,7 +134,7 @@ def ranks_above(s: Words, a: int, b: int) -> bool:
 
 
 @kernel
-def rank_of(s: Words, seat: int) -> int:
+def seat_rank(s: Words, seat: int) -> int:
     """Competition rank 1..n of a seat: one more than the seats above it."""
     rank = 1
     for other in range(1, s[at.SEATS] + 1):

@@ -2,28 +2,28 @@
 
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.lines import collapse_along, list_lines, run_from
-from ringrift_core.game.rules.movement import list_movement, list_rays, travel
-from ringrift_core.game.rules.placement import list_placement, place
+from ringrift_core.game.rules.lines import collapse_along, list_lines, marker_run_length
+from ringrift_core.game.rules.movement import list_movement, list_stack_moves, move_or_capture
+from ringrift_core.game.rules.placement import list_placement_phase, place_rings
 from ringrift_core.game.rules.recovery import (
     begin_slide,
-    finish_with_extraction,
-    finish_with_window,
+    can_recover,
+    finish_slide_extraction,
+    finish_slide_partial_line,
     list_extractions,
     list_line_options,
     list_slides,
-    recovery_eligible,
 )
-from ringrift_core.game.rules.stacks import eliminate_cap, eliminate_top, extract_lowest
+from ringrift_core.game.rules.stacks import eliminate_cap, eliminate_top, extract_lowest_ring
 from ringrift_core.game.rules.territory import claim_region, list_regions
 from ringrift_core.game.rules.turn import (
-    after_line,
-    after_no_line,
-    after_region_payment,
-    after_territory,
-    after_travel,
+    advance_after_line,
+    advance_after_move,
+    advance_after_no_line,
+    advance_after_region,
     end_turn,
-    enter_lines,
+    enter_line_phase,
+    leave_territory_phase,
 )
 
 
@@ -34,26 +34,26 @@ def list_legal(g: Table, s: Words, w: Words, out: Words) -> int:
         return 0
     phase = s[at.PHASE]
     if phase == at.PLACEMENT:
-        return list_placement(g, s, out)
+        return list_placement_phase(g, s, out)
     if phase == at.MOVEMENT:
-        return list_in_movement(g, s, out)
+        return list_movement_phase(g, s, out)
     if phase == at.CAPTURE:
-        k = list_rays(g, s, s[at.ACTIVE], False, out, 0)
+        k = list_stack_moves(g, s, s[at.ACTIVE], False, out, 0)
         out[k] = g[at.SPECIAL_ID] + at.SKIP_CAPTURE
         return k + 1
     if phase == at.CHAIN:
-        return list_rays(g, s, s[at.ACTIVE], False, out, 0)
+        return list_stack_moves(g, s, s[at.ACTIVE], False, out, 0)
     if phase == at.LINES:
         if s[at.LINE_DUE] == 1:
-            return list_controlled(g, s, out)
-        return or_no_action(g, out, list_lines(g, s, out))
+            return list_stack_eliminations(g, s, out)
+        return no_action_if_empty(g, out, list_lines(g, s, out))
     if phase == at.TERRITORY_PHASE:
-        return list_in_territory(g, s, w, out)
-    return list_controlled(g, s, out)  # forced elimination (R205)
+        return list_territory_phase(g, s, w, out)
+    return list_stack_eliminations(g, s, out)  # forced elimination (R205)
 
 
 @kernel
-def or_no_action(g: Table, out: Words, k: int) -> int:
+def no_action_if_empty(g: Table, out: Words, k: int) -> int:
     """An empty list becomes the bookkeeping decision of the phase."""
     if k == 0:
         out[0] = g[at.SPECIAL_ID] + at.NO_ACTION
@@ -62,33 +62,33 @@ def or_no_action(g: Table, out: Words, k: int) -> int:
 
 
 @kernel
-def list_in_movement(g: Table, s: Words, out: Words) -> int:
+def list_movement_phase(g: Table, s: Words, out: Words) -> int:
     """Moves and captures, else recovery, else no_movement_action."""
     if s[at.PENDING] == at.LINE_OPTION:
         return list_line_options(g, s, out)
     if s[at.PENDING] == at.EXTRACTION:
         return list_extractions(g, s, out)
-    if recovery_eligible(s):
+    if can_recover(s):
         return list_slides(g, s, out)
-    return or_no_action(g, out, list_movement(g, s, out, 0))
+    return no_action_if_empty(g, out, list_movement(g, s, out, 0))
 
 
 @kernel
-def list_in_territory(g: Table, s: Words, w: Words, out: Words) -> int:
+def list_territory_phase(g: Table, s: Words, w: Words, out: Words) -> int:
     """The payment when one is due; else the regions and the skip, or no_territory_action."""
     if s[at.REGION_DUE] == 1:
         if s[at.RECOVERY_TURN] == 1:
             return list_extractions(g, s, out)
-        return list_controlled(g, s, out)
+        return list_stack_eliminations(g, s, out)
     k = list_regions(g, s, w, out)
     if k > 0:
         out[k] = g[at.SPECIAL_ID] + at.SKIP_TERRITORY
         return k + 1
-    return or_no_action(g, out, k)
+    return no_action_if_empty(g, out, k)
 
 
 @kernel
-def list_controlled(g: Table, s: Words, out: Words) -> int:
+def list_stack_eliminations(g: Table, s: Words, out: Words) -> int:
     """ELIM for every stack that the mover controls."""
     k = 0
     mine = at.STACK + s[at.PLAYER]
@@ -100,7 +100,7 @@ def list_controlled(g: Table, s: Words, out: Words) -> int:
 
 
 @kernel
-def apply(g: Table, s: Words, w: Words, out: Words, action: int) -> None:
+def apply_action(g: Table, s: Words, w: Words, out: Words, action: int) -> None:
     """Carry out one legal decision; `out` is scratch for lists. Bookkeeping of plies and turns included."""
     if action >= g[at.SPECIAL_ID]:
         s[at.PLY] += 1
@@ -116,19 +116,19 @@ def apply(g: Table, s: Words, w: Words, out: Words, action: int) -> None:
     elif action >= g[at.LINE_ALL_ID]:
         apply_line(g, s, action)
     elif action >= g[at.RAY_ID]:
-        apply_ray(g, s, action - g[at.RAY_ID])
+        apply_move_or_slide(g, s, action - g[at.RAY_ID])
     else:
         begin_ply(s)
-        place(g, s, action // at.PLACE_MAX, action % at.PLACE_MAX + 1)
+        place_rings(g, s, action // at.PLACE_MAX, action % at.PLACE_MAX + 1)
         s[at.PHASE] = at.MOVEMENT
 
 
 @kernel
-def advance(g: Table, s: Words, w: Words, out: Words) -> int:
+def play_forced_decisions(g: Table, s: Words, w: Words, out: Words) -> int:
     """Play forced decisions, leave the legal list in `out`; return its length: 0 at the end, else two or more."""
     count = list_legal(g, s, w, out)
     while count == 1:
-        apply(g, s, w, out, out[0])
+        apply_action(g, s, w, out, out[0])
         count = list_legal(g, s, w, out)
     return count
 
@@ -143,15 +143,15 @@ def begin_ply(s: Words) -> None:
 
 
 @kernel
-def apply_ray(g: Table, s: Words, ray: int) -> None:
+def apply_move_or_slide(g: Table, s: Words, ray: int) -> None:
     """A move, a capture, or the first decision of a recovery slide (a marker moves)."""
     source = g[g[at.RAY_FROM] + ray]
     if s[at.CODE + source] <= at.MARKER_LAST:
         begin_slide(g, s, ray)
         return
     begin_ply(s)
-    captured = travel(g, s, ray)
-    after_travel(g, s, g[g[at.RAY_TO] + ray], captured)
+    captured = move_or_capture(g, s, ray)
+    advance_after_move(g, s, g[g[at.RAY_TO] + ray], captured)
 
 
 @kernel
@@ -166,31 +166,31 @@ def apply_line(g: Table, s: Words, action: int) -> None:
             s[at.PENDING] = at.EXTRACTION
             return
         begin_ply(s)
-        finish_with_window(g, s, cell, axis)
-        enter_lines(s)
+        finish_slide_partial_line(g, s, cell, axis)
+        enter_line_phase(s)
         return
     begin_ply(s)
-    count = run_from(g, s, cell, axis) if whole else s[at.LINE_LENGTH]
+    count = marker_run_length(g, s, cell, axis) if whole else s[at.LINE_LENGTH]
     collapse_along(g, s, cell, axis, count)
-    after_line(g, s, whole)
+    advance_after_line(g, s, whole)
 
 
 @kernel
 def apply_elimination(g: Table, s: Words, w: Words, out: Words, cell: int) -> None:
     """ELIM: what it takes from the stack depends on what is due."""
     if s[at.PENDING] == at.EXTRACTION:
-        finish_with_extraction(g, s, cell)
-        enter_lines(s)
+        finish_slide_extraction(g, s, cell)
+        enter_line_phase(s)
     elif s[at.LINE_DUE] == 1:
         eliminate_top(g, s, cell)  # R122: one ring
         s[at.LINE_DUE] = 0
     elif s[at.REGION_DUE] == 1:
         if s[at.RECOVERY_TURN] == 1:
-            extract_lowest(g, s, cell)  # R114
+            extract_lowest_ring(g, s, cell)  # R114
         else:
             eliminate_cap(g, s, cell)  # R145: the whole cap
         s[at.REGION_DUE] = 0
-        after_region_payment(g, s, w, out)
+        advance_after_region(g, s, w, out)
     else:
         eliminate_cap(g, s, cell)  # R100: forced elimination
         end_turn(g, s)
@@ -212,11 +212,11 @@ def apply_special(g: Table, s: Words, w: Words, out: Words, special: int) -> Non
     if phase == at.PLACEMENT:
         s[at.PHASE] = at.MOVEMENT
     elif phase == at.MOVEMENT:
-        enter_lines(s)
+        enter_line_phase(s)
     elif phase == at.CAPTURE:  # skip_capture keeps the must-move cell
         s[at.PHASE] = at.LINES
         s[at.ACTIVE] = at.NONE
     elif phase == at.LINES:
-        after_no_line(g, s, w, out)
+        advance_after_no_line(g, s, w, out)
     else:
-        after_territory(g, s)
+        leave_territory_phase(g, s)

@@ -2,30 +2,30 @@
 
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.movement import any_stack_can_act, can_act
-from ringrift_core.game.rules.recovery import recovery_eligible
-from ringrift_core.game.rules.stacks import cap, height, push_ring
+from ringrift_core.game.rules.movement import can_move_or_capture, has_movable_stack
+from ringrift_core.game.rules.recovery import can_recover
+from ringrift_core.game.rules.stacks import cap_height, height, push_ring
 
 
 @kernel
-def can_place_one(g: Table, s: Words, cell: int, seat: int) -> bool:
+def can_place_ring(g: Table, s: Words, cell: int, seat: int) -> bool:
     """True when one ring of `seat` may be put on `cell` and is not dead there (R081)."""
     code = s[at.CODE + cell]
     if code == at.EMPTY:
-        return can_act(g, s, cell, 1, 1)
+        return can_move_or_capture(g, s, cell, 1, 1)
     if code <= at.MARKER_LAST or code > at.STACK_LAST:
         return False
-    capped = cap(g, s, cell) + 1 if code == at.STACK + seat else 1
-    return can_act(g, s, cell, height(g, s, cell) + 1, capped)
+    capped = cap_height(g, s, cell) + 1 if code == at.STACK + seat else 1
+    return can_move_or_capture(g, s, cell, height(g, s, cell) + 1, capped)
 
 
 @kernel
-def any_placement(g: Table, s: Words, seat: int) -> bool:
+def has_placement(g: Table, s: Words, seat: int) -> bool:
     """True when `seat` has a ring in hand and a legal placement of a single one."""
     if s[at.HAND + seat] == 0:
         return False
     for cell in range(g[at.CELLS]):
-        if can_place_one(g, s, cell, seat):
+        if can_place_ring(g, s, cell, seat):
             return True
     return False
 
@@ -33,7 +33,7 @@ def any_placement(g: Table, s: Words, seat: int) -> bool:
 @kernel
 def has_real_action(g: Table, s: Words, seat: int) -> bool:
     """R172: a legal placement of a single ring, a legal move or a legal capture."""
-    return any_stack_can_act(g, s, seat) or any_placement(g, s, seat)
+    return has_movable_stack(g, s, seat) or has_placement(g, s, seat)
 
 
 @kernel
@@ -44,7 +44,7 @@ def row_length(g: Table, first: int) -> int:
 
 
 @kernel
-def row_shift(g: Table, first: int) -> int:
+def row_y_offset(g: Table, first: int) -> int:
     """Lowest y of the row that begins at `first`, above the lowest y of the board."""
     middle = g[at.CELLS] // 2
     if g[at.DIRS] == 6 and first < middle:
@@ -53,16 +53,16 @@ def row_shift(g: Table, first: int) -> int:
 
 
 @kernel
-def free_in_row(g: Table, s: Words, first: int) -> int:
+def passable_row_mask(g: Table, s: Words, first: int) -> int:
     """Bits of the cells of a row that can be passed, by y."""
     free = 0
     for i in range(row_length(g, first)):
         free |= int(s[at.CODE + first + i] <= at.MARKER_LAST) << i
-    return free << row_shift(g, first)
+    return free << row_y_offset(g, first)
 
 
 @kernel
-def with_open_ray(
+def open_ray_masks(
     hexagonal: bool, up: tuple[int, int, int], row: int, down: tuple[int, int, int]
 ) -> tuple[int, int, int]:
     """Bits of the cells of a row from which some ray begins with one, two and three free cells, by y.
@@ -83,7 +83,7 @@ def with_open_ray(
 
 
 @kernel
-def list_row(g: Table, s: Words, first: int, free: tuple[int, int, int], out: Words, k: int) -> int:
+def list_row_placements(g: Table, s: Words, first: int, free: tuple[int, int, int], out: Words, k: int) -> int:
     """Append the placements in a row; free[i] has the bits of the cells where i + 1 rings can move.
 
     Returns the new count.
@@ -95,11 +95,11 @@ def list_row(g: Table, s: Words, first: int, free: tuple[int, int, int], out: Wo
         code = s[at.CODE + cell]
         if code == at.EMPTY and (free[2] >> i) & 1 == 0:
             for count in range(most):  # each count is tested by itself
-                if (free[count] >> i) & 1 == 1 or can_act(g, s, cell, count + 1, count + 1):
+                if (free[count] >> i) & 1 == 1 or can_move_or_capture(g, s, cell, count + 1, count + 1):
                     out[k] = cell * at.PLACE_MAX + count
                     k += 1
         elif at.STACK < code <= at.STACK_LAST:
-            if can_place_one(g, s, cell, seat):
+            if can_place_ring(g, s, cell, seat):
                 out[k] = cell * at.PLACE_MAX
                 k += 1
         else:  # written even where it does not count: that is faster than a branch
@@ -110,7 +110,7 @@ def list_row(g: Table, s: Words, first: int, free: tuple[int, int, int], out: Wo
 
 
 @kernel
-def list_rings(g: Table, s: Words, out: Words) -> int:
+def list_ring_placements(g: Table, s: Words, out: Words) -> int:
     """Write the placements of one to three rings; return how many."""
     k = 0
     first = 0
@@ -124,28 +124,28 @@ def list_rings(g: Table, s: Words, out: Words) -> int:
         row = down[0]
         last = 0
         if read < g[at.CELLS]:
-            last = free_in_row(g, s, read)
+            last = passable_row_mask(g, s, read)
             read += row_length(g, read)
         down = (down[1], down[2], last)
         rows += 1
         if rows > at.PLACE_MAX:
-            one, two, three = with_open_ray(g[at.DIRS] == 6, up, row, down)
-            shift = row_shift(g, first)
-            k = list_row(g, s, first, (one >> shift, two >> shift, three >> shift), out, k)
+            one, two, three = open_ray_masks(g[at.DIRS] == 6, up, row, down)
+            shift = row_y_offset(g, first)
+            k = list_row_placements(g, s, first, (one >> shift, two >> shift, three >> shift), out, k)
             first += row_length(g, first)
     return k
 
 
 @kernel
-def list_placement(g: Table, s: Words, out: Words) -> int:
+def list_placement_phase(g: Table, s: Words, out: Words) -> int:
     """Write all decisions of the ring_placement phase; return how many."""
     seat = s[at.PLAYER]
     hand = s[at.HAND + seat]
     k = 0
     if hand > 0:
-        k = list_rings(g, s, out)
+        k = list_ring_placements(g, s, out)
     special = g[at.SPECIAL_ID]
-    if hand > 0 and (any_stack_can_act(g, s, seat) or recovery_eligible(s)):
+    if hand > 0 and (has_movable_stack(g, s, seat) or can_recover(s)):
         out[k] = special + at.SKIP_PLACEMENT
         k += 1
     if s[at.SWAP_OPEN] == 1 and seat == 2:
@@ -158,7 +158,7 @@ def list_placement(g: Table, s: Words, out: Words) -> int:
 
 
 @kernel
-def place(g: Table, s: Words, cell: int, count: int) -> None:
+def place_rings(g: Table, s: Words, cell: int, count: int) -> None:
     """Put `count` rings of the mover on `cell`; it becomes the must-move stack."""
     seat = s[at.PLAYER]
     for _ in range(count):

@@ -4,7 +4,7 @@ import numba
 
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
-from ringrift_core.game.rules.phases import apply, list_legal
+from ringrift_core.game.rules.phases import apply_action, list_legal
 
 LEHMER_MODULUS = 2147483647  # the minimal standard generator: exact in 64-bit integers everywhere
 LEHMER_FACTOR = 48271
@@ -17,14 +17,14 @@ def next_random(value: int) -> int:
 
 
 @kernel
-def play_on(g: Table, s: Words, w: Words, out: Words, value: int, plies: int) -> int:
+def play_random_game(g: Table, s: Words, w: Words, out: Words, value: int, plies: int) -> int:
     """Play random decisions until the game ends or `plies` plies are complete; return the generator's value."""
     while s[at.PLY] < plies:
         count = list_legal(g, s, w, out)
         if count == 0:
             break
         value = next_random(value)
-        apply(g, s, w, out, out[value * count // LEHMER_MODULUS])
+        apply_action(g, s, w, out, out[value * count // LEHMER_MODULUS])
     return value
 
 
@@ -38,4 +38,4 @@ def play_random(g: Table, states: Rows, w: Rows, out: Rows, values: Words, plies
     batch = len(states)
     for chunk in numba.prange(chunks):
         for i in range(chunk * batch // chunks, (chunk + 1) * batch // chunks):
-            values[i] = play_on(g, states[i], w[chunk], out[chunk], values[i], plies)
+            values[i] = play_random_game(g, states[i], w[chunk], out[chunk], values[i], plies)

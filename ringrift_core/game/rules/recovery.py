@@ -7,25 +7,25 @@ the PENDING fields, so the eligible stacks are those before the slide.
 
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.lines import collapse_along, step
+from ringrift_core.game.rules.lines import collapse_along, next_on_axis
 from ringrift_core.game.rules.stacks import (
     eliminate_top,
-    extract_lowest,
-    has_buried,
+    extract_lowest_ring,
+    has_buried_ring,
     put_marker,
-    take_marker,
+    remove_marker,
 )
 
 
 @kernel
-def recovery_eligible(s: Words) -> bool:
+def can_recover(s: Words) -> bool:
     """R110: the mover controls no stack, has a marker and a buried ring."""
     seat = s[at.PLAYER]
     return s[at.STACKS + seat] == 0 and s[at.MARKERS + seat] > 0 and s[at.RINGS + seat] > 0
 
 
 @kernel
-def run_after_slide(g: Table, s: Words, source: int, landing: int, axis: int) -> tuple[int, int]:
+def line_after_slide(g: Table, s: Words, source: int, landing: int, axis: int) -> tuple[int, int]:
     """(first cell, length) of the mover's run through `landing` along `axis` once the marker has slid there."""
     seat = s[at.PLAYER]
     previous = g[at.AXIS_PREV]
@@ -38,17 +38,17 @@ def run_after_slide(g: Table, s: Words, source: int, landing: int, axis: int) ->
     cell = first
     while cell == landing or (s[at.CODE + cell] == seat and cell != source):
         length += 1
-        cell = step(g, cell, axis)
+        cell = next_on_axis(g, cell, axis)
     return first, length
 
 
 @kernel
-def longest_axis(g: Table, s: Words, source: int, landing: int) -> int:
+def longest_line_axis(g: Table, s: Words, source: int, landing: int) -> int:
     """Axis of the longest eligible run after the slide (the first of equal ones), NONE without one (R112)."""
     best = at.NONE
     longest = s[at.LINE_LENGTH] - 1
     for axis in range(g[at.AXES]):
-        length = run_after_slide(g, s, source, landing, axis)[1]
+        length = line_after_slide(g, s, source, landing, axis)[1]
         if length > longest:
             best = axis
             longest = length
@@ -73,7 +73,7 @@ def list_slides(g: Table, s: Words, out: Words) -> int:
                 landing = g[g[at.RAY_TO] + ray]
                 code = s[at.CODE + landing]
                 if lines == 1:
-                    fits = code == at.EMPTY and longest_axis(g, s, source, landing) != at.NONE
+                    fits = code == at.EMPTY and longest_line_axis(g, s, source, landing) != at.NONE
                 else:
                     fits = code == at.EMPTY or at.STACK < code <= at.STACK_LAST
                 if fits:
@@ -88,8 +88,8 @@ def list_line_options(g: Table, s: Words, out: Words) -> int:
     """Write LINE_ALL and the windows through the destination, for the longest run of the open slide (R112)."""
     source = s[at.PENDING_FROM]
     landing = s[at.PENDING_TO]
-    axis = longest_axis(g, s, source, landing)
-    first, length = run_after_slide(g, s, source, landing, axis)
+    axis = longest_line_axis(g, s, source, landing)
+    first, length = line_after_slide(g, s, source, landing, axis)
     need = s[at.LINE_LENGTH]
     out[0] = g[at.LINE_ALL_ID] + first * g[at.AXES] + axis
     k = 1
@@ -97,13 +97,13 @@ def list_line_options(g: Table, s: Words, out: Words) -> int:
     cell = first
     while cell != landing:
         reach += 1
-        cell = step(g, cell, axis)
+        cell = next_on_axis(g, cell, axis)
     cell = first
     for i in range(length - need + 1):
         if i <= reach < i + need:
             out[k] = g[at.LINE_SEG_ID] + cell * g[at.AXES] + axis
             k += 1
-        cell = step(g, cell, axis)
+        cell = next_on_axis(g, cell, axis)
     return k
 
 
@@ -113,7 +113,7 @@ def list_extractions(g: Table, s: Words, out: Words) -> int:
     k = 0
     for cell in range(g[at.CELLS]):
         code = s[at.CODE + cell]
-        if at.STACK < code <= at.STACK_LAST and has_buried(g, s, cell, s[at.PLAYER]):
+        if at.STACK < code <= at.STACK_LAST and has_buried_ring(g, s, cell, s[at.PLAYER]):
             out[k] = g[at.ELIM_ID] + cell
             k += 1
     return k
@@ -128,19 +128,19 @@ def begin_slide(g: Table, s: Words, ray: int) -> None:
     s[at.PENDING_TO] = landing
     s[at.PENDING] = at.EXTRACTION
     if s[at.CODE + landing] == at.EMPTY:
-        axis = longest_axis(g, s, source, landing)
+        axis = longest_line_axis(g, s, source, landing)
         if axis != at.NONE:
-            length = run_after_slide(g, s, source, landing, axis)[1]
+            length = line_after_slide(g, s, source, landing, axis)[1]
             if length > s[at.LINE_LENGTH]:
                 s[at.PENDING] = at.LINE_OPTION
 
 
 @kernel
-def slide(g: Table, s: Words) -> None:
+def apply_slide(g: Table, s: Words) -> None:
     """Carry out the noted slide, the strike included; the payment is the caller's."""
     source = s[at.PENDING_FROM]
     landing = s[at.PENDING_TO]
-    take_marker(s, source)
+    remove_marker(s, source)
     if s[at.CODE + landing] == at.EMPTY:
         put_marker(s, landing, s[at.PLAYER])
     else:
@@ -152,24 +152,24 @@ def slide(g: Table, s: Words) -> None:
 
 
 @kernel
-def finish_with_window(g: Table, s: Words, cell: int, axis: int) -> None:
+def finish_slide_partial_line(g: Table, s: Words, cell: int, axis: int) -> None:
     """Option 2: collapse the chosen window, free of charge."""
-    slide(g, s)
+    apply_slide(g, s)
     collapse_along(g, s, cell, axis, s[at.LINE_LENGTH])
 
 
 @kernel
-def finish_with_extraction(g: Table, s: Words, cell: int) -> None:
+def finish_slide_extraction(g: Table, s: Words, cell: int) -> None:
     """Option 1, fallback or strike: collapse the first long enough run if there is one, then extract from `cell`."""
     source = s[at.PENDING_FROM]
     landing = s[at.PENDING_TO]
     if s[at.CODE + landing] == at.EMPTY:
         for axis in range(g[at.AXES]):
-            first, length = run_after_slide(g, s, source, landing, axis)
+            first, length = line_after_slide(g, s, source, landing, axis)
             if length >= s[at.LINE_LENGTH]:
-                slide(g, s)
+                apply_slide(g, s)
                 collapse_along(g, s, first, axis, length)
-                extract_lowest(g, s, cell)
+                extract_lowest_ring(g, s, cell)
                 return
-    slide(g, s)
-    extract_lowest(g, s, cell)
+    apply_slide(g, s)
+    extract_lowest_ring(g, s, cell)

@@ -7,7 +7,7 @@ each border colour relative to the mover, none last. A label is BLOCKED, UNSEEN 
 
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.stacks import collapse, eliminate_stack, has_buried
+from ringrift_core.game.rules.stacks import collapse_cell, eliminate_stack, has_buried_ring
 
 BLOCKED = -1
 UNSEEN = 0
@@ -39,7 +39,7 @@ def label_passable(g: Table, s: Words, w: Words, labels: int, marker: int) -> in
 
 
 @kernel
-def flood(g: Table, w: Words, labels: int, start: int, label: int) -> int:
+def flood_fill(g: Table, w: Words, labels: int, start: int, label: int) -> int:
     """Label the component of `start` and leave its cells in the queue; return its size."""
     sides = g[at.SIDES]
     w[labels + start] = label
@@ -59,7 +59,7 @@ def flood(g: Table, w: Words, labels: int, start: int, label: int) -> int:
 
 
 @kernel
-def payers(g: Table, s: Words, w: Words, size: int) -> int:
+def count_paying_stacks(g: Table, s: Words, w: Words, size: int) -> int:
     """Stacks among the first `size` cells of the queue that could pay for another region (R145)."""
     seat = s[at.PLAYER]
     count = 0
@@ -67,7 +67,7 @@ def payers(g: Table, s: Words, w: Words, size: int) -> int:
         code = s[at.CODE + w[i]]
         if at.STACK < code <= at.STACK_LAST:
             if s[at.RECOVERY_TURN] == 1:
-                if has_buried(g, s, w[i], seat):
+                if has_buried_ring(g, s, w[i], seat):
                     count += 1
             elif code == at.STACK + seat:
                 count += 1
@@ -75,17 +75,17 @@ def payers(g: Table, s: Words, w: Words, size: int) -> int:
 
 
 @kernel
-def all_payers(g: Table, s: Words, w: Words) -> int:
+def count_all_paying_stacks(g: Table, s: Words, w: Words) -> int:
     """Stacks on the whole board that could pay for a region."""
     if s[at.RECOVERY_TURN] == 0:
         return s[at.STACKS + s[at.PLAYER]]
     for cell in range(g[at.CELLS]):
         w[cell] = cell
-    return payers(g, s, w, g[at.CELLS])
+    return count_paying_stacks(g, s, w, g[at.CELLS])
 
 
 @kernel
-def controllers(s: Words, w: Words, size: int) -> int:
+def count_controllers(s: Words, w: Words, size: int) -> int:
     """Number of players who control stacks among the first `size` cells of the queue."""
     seen = 0
     count = 0
@@ -98,7 +98,7 @@ def controllers(s: Words, w: Words, size: int) -> int:
 
 
 @kernel
-def is_listed(g: Table, w: Words, relative: int, size: int, out: Words, first: int, k: int) -> bool:
+def is_duplicate_region(g: Table, w: Words, relative: int, size: int, out: Words, first: int, k: int) -> bool:
     """True when the component in the queue equals one already listed under another border colour."""
     n = g[at.CELLS] + 1
     for i in range(first, k):
@@ -113,13 +113,13 @@ def is_listed(g: Table, w: Words, relative: int, size: int, out: Words, first: i
         for j in range(size):
             if w[labels + w[j]] == label:
                 shared += 1
-        if shared == size and label_size(g, w, labels, label) == size:
+        if shared == size and count_labelled_cells(g, w, labels, label) == size:
             return True
     return False
 
 
 @kernel
-def label_size(g: Table, w: Words, labels: int, label: int) -> int:
+def count_labelled_cells(g: Table, w: Words, labels: int, label: int) -> int:
     """Number of cells with a label."""
     count = 0
     for cell in range(g[at.CELLS]):
@@ -129,7 +129,9 @@ def label_size(g: Table, w: Words, labels: int, label: int) -> int:
 
 
 @kernel
-def list_coloured(g: Table, s: Words, w: Words, relative: int, outside: int, out: Words, first: int, k: int) -> int:
+def list_regions_by_border(
+    g: Table, s: Words, w: Words, relative: int, outside: int, out: Words, first: int, k: int
+) -> int:
     """Append the processable regions of one border colour; return the new count.
 
     `outside` is the number of stacks on the board that could pay.
@@ -146,22 +148,22 @@ def list_coloured(g: Table, s: Words, w: Words, relative: int, outside: int, out
         if w[labels + cell] != UNSEEN:
             continue
         label += 1
-        size = flood(g, w, labels, cell, label)
+        size = flood_fill(g, w, labels, cell, label)
         if size == passable:  # the whole of it: no stack is left outside to pay
             return k
-        here = controllers(s, w, size)
+        here = count_controllers(s, w, size)
         if here >= present or (marker == at.NONE and here != 1):  # R142, colour test
             continue
-        if payers(g, s, w, size) == outside:
+        if count_paying_stacks(g, s, w, size) == outside:
             continue
-        if not is_listed(g, w, relative, size, out, first, k):
+        if not is_duplicate_region(g, w, relative, size, out, first, k):
             out[k] = g[at.REGION_ID] + cell * at.REGION_COLOURS + relative
             k += 1
     return k
 
 
 @kernel
-def root_label(w: Words, labels: int, label: int) -> int:
+def find_root_label(w: Words, labels: int, label: int) -> int:
     """The label that stands for all barrier cells that are connected with a labelled one."""
     while w[labels + label - 1] != label:
         label = w[labels + label - 1]
@@ -169,7 +171,7 @@ def root_label(w: Words, labels: int, label: int) -> int:
 
 
 @kernel
-def labelled_sides(g: Table, w: Words, labels: int, ring: int, sides: int) -> tuple[int, int]:
+def labelled_neighbours(g: Table, w: Words, labels: int, ring: int, sides: int) -> tuple[int, int]:
     """Bits of the sides with a labelled neighbour, and one of the labels, 0 without one."""
     near = 0
     own = 0
@@ -189,7 +191,7 @@ def add_to_barrier(g: Table, w: Words, labels: int, cell: int) -> int:
     """
     sides = 6 if g[at.SIDES] == 6 else 8
     ring = g[at.SIDE if sides == 6 else at.KING] + cell * sides
-    near, own = labelled_sides(g, w, labels, ring, 6) if sides == 6 else labelled_sides(g, w, labels, ring, 8)
+    near, own = labelled_neighbours(g, w, labels, ring, 6) if sides == 6 else labelled_neighbours(g, w, labels, ring, 8)
     if near == 0:
         own = cell + 1
     if sides == 8:  # on squares the odd sides are diagonal, and nothing passes between the neighbours beside a corner
@@ -200,7 +202,7 @@ def add_to_barrier(g: Table, w: Words, labels: int, cell: int) -> int:
         own = 0
         for side in range(sides):
             if (starts >> side) & 1 == 1:
-                root = root_label(w, labels, w[labels + g[ring + side]])
+                root = find_root_label(w, labels, w[labels + g[ring + side]])
                 if root == own:
                     pieces += 1
                 elif own == 0:
@@ -212,7 +214,7 @@ def add_to_barrier(g: Table, w: Words, labels: int, cell: int) -> int:
 
 
 @kernel
-def pieces_cut(g: Table, s: Words, w: Words, labels: int, marker: int) -> int:
+def count_cut_components(g: Table, s: Words, w: Words, labels: int, marker: int) -> int:
     """Add the markers of a colour, or with NONE the territory, to a labelled barrier; return the pieces that adds."""
     lowest = marker if marker != at.NONE else at.COLLAPSED + 1
     highest = marker if marker != at.NONE else at.OUTSIDE
@@ -227,7 +229,7 @@ def pieces_cut(g: Table, s: Words, w: Words, labels: int, marker: int) -> int:
 
 
 @kernel
-def cutting_colours(g: Table, s: Words, w: Words) -> int:
+def separating_colours(g: Table, s: Words, w: Words) -> int:
     """Bits of the border colours (relative to the mover, none last) whose barrier cuts the passable cells apart.
 
     A barrier cell has the number + 1 of a connected one as its label, the outside belongs to each barrier, and each
@@ -238,7 +240,7 @@ def cutting_colours(g: Table, s: Words, w: Words) -> int:
     for cell in range(n):
         w[plain + cell] = 0
     w[plain + n - 1] = n
-    pieces = pieces_cut(g, s, w, plain, at.NONE)
+    pieces = count_cut_components(g, s, w, plain, at.NONE)
     found = int(pieces > 0) << (at.REGION_COLOURS - 1)
     for relative in range(s[at.SEATS]):
         marker = border_marker(s, relative)
@@ -246,21 +248,21 @@ def cutting_colours(g: Table, s: Words, w: Words) -> int:
             labels = n * (1 + relative)
             for cell in range(n):
                 w[labels + cell] = w[plain + cell]
-            found |= int(pieces + pieces_cut(g, s, w, labels, marker) > 0) << relative
+            found |= int(pieces + count_cut_components(g, s, w, labels, marker) > 0) << relative
     return found
 
 
 @kernel
 def list_regions(g: Table, s: Words, w: Words, out: Words) -> int:
     """Write a REGION id for every region that the mover may claim, ascending; return how many (R141-R144)."""
-    outside = all_payers(g, s, w)
+    outside = count_all_paying_stacks(g, s, w)
     if outside == 0:
         return 0
-    colours = cutting_colours(g, s, w)
+    colours = separating_colours(g, s, w)
     k = 0
     for relative in range(at.REGION_COLOURS):
         if (colours >> relative) & 1 == 1:
-            k = list_coloured(g, s, w, relative, outside, out, 0, k)
+            k = list_regions_by_border(g, s, w, relative, outside, out, 0, k)
     for i in range(1, k):
         value = out[i]
         j = i
@@ -275,46 +277,46 @@ def list_regions(g: Table, s: Words, w: Words, out: Words) -> int:
 def fill_region(g: Table, s: Words, w: Words, labels: int, cell: int, relative: int) -> int:
     """Put the cells of one region into the queue; return its size."""
     label_passable(g, s, w, labels, border_marker(s, relative))
-    return flood(g, w, labels, cell, REGION)
+    return flood_fill(g, w, labels, cell, REGION)
 
 
 @kernel
 def claim_region(g: Table, s: Words, w: Words, cell: int, relative: int) -> None:
     """Eliminate what stands in the region, collapse it and its border markers to the mover (R145)."""
     labels = g[at.CELLS] + 1
-    claim_queue(g, s, w, labels, fill_region(g, s, w, labels, cell, relative))
+    claim_queued_cells(g, s, w, labels, fill_region(g, s, w, labels, cell, relative))
 
 
 @kernel
-def claim_queue(g: Table, s: Words, w: Words, labels: int, size: int) -> None:
+def claim_queued_cells(g: Table, s: Words, w: Words, labels: int, size: int) -> None:
     """The same for the `size` cells in the queue, which the label block has as REGION."""
     for i in range(size):
         if at.STACK < s[at.CODE + w[i]] <= at.STACK_LAST:
             eliminate_stack(g, s, w[i])
-        collapse(s, w[i], s[at.PLAYER])
-    end = append_border(g, s, w, labels, size)
+        collapse_cell(s, w[i], s[at.PLAYER])
+    end = queue_border_markers(g, s, w, labels, size)
     for i in range(size, end):
-        collapse(s, w[i], s[at.PLAYER])
+        collapse_cell(s, w[i], s[at.PLAYER])
 
 
 @kernel
-def append_border(g: Table, s: Words, w: Words, labels: int, size: int) -> int:
+def queue_border_markers(g: Table, s: Words, w: Words, labels: int, size: int) -> int:
     """Append the border markers of the region in the queue; return the queue's new end."""
     end = size
     for i in range(size):
         for side in range(g[at.SIDES]):
-            end = append_marker(s, w, labels, g[g[at.SIDE] + w[i] * g[at.SIDES] + side], end)
+            end = queue_marker(s, w, labels, g[g[at.SIDE] + w[i] * g[at.SIDES] + side], end)
     if g[at.BORDER_GROWS] == 1:
         i = size
         while i < end:
             for direction in range(8):
-                end = append_marker(s, w, labels, g[g[at.KING] + w[i] * 8 + direction], end)
+                end = queue_marker(s, w, labels, g[g[at.KING] + w[i] * 8 + direction], end)
             i += 1
     return end
 
 
 @kernel
-def append_marker(s: Words, w: Words, labels: int, cell: int, end: int) -> int:
+def queue_marker(s: Words, w: Words, labels: int, cell: int, end: int) -> int:
     """Append `cell` to the queue if it holds a marker that is not in it yet; return the queue's new end."""
     code = s[at.CODE + cell]
     if at.EMPTY < code <= at.MARKER_LAST and w[labels + cell] != BORDER:

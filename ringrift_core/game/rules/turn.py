@@ -4,13 +4,13 @@ from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.lines import has_line
 from ringrift_core.game.rules.movement import has_capture
-from ringrift_core.game.rules.outcome import finish, owns_ring, test_victory
+from ringrift_core.game.rules.outcome import check_victory, end_game, owns_ring
 from ringrift_core.game.rules.placement import has_real_action
 from ringrift_core.game.rules.territory import list_regions
 
 
 @kernel
-def enter_lines(s: Words) -> None:
+def enter_line_phase(s: Words) -> None:
     """Movement is over."""
     s[at.PHASE] = at.LINES
     s[at.MUST_MOVE] = at.NONE
@@ -18,11 +18,11 @@ def enter_lines(s: Words) -> None:
 
 
 @kernel
-def after_travel(g: Table, s: Words, landing: int, captured: bool) -> None:
+def advance_after_move(g: Table, s: Words, landing: int, captured: bool) -> None:
     """A move opens `capture`, a capture `chain_capture`, if the stack can capture on (R073, R103)."""
     mine = s[at.CODE + landing] == at.STACK + s[at.PLAYER]
     if not mine or not has_capture(g, s, landing):
-        enter_lines(s)
+        enter_line_phase(s)
         return
     s[at.PHASE] = at.CHAIN if captured else at.CAPTURE
     s[at.ACTIVE] = landing
@@ -31,16 +31,16 @@ def after_travel(g: Table, s: Words, landing: int, captured: bool) -> None:
 
 
 @kernel
-def after_line(g: Table, s: Words, costs_ring: bool) -> None:
+def advance_after_line(g: Table, s: Words, costs_ring: bool) -> None:
     """A line was collapsed: payment, the next line, or territory (R122, R123)."""
     if costs_ring and s[at.STACKS + s[at.PLAYER]] > 0:
         s[at.LINE_DUE] = 1
     elif not has_line(g, s):
-        enter_territory(s)
+        enter_territory_phase(s)
 
 
 @kernel
-def enter_territory(s: Words) -> None:
+def enter_territory_phase(s: Words) -> None:
     """Line processing is over."""
     s[at.PHASE] = at.TERRITORY_PHASE
     s[at.MUST_MOVE] = at.NONE
@@ -53,15 +53,15 @@ def owes_elimination(s: Words) -> bool:
 
 
 @kernel
-def after_no_line(g: Table, s: Words, w: Words, out: Words) -> None:
+def advance_after_no_line(g: Table, s: Words, w: Words, out: Words) -> None:
     """no_line_action: territory, or straight to forced elimination when no region is processable either."""
-    enter_territory(s)
+    enter_territory_phase(s)
     if owes_elimination(s) and list_regions(g, s, w, out) == 0:
         s[at.PHASE] = at.FORCED
 
 
 @kernel
-def after_territory(g: Table, s: Words) -> None:
+def leave_territory_phase(g: Table, s: Words) -> None:
     """Territory was skipped or empty."""
     if owes_elimination(s):
         s[at.PHASE] = at.FORCED
@@ -70,7 +70,7 @@ def after_territory(g: Table, s: Words) -> None:
 
 
 @kernel
-def after_region_payment(g: Table, s: Words, w: Words, out: Words) -> None:
+def advance_after_region(g: Table, s: Words, w: Words, out: Words) -> None:
     """Another region, or the turn ends."""
     if list_regions(g, s, w, out) == 0:
         end_turn(g, s)
@@ -82,7 +82,7 @@ def end_turn(g: Table, s: Words) -> None:
     for seat in range(1, s[at.SEATS] + 1):
         if s[at.OUT_TURN + seat] == at.NONE and not owns_ring(s, seat):
             s[at.OUT_TURN + seat] = s[at.TURN]
-    test_victory(g, s)
+    check_victory(g, s)
     if s[at.REASON] != 0:
         return
     seat = s[at.PLAYER] % s[at.SEATS] + 1
@@ -100,7 +100,7 @@ def begin_turn(g: Table, s: Words) -> None:
     s[at.PHASE] = at.PLACEMENT
     s[at.ACTED] = 0
     s[at.RECOVERY_TURN] = 0
-    count_round(s, seat)
+    track_last_player_standing(s, seat)
     acts = has_real_action(g, s, seat)
     s[at.LPS_ACTION + seat] = 2 if acts else 1
     if s[at.LPS_COUNT] < at.LPS_ROUNDS or s[at.LPS_EXCLUSIVE] != seat or not acts:
@@ -108,11 +108,11 @@ def begin_turn(g: Table, s: Words) -> None:
     for other in range(1, s[at.SEATS] + 1):
         if other != seat and owns_ring(s, other) and has_real_action(g, s, other):
             return
-    finish(s, at.BY_LPS_ROUNDS, seat)
+    end_game(s, at.BY_LPS_ROUNDS, seat)
 
 
 @kernel
-def count_round(s: Words, seat: int) -> None:
+def track_last_player_standing(s: Words, seat: int) -> None:
     """Start a round, or close it when it has come back to its first player."""
     first = s[at.LPS_FIRST]
     if first == 0 or not owns_ring(s, first):
@@ -120,9 +120,9 @@ def count_round(s: Words, seat: int) -> None:
         if exclusive == 0 or not owns_ring(s, exclusive):
             s[at.LPS_EXCLUSIVE] = 0
             s[at.LPS_COUNT] = 0
-        start_round(s, seat)
-    elif first == seat and round_has_entries(s):
-        exclusive = only_actor(s)
+        start_lps_round(s, seat)
+    elif first == seat and has_round_started(s):
+        exclusive = sole_active_seat(s)
         if exclusive == 0:
             s[at.LPS_COUNT] = 0
         elif exclusive == s[at.LPS_EXCLUSIVE]:
@@ -130,11 +130,11 @@ def count_round(s: Words, seat: int) -> None:
         else:
             s[at.LPS_COUNT] = 1
         s[at.LPS_EXCLUSIVE] = exclusive
-        start_round(s, seat)
+        start_lps_round(s, seat)
 
 
 @kernel
-def start_round(s: Words, seat: int) -> None:
+def start_lps_round(s: Words, seat: int) -> None:
     """A new round with `seat` as its first player."""
     s[at.LPS_FIRST] = seat
     for other in range(1, s[at.SEATS] + 1):
@@ -142,7 +142,7 @@ def start_round(s: Words, seat: int) -> None:
 
 
 @kernel
-def round_has_entries(s: Words) -> bool:
+def has_round_started(s: Words) -> bool:
     """True when some seat has begun a turn in this round."""
     for seat in range(1, s[at.SEATS] + 1):
         if s[at.LPS_ACTION + seat] != 0:
@@ -151,7 +151,7 @@ def round_has_entries(s: Words) -> bool:
 
 
 @kernel
-def only_actor(s: Words) -> int:
+def sole_active_seat(s: Words) -> int:
     """The only seat with rings that had a real action in this round, 0 when none or several."""
     found = 0
     for seat in range(1, s[at.SEATS] + 1):

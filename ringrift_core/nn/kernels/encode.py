@@ -6,9 +6,9 @@ so that the naming cell does not matter.
 
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
-from ringrift_core.game.rules.lines import run_from, step
+from ringrift_core.game.rules.lines import marker_run_length, next_on_axis
 from ringrift_core.game.rules.observation import observe_cells, observe_globals
-from ringrift_core.game.rules.recovery import run_after_slide
+from ringrift_core.game.rules.recovery import line_after_slide
 from ringrift_core.game.rules.territory import fill_region
 
 
@@ -27,12 +27,12 @@ def line_members(g: Table, s: Words, w: Words, rest: int, whole: bool) -> int:
     axis = rest % g[at.AXES]
     length = s[at.LINE_LENGTH]
     if whole and s[at.PENDING] == at.LINE_OPTION:
-        length = run_after_slide(g, s, s[at.PENDING_FROM], s[at.PENDING_TO], axis)[1]
+        length = line_after_slide(g, s, s[at.PENDING_FROM], s[at.PENDING_TO], axis)[1]
     elif whole:
-        length = run_from(g, s, cell, axis)
+        length = marker_run_length(g, s, cell, axis)
     for i in range(length):
         w[i] = cell
-        cell = step(g, cell, axis)
+        cell = next_on_axis(g, cell, axis)
     return length
 
 

@@ -6,10 +6,10 @@ scan of the cells, and for each stack its rays up to the first obstacle.
 
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.lines import step
-from ringrift_core.game.rules.movement import free_until
+from ringrift_core.game.rules.lines import next_on_axis
+from ringrift_core.game.rules.movement import first_obstacle
 from ringrift_core.game.rules.outcome import rings_to_win, territory_to_win
-from ringrift_core.game.rules.stacks import cap, height
+from ringrift_core.game.rules.stacks import cap_height, height
 from ringrift_core.players.kernels.regions import cut_by_leaving, openness
 from ringrift_core.players.kernels.snares import nears_snare, sets_snare, walls
 
@@ -123,10 +123,10 @@ def score_marker(g: Table, s: Words, weights: Words, cell: int) -> int:
     code = s[at.CODE + cell]
     value = 0
     for axis in range(g[at.AXES]):
-        second = step(g, cell, axis)
+        second = next_on_axis(g, cell, axis)
         if s[at.CODE + second] == code:
             value += weights[PAIR]
-            if s[at.CODE + step(g, second, axis)] == code:
+            if s[at.CODE + next_on_axis(g, second, axis)] == code:
                 value += weights[TRIPLE]
     return value
 
@@ -135,7 +135,7 @@ def score_marker(g: Table, s: Words, weights: Words, cell: int) -> int:
 def score_stack(g: Table, s: Words, weights: Words, seats: Words, cell: int, hit: int) -> tuple[int, int]:
     """What a stack is worth to its controller, and how many acts it has; its threats are taken off the victims here."""
     tall = height(g, s, cell)
-    capped = cap(g, s, cell)
+    capped = cap_height(g, s, cell)
     value = (weights[CAP] - weights[BURIED]) * capped + weights[HEIGHT] * tall
     code = s[at.CODE + cell]
     slot = g[at.RAY_START] + cell * g[at.DIRS]
@@ -143,7 +143,7 @@ def score_stack(g: Table, s: Words, weights: Words, seats: Words, cell: int, hit
     for direction in range(g[at.DIRS]):
         start = g[slot + direction]
         end = g[slot + direction + 1]
-        block = free_until(g, s, start, end)
+        block = first_obstacle(g, s, start, end)
         if block - start >= tall:  # R091
             value += weights[OPEN_RAY]
             acts += 1
@@ -151,10 +151,10 @@ def score_stack(g: Table, s: Words, weights: Words, seats: Words, cell: int, hit
             continue
         target = g[g[at.RAY_TO] + block]
         other = s[at.CODE + target]
-        if other > at.STACK_LAST or cap(g, s, target) > capped:
+        if other > at.STACK_LAST or cap_height(g, s, target) > capped:
             continue
         reach = max(block + 1, start + tall - 1)  # first landing of a capture (R101)
-        if free_until(g, s, block + 1, reach + 1) <= reach:
+        if first_obstacle(g, s, block + 1, reach + 1) <= reach:
             continue
         acts += 1
         if other != code:

@@ -9,8 +9,8 @@ Scores are those of the agent that decides, which after a swap sits elsewhere.
 
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
-from ringrift_core.game.rules.phases import apply, list_legal
-from ringrift_core.game.rules.stacks import cap
+from ringrift_core.game.rules.phases import apply_action, list_legal
+from ringrift_core.game.rules.stacks import cap_height
 from ringrift_core.players.kernels.features import score_seats
 from ringrift_core.players.kernels.regions import claimable, is_whole, largest_region, may_cut
 
@@ -51,7 +51,7 @@ def judge_decisions(
         for j in range(offsets[i], offsets[i + 1]):
             for word in range(len(trial)):
                 trial[word] = s[word]
-            apply(g, trial, w, out, ids[j])
+            apply_action(g, trial, w, out, ids[j])
             cut = not whole or trial[at.RECOVERY_TURN] == 1 or may_cut(g, trial, ids[j])
             finish_turn(g, trial, w, out, cut)
             if ids[j] < g[at.RAY_ID] or not cut:  # a placement cuts nothing off
@@ -104,7 +104,7 @@ def finish_turn(g: Table, s: Words, w: Words, out: Words, cut: bool) -> None:
                 choice = largest_region(g, s, w, out, count)
         if phase != at.TERRITORY_PHASE and choice < g[at.SPECIAL_ID]:
             cut = True
-        apply(g, s, w, out, choice)
+        apply_action(g, s, w, out, choice)
 
 
 @kernel
@@ -114,6 +114,6 @@ def least_cap(g: Table, s: Words, out: Words, count: int) -> int:
     if chosen < g[at.ELIM_ID] or chosen >= g[at.REGION_ID]:
         return chosen
     for i in range(1, count):
-        if cap(g, s, out[i] - g[at.ELIM_ID]) < cap(g, s, chosen - g[at.ELIM_ID]):
+        if cap_height(g, s, out[i] - g[at.ELIM_ID]) < cap_height(g, s, chosen - g[at.ELIM_ID]):
             chosen = out[i]
     return chosen

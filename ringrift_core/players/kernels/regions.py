@@ -7,7 +7,7 @@ those moves that leave a barrier between two sides which do not touch each other
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.stacks import height
-from ringrift_core.game.rules.territory import BLOCKED, UNSEEN, fill_region, flood, label_passable
+from ringrift_core.game.rules.territory import BLOCKED, UNSEEN, fill_region, flood_fill, label_passable
 
 
 @kernel
@@ -21,7 +21,7 @@ def is_whole(g: Table, s: Words, w: Words) -> bool:
         cell = 0
         while cell < g[at.CELLS] and w[labels + cell] != UNSEEN:
             cell += 1
-        if cell < g[at.CELLS] and flood(g, w, labels, cell, 1) != passable:
+        if cell < g[at.CELLS] and flood_fill(g, w, labels, cell, 1) != passable:
             return False
     return True
 
@@ -40,7 +40,7 @@ def claimable(g: Table, s: Words, w: Words, claims: Words) -> None:
         for cell in range(g[at.CELLS]):
             if w[labels + cell] != UNSEEN:
                 continue
-            size = flood(g, w, labels, cell, 1)
+            size = flood_fill(g, w, labels, cell, 1)
             if size == passable:
                 break
             offer_region(g, s, w, size, present, colour == 0, claims)
@@ -102,7 +102,7 @@ def cut_by_leaving(g: Table, s: Words, w: Words, cell: int) -> int:
         start = g[g[at.SIDE] + cell * g[at.SIDES] + side]
         if w[labels + start] != UNSEEN:
             continue
-        size = flood(g, w, labels, start, 1)
+        size = flood_fill(g, w, labels, start, 1)
         if size == rest:
             return 0
         _, here, rings = count_stacks(g, s, w, size)

@@ -6,7 +6,7 @@ outside, with every ring there, and usually wins at once.
 
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.movement import free_until
+from ringrift_core.game.rules.movement import first_obstacle
 from ringrift_core.players.kernels.regions import open_sides, openness
 
 POCKET_MAX = 6  # cells; a larger pocket takes so many markers that the search for it would be too expensive
@@ -49,7 +49,7 @@ def nears_snare(g: Table, s: Words, w: Words, cell: int, seat: int, tall: int) -
     for direction in range(g[at.DIRS]):
         start = g[slot + direction]
         end = start + tall
-        if end > g[slot + direction + 1] or free_until(g, s, start, end) < end:
+        if end > g[slot + direction + 1] or first_obstacle(g, s, start, end) < end:
             continue
         landing = g[g[at.RAY_TO] + end - 1]
         if s[at.CODE + landing] != at.EMPTY:
@@ -119,7 +119,7 @@ def reaches(g: Table, s: Words, w: Words, cell: int, tall: int, size: int) -> bo
     slot = g[at.RAY_START] + cell * g[at.DIRS]
     for direction in range(g[at.DIRS]):
         start = g[slot + direction]
-        block = free_until(g, s, start, min(g[slot + direction + 1], start + tall + POCKET_MAX))
+        block = first_obstacle(g, s, start, min(g[slot + direction + 1], start + tall + POCKET_MAX))
         for pos in range(start + tall - 1, block):
             if is_in(w, size, g[g[at.RAY_TO] + pos]):
                 return True

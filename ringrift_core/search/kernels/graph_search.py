@@ -9,7 +9,7 @@ import math
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.hashing import state_hash
 from ringrift_core.game.rules.jit import Table, Words, kernel
-from ringrift_core.game.rules.phases import advance, apply
+from ringrift_core.game.rules.phases import apply_action, play_forced_decisions
 from ringrift_core.game.rules.playout import LEHMER_MODULUS, next_random
 from ringrift_core.search.kernels import graph as gr
 from ringrift_core.search.kernels import tree
@@ -87,8 +87,8 @@ def play_next_choice(g: Table, graph: Graph, shared: Shared, parent: int, s: Wor
     before = graph.states[parent]
     for i in range(len(s)):
         s[i] = before[i]
-    apply(g, s, shared.solver.scratch, shared.legal, graph.ids[gr.next_choice(graph, parent)])
-    return advance(g, s, shared.solver.scratch, shared.legal)
+    apply_action(g, s, shared.solver.scratch, shared.legal, graph.ids[gr.next_choice(graph, parent)])
+    return play_forced_decisions(g, s, shared.solver.scratch, shared.legal)
 
 
 @kernel
@@ -143,7 +143,9 @@ def next_leaf(g: Table, graph: Graph, shared: Shared, p: Parameters) -> int:
     if slot[NODES] == 0:
         gr.clear(graph)
         gr.prepare_node(graph, state_hash(g, graph.states[ROOT]))
-        gr.add_node(graph, shared.legal, advance(g, graph.states[ROOT], shared.solver.scratch, shared.legal))
+        gr.add_node(
+            graph, shared.legal, play_forced_decisions(g, graph.states[ROOT], shared.solver.scratch, shared.legal)
+        )
         return ROOT
     if slot[gr.EDGES] == 0:
         solve_root(g, graph, shared, EFFORT_STEP * p.solver_effort * slot[BUDGET])

@@ -7,7 +7,7 @@ import math
 
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
-from ringrift_core.game.rules.phases import advance, apply, list_legal
+from ringrift_core.game.rules.phases import apply_action, list_legal, play_forced_decisions
 from ringrift_core.search.kernels import tree
 from ringrift_core.search.kernels.cache import cache_key, cached_logits, find_evaluation, store_evaluation
 from ringrift_core.search.kernels.choices import keep_probable, next_choice, visits_left, weigh
@@ -95,8 +95,8 @@ def make_child(g: Table, t: Tree, slot: int, parent: int, w: Words, out: Words) 
     before = t.states[parent]
     for i in range(len(s)):
         s[i] = before[i]
-    apply(g, s, w, out, action)
-    tree.add_node(g, t, slot, node, advance(g, s, w, out))
+    apply_action(g, s, w, out, action)
+    tree.add_node(g, t, slot, node, play_forced_decisions(g, s, w, out))
     tree.link(t, root, parent, node, decision)
     return node
 

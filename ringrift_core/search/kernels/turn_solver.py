@@ -11,7 +11,7 @@ from numba import types
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import ARGUMENTS, Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.phases import list_legal
-from ringrift_core.game.rules.recovery import recovery_eligible
+from ringrift_core.game.rules.recovery import can_recover
 from ringrift_core.search.kernels import turn_frames as tf
 from ringrift_core.search.kernels.bitboard import BOARD
 from ringrift_core.search.kernels.turn_moves import wins_by_moving
@@ -81,7 +81,7 @@ def solve_turn(g: Table, s: Words, solver: SolverArrays, effort: int) -> int:
             return WIN
         if f[tf.NEEDS_RULES] == 0 and f[tf.HAS_MOVED] == 1:
             verdict = UNKNOWN if f[tf.IS_INCOMPLETE] == 1 else NO_WIN
-            if not recovery_eligible(s):
+            if not can_recover(s):
                 return verdict
             lowest_id = g[at.SPECIAL_ID]  # a recovery starts by skipping the placement
     by_rules = solve_with_rules(g, s, solver, lowest_id, POSITIONS_PER_EFFORT * effort)

@@ -2,7 +2,7 @@
 
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
-from ringrift_core.game.rules.phases import apply, list_legal
+from ringrift_core.game.rules.phases import apply_action, list_legal
 
 
 @kernel
@@ -10,12 +10,12 @@ def play_in_turn(g: Table, before: Words, s: Words, w: Words, out: Words, action
     """Set s to the next position with a choice and list it in `out`; return its length, 0 if the turn has ended."""
     for i in range(len(s)):
         s[i] = before[i]
-    apply(g, s, w, out, action)
+    apply_action(g, s, w, out, action)
     while s[at.TURN] == before[at.TURN]:
         count = list_legal(g, s, w, out)
         if count != 1:
             return count
-        apply(g, s, w, out, out[0])
+        apply_action(g, s, w, out, out[0])
     return 0
 
 

@@ -8,8 +8,8 @@ from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.hashing import state_hash
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.observation import observe_cells, observe_globals
-from ringrift_core.game.rules.outcome import rank_of
-from ringrift_core.game.rules.phases import advance, apply
+from ringrift_core.game.rules.outcome import seat_rank
+from ringrift_core.game.rules.phases import apply_action, play_forced_decisions
 
 FULL_FLAG = 1
 
@@ -50,7 +50,7 @@ def write_ending(g: Table, s: Words, ending: Words) -> None:
     ending[REASON] = s[at.REASON]
     ending[PLIES] = s[at.PLY]
     for seat in range(1, s[at.SEATS] + 1):
-        ending[RANKS + s[at.AGENT + seat] - 1] = rank_of(s, seat)
+        ending[RANKS + s[at.AGENT + seat] - 1] = seat_rank(s, seat)
 
 
 @entry("g s s ids ids flags longs ids longs longs states states ids longs_rows longs_rows")
@@ -84,7 +84,7 @@ def replay_games(
         problem = SOUND
         where = offsets[i]
         while problem == SOUND and where < offsets[i + 1]:
-            count = advance(g, s, w, out)
+            count = play_forced_decisions(g, s, w, out)
             action = choices[where]
             if count == 0:
                 problem = ENDED_EARLY
@@ -100,9 +100,9 @@ def replay_games(
                 else:
                     problem = OTHER_LENGTH
             if problem == SOUND:
-                apply(g, s, w, out, action)
+                apply_action(g, s, w, out, action)
                 where += 1
-        if problem == SOUND and advance(g, s, w, out) != 0:
+        if problem == SOUND and play_forced_decisions(g, s, w, out) != 0:
             problem = UNFINISHED
         if problem == SOUND:
             write_ending(g, s, endings[i])

@@ -12,12 +12,12 @@ SQUARE8_DETECTED_RUN = 3  # the game takes such a run for the line of a slide, e
 
 def list_accepted(position: Position, caller: Caller, *, has_claimed_region: bool = False) -> list[int]:
     """The legal decisions that the caller offers and can play; empty only in recovery."""
-    legal, phase = position.legal(), position.read[at.PHASE]
+    legal, phase = position.legal_decisions(), position.fields[at.PHASE]
     actions = position.board.actions
     special = actions.first[ActionKind.SPECIAL]
     if phase == at.PLACEMENT:
         return _filter_placements(legal, special, caller) or legal
-    if position.read[at.PENDING]:
+    if position.fields[at.PENDING]:
         return legal[:1]  # the game completes a slide itself
     if special + at.SKIP_RECOVERY in legal:
         return (
@@ -39,7 +39,9 @@ def is_long_line(position: Position, decision: int) -> bool:
     if board.actions.kind(decision) is not ActionKind.LINE_ALL:
         return False
     action = board.decode(decision)
-    return len(position.line(action.cell, action.number, whole=True)) > board.line_length(position.read[at.SEATS])
+    return len(position.line_cells(action.cell, action.number, whole=True)) > board.line_length(
+        position.fields[at.SEATS]
+    )
 
 
 class HangDetector:
@@ -53,13 +55,13 @@ class HangDetector:
     def is_safe(self, decision: int, depth: int = 0) -> bool:
         """False if every accepted continuation ends in a long line, or in a recovery that the caller cannot play."""
         position = self._position
-        if position.read[at.PHASE] >= at.LINES:
+        if position.fields[at.PHASE] >= at.LINES:
             return True
         before = position.state.copy()
         position.apply(decision)
         self._positions_left -= 1
-        if position.read[at.PHASE] == at.LINES:
-            is_safe = not any(is_long_line(position, line) for line in position.legal())
+        if position.fields[at.PHASE] == at.LINES:
+            is_safe = not any(is_long_line(position, line) for line in position.legal_decisions())
         elif self._positions_left <= 0 or depth >= DEPTH_MAX:
             is_safe = True
         else:
@@ -79,9 +81,9 @@ def _filter_placements(legal: list[int], special: int, caller: Caller) -> list[i
 
 def _is_playable_slide(position: Position, decision: int) -> bool:
     """Whether the first run that the server detects after a slide is a line."""
-    board, needed = position.board, position.read[at.LINE_LENGTH]
-    source, landing = board.actions.ray(decision)
-    if position.read[at.CODE + landing] != at.EMPTY:
+    board, needed = position.board, position.fields[at.LINE_LENGTH]
+    source, landing = board.actions.ray_endpoints(decision)
+    if position.fields[at.CODE + landing] != at.EMPTY:
         return False
     detected = SQUARE8_DETECTED_RUN if board.board_type == "square8" else needed
     for dx, dy in board.axes:
@@ -97,6 +99,6 @@ def _count_markers(position: Position, start: int, step: tuple[int, int], vacate
     while True:
         x, y = x + step[0], y + step[1]
         cell = board.index.get((x, y), board.cell_count)
-        if cell == vacated or position.read[at.CODE + cell] != position.read[at.PLAYER]:
+        if cell == vacated or position.fields[at.CODE + cell] != position.fields[at.PLAYER]:
             return count
         count += 1

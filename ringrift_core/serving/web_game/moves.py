@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.geometry import HEX_DIRS
-from ringrift_core.game.notation import Ids, Position, ply_text
+from ringrift_core.game.notation import Ids, Position, format_ply
 from ringrift_core.game.rules import entries
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.state import rings_at
@@ -31,13 +31,13 @@ ELIMINATION_CONTEXTS = {"EL": "line", "ET": "territory", "ER": "recovery", "F": 
 
 def encode_move(position: Position, ids: Ids, caller: Caller = Caller.SERVER) -> Move:
     """The move of a legal ply. A recovery slide may have only its first decision; the game then chooses the payment."""
-    board, seat, action = position.board, position.read[at.PLAYER], position.board.decode(ids[0])
+    board, seat, action = position.board, position.fields[at.PLAYER], position.board.decode(ids[0])
     match action.kind:
         case ActionKind.PLACE:
             move = Move("place_ring", seat, encode_cell(board, action.cell))
             if caller is Caller.SANDBOX:
                 return move
-            on_stack = position.read[at.CODE + action.cell] != at.EMPTY
+            on_stack = position.fields[at.CODE + action.cell] != at.EMPTY
             return replace(move, placement_count=action.number, placed_on_stack=on_stack)
         case ActionKind.RAY:
             return _encode_slide(position, ids) if position.leaves_ply_open(ids[0]) else _encode_ray(position, ids[0])
@@ -48,7 +48,7 @@ def encode_move(position: Position, ids: Ids, caller: Caller = Caller.SERVER) ->
         case ActionKind.REGION:
             return _encode_region(position, ids[0])
         case ActionKind.SPECIAL:
-            return Move(CELL_FREE_TYPES[ply_text(position, ids)], seat, NO_CELL)
+            return Move(CELL_FREE_TYPES[format_ply(position, ids)], seat, NO_CELL)
 
 
 def encode_cell(board: Board, cell: int) -> Point:
@@ -71,55 +71,55 @@ def _encode_cells(board: Board, cells: Iterable[int]) -> tuple[Point, ...]:
 
 
 def _encode_ray(position: Position, decision: int) -> Move:
-    board, seat, target = position.board, position.read[at.PLAYER], position.target(decision)
-    source, landing = _encode_cells(board, board.actions.ray(decision))
+    board, seat, target = position.board, position.fields[at.PLAYER], position.capture_target(decision)
+    source, landing = _encode_cells(board, board.actions.ray_endpoints(decision))
     if target is None:
         return Move("move_stack", seat, landing, source)
-    name = "continue_capture_segment" if position.read[at.PHASE] == at.CHAIN else "overtaking_capture"
+    name = "continue_capture_segment" if position.fields[at.PHASE] == at.CHAIN else "overtaking_capture"
     return Move(name, seat, landing, source, encode_cell(board, target))
 
 
 def _encode_slide(position: Position, ids: Ids) -> Move:
     board, last = position.board, position.board.decode(ids[-1])
-    source, landing = board.actions.ray(ids[0])
+    source, landing = board.actions.ray_endpoints(ids[0])
     move = Move(
         "recovery_slide",
-        position.read[at.PLAYER],
+        position.fields[at.PLAYER],
         encode_cell(board, landing),
         encode_cell(board, source),
         extraction_stacks=(encode_key(board, last.cell),) if last.kind is ActionKind.ELIM else (),
     )
-    if position.read[at.CODE + landing] != at.EMPTY:
+    if position.fields[at.CODE + landing] != at.EMPTY:
         return replace(move, recovery_mode="stack_strike")
     if not entries.slide_forms_line(position.g, position.s, source, landing):
         return replace(move, recovery_mode="fallback")
     if last.kind is ActionKind.LINE_SEG:
-        window = _encode_cells(board, position.line(last.cell, last.number, whole=False))
+        window = _encode_cells(board, position.line_cells(last.cell, last.number, whole=False))
         return replace(move, recovery_mode="line", recovery_option=2, option=2, collapse_positions=window)
     return replace(move, recovery_mode="line", recovery_option=1, option=1)
 
 
 def _encode_line(position: Position, decision: int) -> Move:
-    board, seat, action = position.board, position.read[at.PLAYER], position.board.decode(decision)
+    board, seat, action = position.board, position.fields[at.PLAYER], position.board.decode(decision)
     (x, y), (dx, dy) = board.cells[action.cell], board.axes[action.number]
-    while position.read[at.CODE + board.index.get((x - dx, y - dy), board.cell_count)] == seat:
+    while position.fields[at.CODE + board.index.get((x - dx, y - dy), board.cell_count)] == seat:
         x, y = x - dx, y - dy
     sign = -1 if board.shape.hexagonal and dx == 0 else 1
-    points = _encode_cells(board, position.line(board.index[x, y], action.number, whole=True)[::sign])
+    points = _encode_cells(board, position.line_cells(board.index[x, y], action.number, whole=True)[::sign])
     lines = (Line(points, seat, len(points), _build_point(board, sign * dx, sign * dy)),)
     if action.kind is ActionKind.LINE_ALL:
         return Move("process_line", seat, points[0], formed_lines=lines)
-    window = _encode_cells(board, position.line(action.cell, action.number, whole=False)[::sign])
+    window = _encode_cells(board, position.line_cells(action.cell, action.number, whole=False)[::sign])
     return Move("choose_line_option", seat, points[0], formed_lines=lines, collapsed_markers=window)
 
 
 def _encode_elimination(position: Position, decision: int) -> Move:
     cell = position.board.decode(decision).cell
     point, rings = encode_cell(position.board, cell), rings_at(position.board, position.state, cell)
-    context = ELIMINATION_CONTEXTS[ply_text(position, (decision,)).split()[0]]
+    context = ELIMINATION_CONTEXTS[format_ply(position, (decision,)).split()[0]]
     return Move(
         "eliminate_rings_from_stack" if context else "forced_elimination",
-        position.read[at.PLAYER],
+        position.fields[at.PLAYER],
         point,
         elimination_context=context,
         elimination_from_stack=Elimination(point, len(rings) - len(rings.rstrip(rings[-1])), len(rings)),
@@ -127,8 +127,8 @@ def _encode_elimination(position: Position, decision: int) -> Move:
 
 
 def _encode_region(position: Position, decision: int) -> Move:
-    board, seat = position.board, position.read[at.PLAYER]
-    first, *rest = position.region(decision)
+    board, seat = position.board, position.fields[at.PLAYER]
+    first, *rest = position.region_cells(decision)
     cells, unvisited = [first], set(rest)
     for cell in cells:  # breadth first: the list is also the queue
         x, y = board.cells[cell]
@@ -138,8 +138,8 @@ def _encode_region(position: Position, decision: int) -> Move:
                 cells.append(neighbour)
     border = board.decode(decision).number
     if border == at.REGION_COLOURS - 1:  # no markers: the one seat that has stacks inside
-        owner = max(position.read[at.CODE + cell] for cell in cells) - at.STACK
+        owner = max(position.fields[at.CODE + cell] for cell in cells) - at.STACK
     else:
-        owner = (seat - 1 + border) % position.read[at.SEATS] + 1
+        owner = (seat - 1 + border) % position.fields[at.SEATS] + 1
     region = Region(_encode_cells(board, cells), owner, is_disconnected=True)
     return Move("choose_territory_option", seat, region.spaces[0], disconnected_regions=(region,))

@@ -12,7 +12,7 @@ from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import Variant
+from ringrift_core.game.state import GameVariant
 from ringrift_core.players.level_player import PLAUSIBLE
 from ringrift_core.players.roster import NamedEvaluator
 from ringrift_core.search.winning_turn import can_find_wins, winning_decisions
@@ -102,7 +102,7 @@ def _list_openings(position: Position, accepted: list[int]) -> list[int]:
     the reach of any search.
     """
     board = position.board
-    if (board.board_type, position.read[at.SEATS], position.read[at.PHASE]) != ("square8", 2, at.PLACEMENT):
+    if (board.board_type, position.fields[at.SEATS], position.fields[at.PHASE]) != ("square8", 2, at.PLACEMENT):
         return []
     if position.state[at.CODE : at.CODE + board.cell_count].any():
         return []
@@ -116,5 +116,7 @@ def _list_openings(position: Position, accepted: list[int]) -> list[int]:
 
 
 def _build_game(position: Position) -> Game:
-    variant = Variant(position.read[at.SEATS], position.read[at.LINE_LENGTH], bool(position.read[at.SWAP_OPEN]))
+    variant = GameVariant(
+        position.fields[at.SEATS], position.fields[at.LINE_LENGTH], bool(position.fields[at.SWAP_OPEN])
+    )
     return Game(position.board, variant, position.state, None)

@@ -14,11 +14,11 @@ from ringrift_core.game.rules import layout as at
 from ringrift_core.game.state import (
     PHASE_CODES,
     PHASE_NAMES,
+    GameVariant,
     StateVector,
-    Variant,
     initial_state,
-    per_seat,
-    write_state,
+    load_json_state,
+    seat_values,
 )
 from ringrift_core.serving.web_game.messages import GameState, PastMove, Point, RulesOptions
 
@@ -40,12 +40,12 @@ def build_position(state: GameState) -> Position:
     movers = {move.player for move in state.move_history} or {state.current_player}
     swap = bool(options.swap_rule_enabled) and players == 2 and movers == {1}
     line_length = HEX_LINE_LENGTH if board.shape.hexagonal else board.line_length(players)
-    position = Position(board, initial_state(board, Variant(players, line_length, swap)))
+    position = Position(board, initial_state(board, GameVariant(players, line_length, swap)))
     _write_board(position, state)
     _write_turn(position, state)
     reset_rounds(position.state)
     _defer_territory_win(position)
-    if not position.legal():
+    if not position.legal_decisions():
         raise RulesError(f"seat {state.current_player} has no legal move in {state.current_phase}")
     return position
 
@@ -72,7 +72,7 @@ def reset_rounds(row: StateVector) -> None:
 
 
 def _write_board(position: Position, state: GameState) -> None:
-    """The counters of scenarios need not add up, so `write_state` gets consistent ones that are then replaced."""
+    """The counters of scenarios need not add up, so `load_json_state` gets consistent ones that are then replaced."""
     players = sorted(state.players, key=lambda player: player.player_number)
     seats = list(range(1, len(players) + 1))
     if [player.player_number for player in players] != seats:
@@ -92,14 +92,14 @@ def _write_board(position: Position, state: GameState) -> None:
         "p": state.current_player,
         "f": PHASE_CODES[PHASE_NAMES.index(state.current_phase)],
     }
-    write_state(position.board, position.state, fields)
+    load_json_state(position.board, position.state, fields)
     for player in players:
         position.state[at.ELIMINATED + player.player_number] = player.eliminated_rings
         position.state[at.TERRITORY + player.player_number] = player.territory_spaces
 
 
 def _write_turn(position: Position, state: GameState) -> None:
-    row, phase, turn = position.state, position.read[at.PHASE], current_turn(state)
+    row, phase, turn = position.state, position.fields[at.PHASE], current_turn(state)
     types = {move.type for move in turn}
     last = turn[-1] if turn else PastMove("", state.current_player)
     if turn:
@@ -115,7 +115,9 @@ def _write_turn(position: Position, state: GameState) -> None:
         if "place_ring" in types:
             row[at.MUST_MOVE] = row[at.ACTIVE]
     elif phase == at.LINES and last.type in {"process_line", "choose_line_option"}:
-        has_line = position.legal()[0] < position.board.flat[at.SPECIAL_ID]  # the game offers it before the payment
+        has_line = (
+            position.legal_decisions()[0] < position.board.flat[at.SPECIAL_ID]
+        )  # the game offers it before the payment
         row[at.LINE_DUE] = not has_line and row[at.STACKS + state.current_player] > 0
     elif phase == at.TERRITORY_PHASE:
         row[at.REGION_DUE] = last.type == "choose_territory_option"
@@ -126,7 +128,7 @@ def _defer_territory_win(position: Position) -> None:
 
     Lowering the counters by the difference makes the search and the net see the leader's true distance to a win.
     """
-    board, territory = position.board, per_seat(position.state, at.TERRITORY)
+    board, territory = position.board, seat_values(position.state, at.TERRITORY)
     minimum = board.territory_to_win(len(territory))
     if max(territory) >= minimum:
         difference = board.territory_to_win(2) - minimum
@@ -140,7 +142,7 @@ def _find_own_stack(position: Position, *places: Point | str | None) -> int:
         if not place:
             continue
         cell = position.board.parse_cell(_drop_z(place) if isinstance(place, str) else f"{place.x},{place.y}")
-        if position.read[at.CODE + cell] == at.STACK + position.read[at.PLAYER]:
+        if position.fields[at.CODE + cell] == at.STACK + position.fields[at.PLAYER]:
             return cell
     return at.NONE
 

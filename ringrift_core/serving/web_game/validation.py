@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from ringrift_core.game.notation import legal_sequences
+from ringrift_core.game.notation import iter_legal_plies
 from ringrift_core.serving.web_game.messages import GameState, Move, Point
 from ringrift_core.serving.web_game.moves import CELL_FREE_TYPES, encode_move
 from ringrift_core.serving.web_game.positions import build_position
@@ -17,7 +17,7 @@ def find_violation(state: GameState, move: Move) -> str | None:
     if move.player != state.current_player:
         return f"seat {state.current_player} is to move, not seat {move.player}"
     position, required, details = build_position(state), _required_fields(move), _optional_fields(move)
-    for ids in legal_sequences(position):
+    for ids in iter_legal_plies(position):
         legal = encode_move(position, ids)
         if _required_fields(legal) == required and details.items() <= _optional_fields(legal).items():
             return None

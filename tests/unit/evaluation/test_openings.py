@@ -19,7 +19,7 @@ from ringrift_core.evaluation.book_maker import (
 )
 from ringrift_core.evaluation.openings import Opening, OpeningBook, choose_openings, play_openings, random_openings
 from ringrift_core.game import GameBatch
-from ringrift_core.game.actions import ActionKind, GameAction, Special
+from ringrift_core.game.actions import ActionKind, GameAction, SpecialAction
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.search.winning_turn import winning_decisions
 
@@ -53,7 +53,7 @@ def test_openings_are_legal_balanced_and_new_under_every_symmetry(key):
     assert len(set(batch.hashes().tolist())) == len(batch)
     some = np.arange(0, len(batch), 1 if book.key.board_type in {"square8", "hex8"} else 16)
     assert seat_imbalance(batch, some).max() <= IMBALANCE_MAX
-    swap = batch.board.encode(GameAction(ActionKind.SPECIAL, -1, list(Special).index(Special.SWAP_SIDES)))
+    swap = batch.board.encode(GameAction(ActionKind.SPECIAL, -1, list(SpecialAction).index(SpecialAction.SWAP_SIDES)))
     assert swap not in batch.legal(some).ids
 
 

@@ -147,7 +147,7 @@ def test_lists_that_do_not_fit_the_games_are_refused(games):
         (legal.ids.astype(np.int64), offsets),
     ):
         with pytest.raises(RulesError, match="one list of ids for each"):
-            games.map_ids(symmetries, batch.Ragged(ids, bad_offsets))
+            games.map_ids(symmetries, batch.RaggedIds(ids, bad_offsets))
 
 
 def test_states_cannot_be_written_from_outside(games):
@@ -179,10 +179,10 @@ def test_two_python_threads_may_use_batches_at_once():
 
 def test_a_container_with_fewer_cores_gets_fewer_threads(monkeypatch):
     threads: list[int] = []
-    monkeypatch.setattr(batch, "_cores", lambda: 8)
+    monkeypatch.setattr(batch, "_cached_usable_cores", lambda: 8)
     monkeypatch.setattr(numba, "get_num_threads", lambda: 128)
     monkeypatch.setattr(numba, "set_num_threads", threads.append)
     for games in (None, 3 * batch.GAMES_PER_THREAD, 10_000):
-        with batch.kernel_threads(games):
+        with batch.limit_kernel_threads(games):
             pass
     assert threads == [8, 128, 3, 128, 8, 128]

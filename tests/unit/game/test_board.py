@@ -35,7 +35,7 @@ def test_every_id_decodes_to_an_action_that_encodes_to_it(board):
 def test_rays_run_straight_in_id_order(board):
     for ray, (source, landing) in enumerate(zip(board.ray_from.tolist(), board.ray_to.tolist(), strict=True)):
         dx, dy = board.directions[int(board.ray_direction[ray])]
-        between = board.actions.between(ray + board.actions.first[ActionKind.RAY])
+        between = board.actions.cells_between(ray + board.actions.first[ActionKind.RAY])
         distance = len(between) + 1
         x, y = board.cells[source]
         assert board.cells[landing] == (x + dx * distance, y + dy * distance)

@@ -4,7 +4,7 @@ import pytest
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game import Game
-from ringrift_core.game.explain import MEANINGS, PLY_PATTERNS
+from ringrift_core.game.explain import PLY_MEANINGS, PLY_PATTERNS
 from tests.positions import play, position
 
 
@@ -80,4 +80,4 @@ def test_only_the_must_move_stack_may_act():
 
 
 def test_every_kind_of_ply_has_a_form_and_a_meaning():
-    assert set(PLY_PATTERNS) == set(MEANINGS)
+    assert set(PLY_PATTERNS) == set(PLY_MEANINGS)

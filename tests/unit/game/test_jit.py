@@ -53,7 +53,7 @@ def called(function: Any) -> list[int]:
 def test_a_kernel_has_one_form_and_python_may_call_it(parallel: bool):
     doubled, loop = doubling(parallel=parallel)
     assert called(loop) == [10, 12, 14]
-    if jit.is_linked():
+    if jit.uses_linked_kernels():
         assert len(doubled.signatures) == 1
     assert doubled(np.int16(21)) == 42
     assert doubled(21) == 42
@@ -83,7 +83,7 @@ def test_a_full_disk_costs_no_game(monkeypatch: pytest.MonkeyPatch):
         raise OSError(errno.ENOSPC, "No space left on device")
 
     _, loop = doubling()
-    files = jit.ENTRIES["loop"].files
+    files = jit.ENTRIES["loop"].cache
     assert files is not None
     monkeypatch.setattr(files._cache_file, "_save_data", refuse)
     assert called(loop) == [10, 12, 14]
@@ -108,16 +108,16 @@ def test_files_that_were_cut_off_are_replaced(monkeypatch: pytest.MonkeyPatch, t
 
 
 def test_each_choice_of_a_cpu_has_its_own_folder(monkeypatch: pytest.MonkeyPatch):
-    names = {kernel_folder.folder_name(kernel_folder.RULES)}
+    names = {kernel_folder.relative_cache_path(kernel_folder.RULES)}
     for name, features in (("x86-64-v3", None), ("x86-64-v3", ""), ("x86-64-v3", "+avx2"), ("generic", "")):
         monkeypatch.setattr(numba.config, "CPU_NAME", name)
         monkeypatch.setattr(numba.config, "CPU_FEATURES", features)
-        names.add(kernel_folder.folder_name(kernel_folder.RULES))
+        names.add(kernel_folder.relative_cache_path(kernel_folder.RULES))
     assert len(names) == 5
 
 
 def test_a_folder_that_cannot_be_written_to_is_used_if_it_is_complete(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    usual = tmp_path / "cache" / kernel_folder.folder_name(kernel_folder.RULES)
+    usual = tmp_path / "cache" / kernel_folder.relative_cache_path(kernel_folder.RULES)
     usual.mkdir(parents=True)
     access = os.access
 

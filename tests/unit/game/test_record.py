@@ -9,7 +9,7 @@ import pytest
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
 from ringrift_core.game import record as record_file
-from ringrift_core.game.record import parse_header, plies_of, read_records
+from ringrift_core.game.record import extract_plies, parse_header, read_records
 
 GAMES = [
     {"id": "A", "bd": "hex8", "n": 2, "sw": 1, "plies": ["P 0,0 1", "M 0,0>1,0"], "end": None},
@@ -115,4 +115,4 @@ def test_numbers_and_names_of_other_programs_mean_the_same(head):
         "f": "rp",
     }
     assert parse_header(head | {"init": position}).start_state == position | {"m": {"1,0": 2}, "h": [1, 2], "p": 1}
-    assert plies_of({"plies": [{"l": ["SP", "NP"], "i": "1"}]}) == ["NP"]
+    assert extract_plies({"plies": [{"l": ["SP", "NP"], "i": "1"}]}) == ["NP"]

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 from ringrift_core.game import Game
-from ringrift_core.game.explain import MEANINGS
-from ringrift_core.game.words import consequences, describe, turn_prompt
+from ringrift_core.game.explain import PLY_MEANINGS
+from ringrift_core.game.words import describe_gains, describe_ply, turn_prompt
 from tests.positions import position
 
 
@@ -20,10 +20,10 @@ def test_every_legal_ply_of_random_games_is_described_and_every_phase_asks_somet
             asked.add(re.sub(r"-?\d+,-?\d+", "x,y", turn_prompt(game, legal)))
             letters = {text.partition(" ")[0]: text for text in legal}
             for letter, text in letters.items():
-                seen[letter] = describe(game.board, game.row, text)
+                seen[letter] = describe_ply(game.board, game.row, text)
             game.play(legal[rng.integers(len(legal))])
         assert turn_prompt(game, []) == "The game is over."
-    assert MEANINGS.keys() - seen.keys() <= {"RL1", "RL2", "RS", "O1", "O2"}
+    assert PLY_MEANINGS.keys() - seen.keys() <= {"RL1", "RL2", "RS", "O1", "O2"}
     assert all(re.match("[a-z]+ ", says + " ") for says in seen.values())
     assert len(asked) >= 10
 
@@ -46,7 +46,7 @@ def test_every_legal_ply_of_random_games_is_described_and_every_phase_asks_somet
     ],
 )
 def test_what_a_ply_brought_follows_what_it_does(text: str, territory: int, eliminated: int, words: str):
-    assert consequences(text, territory, eliminated) == words
+    assert describe_gains(text, territory, eliminated) == words
 
 
 def test_two_legal_plies_never_read_alike():
@@ -56,7 +56,7 @@ def test_two_legal_plies_never_read_alike():
         game = Game.start("hex8_2p")
         while not game.over:
             legal = game.legal_plies()
-            described = {describe(game.board, game.row, text) for text in legal}
+            described = {describe_ply(game.board, game.row, text) for text in legal}
             assert len(described) == len(legal), legal
             game.play(legal[rng.integers(len(legal))])
 
@@ -64,10 +64,10 @@ def test_two_legal_plies_never_read_alike():
 def test_words_name_the_stack_as_it_was_before_the_ply():
     game = position("square8_2p", {"0,0": "1122", "7,7": "221", "3,0": "11"})
     row, board = game.row, game.board
-    assert describe(board, row, "M 3,0>3,4") == "moves a stack of 2 from 3,0 to 3,4"
-    assert describe(board, row, "C 3,0*0,0>4,0").startswith("captures a ring on 0,0 with the stack on 3,0")
-    assert describe(board, row, "ET 0,0") == "pays for the region with the cap of the stack on 0,0 (2 rings)"
-    assert describe(board, row, "P 0,0 1") == "places a ring on the stack on 0,0"
-    assert describe(board, row, "P 1,1 1") == "places a ring on 1,1"
-    assert describe(board, row, "T 1,1") == "claims the cell 1,1"
-    assert describe(board, row, "L 1,1 1,2 1,3 1,4") == "turns the line of 4 markers from 1,1 to 1,4 into territory"
+    assert describe_ply(board, row, "M 3,0>3,4") == "moves a stack of 2 from 3,0 to 3,4"
+    assert describe_ply(board, row, "C 3,0*0,0>4,0").startswith("captures a ring on 0,0 with the stack on 3,0")
+    assert describe_ply(board, row, "ET 0,0") == "pays for the region with the cap of the stack on 0,0 (2 rings)"
+    assert describe_ply(board, row, "P 0,0 1") == "places a ring on the stack on 0,0"
+    assert describe_ply(board, row, "P 1,1 1") == "places a ring on 1,1"
+    assert describe_ply(board, row, "T 1,1") == "claims the cell 1,1"
+    assert describe_ply(board, row, "L 1,1 1,2 1,3 1,4") == "turns the line of 4 markers from 1,1 to 1,4 into territory"

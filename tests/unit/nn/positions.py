@@ -70,7 +70,7 @@ def line_games() -> list[Game]:
     slide = play(position("square8_2p", {"7,7": "12", "7,5": "122"}, row), "NP")
     board = slide.board
     source, landing = board.parse_cell("4,4"), board.parse_cell("3,3")
-    number = board.actions.ray_number(source, landing)
+    number = board.actions.find_ray_id(source, landing)
     assert number is not None
     slide.decide(number)
     paying = play(position("square8_2p", {"7,7": "12", "7,5": "122"}, row), "NP")

@@ -7,7 +7,7 @@ import pytest
 import torch
 
 from ringrift_core.errors import RulesError
-from ringrift_core.game.batch import Ragged
+from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.rules import layout as at
 from ringrift_core.nn import encoder
 from ringrift_core.nn.net_evaluator import NetEvaluator, split
@@ -22,7 +22,7 @@ def part(positions: Positions, rows: list[int]) -> Positions:
     legal = [positions.legal[i] for i in rows]
     offsets = np.cumsum([0, *map(len, legal)]).astype(np.int64)
     ids = np.concatenate(legal) if legal else positions.legal.ids[:0]
-    return replace(positions, rows=positions.rows[rows], legal=Ragged(ids, offsets))
+    return replace(positions, rows=positions.rows[rows], legal=RaggedIds(ids, offsets))
 
 
 @pytest.mark.parametrize("key", KEYS)

@@ -6,7 +6,7 @@ import pytest
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game import Game
-from ringrift_core.game.explain import MEANINGS
+from ringrift_core.game.explain import PLY_MEANINGS
 from ringrift_core.game.words import PASSES
 from ringrift_core.play.attempt import Attempt, lesson_state
 from ringrift_core.play.lessons import LESSONS, Lesson, lesson_named, lessons_about
@@ -68,7 +68,7 @@ def test_exactly_the_right_plies_achieve_what_a_lesson_asks_for(lesson: Lesson):
 
 
 def test_every_kind_of_choice_has_a_rule():
-    alone = MEANINGS.keys() - PASSES.keys() - {"RL1", "RL2", "RF", "RS"} | {"SR"}  # slides come with SR
+    alone = PLY_MEANINGS.keys() - PASSES.keys() - {"RL1", "RL2", "RF", "RS"} | {"SR"}  # slides come with SR
     assert [letter for letter in alone if not lessons_about([letter])] == []
 
 

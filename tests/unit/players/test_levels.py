@@ -9,7 +9,7 @@ from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.match import play_match
 from ringrift_core.evaluation.odds import scale_win_rate
 from ringrift_core.evaluation.openings import random_openings
-from ringrift_core.game.batch import Ragged
+from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.nn.adaptation import adapted
 from ringrift_core.nn.checkpoint import load_checkpoint
@@ -75,7 +75,7 @@ def test_every_game_has_an_expert():
 
 def test_a_level_errs_only_among_the_decisions_that_the_net_finds_plausible():
     draws, priors = 4000, np.array([0.8, 0.2, 0.001], np.float32)
-    legal = Ragged(np.tile(np.arange(3, dtype=np.uint16), draws), 3 * np.arange(draws + 1))
+    legal = RaggedIds(np.tile(np.arange(3, dtype=np.uint16), draws), 3 * np.arange(draws + 1))
     for temperature, second in ((0.0, 0.0), (1.0, 0.2), (2.0, 1 / 3), (1000.0, 0.5)):
         chosen = plausible_ids(legal, np.tile(np.log(priors), draws), temperature, np.random.default_rng(1))
         assert chosen.max() <= 1

@@ -6,7 +6,7 @@ import pytest
 from ringrift_core.evaluation.match import MatchResult, play_match
 from ringrift_core.evaluation.openings import random_openings
 from ringrift_core.game import GameBatch
-from ringrift_core.game.batch import Ragged
+from ringrift_core.game.batch import RaggedIds
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.player import (
     GreedyPlayer,
@@ -52,7 +52,7 @@ def test_every_choice_is_legal(key):
 
 
 def test_the_best_of_each_list_is_found_and_ties_are_broken_evenly():
-    legal = Ragged(np.array([5, 7, 9, 1, 2], np.uint16), np.array([0, 3, 5]))
+    legal = RaggedIds(np.array([5, 7, 9, 1, 2], np.uint16), np.array([0, 3, 5]))
     scores = np.array([3, 8, 8, 0, -1])
     rng = generator()
     seen = [best(legal, scores, rng).tolist() for _ in range(200)]

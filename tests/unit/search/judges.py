@@ -26,7 +26,7 @@ def random_judgement(state_hash: int, count: int, players: int) -> tuple[Float32
 
 def hash_of(board: Board, row: Int16Array) -> int:
     """State hash of a row."""
-    return int(entries.hash_state(jit.for_kernel(board.flat), jit.for_kernel(np.ascontiguousarray(row))))
+    return int(entries.hash_state(jit.as_kernel_arg(board.flat), jit.as_kernel_arg(np.ascontiguousarray(row))))
 
 
 @dataclass

@@ -165,8 +165,8 @@ class SlowSearch:
         while len(legal) == 1:
             self.apply(row, legal[0])
             legal = self.legal(row)
-        g = jit.for_kernel(self.board.flat)
-        node = Node(row, int(entries.hash_state(g, jit.for_kernel(row))), legal)
+        g = jit.as_kernel_arg(self.board.flat)
+        node = Node(row, int(entries.hash_state(g, jit.as_kernel_arg(row))), legal)
         agents = [int(row[at.AGENT + seat]) for seat in range(1, self.players + 1)]
         self.nodes.append(node)
         if not legal:
@@ -183,7 +183,7 @@ class SlowSearch:
     def legal(self, row: Int16Array) -> list[int]:
         w, out = self.scratch()
         count = entries.legal_decisions(
-            jit.for_kernel(self.board.flat), jit.for_kernel(row), jit.for_kernel(w), jit.for_kernel(out)
+            jit.as_kernel_arg(self.board.flat), jit.as_kernel_arg(row), jit.as_kernel_arg(w), jit.as_kernel_arg(out)
         )
         ids: list[int] = out[:count].tolist()
         return ids
@@ -191,7 +191,11 @@ class SlowSearch:
     def apply(self, row: Int16Array, action: int) -> None:
         w, out = self.scratch()
         entries.apply_decision(
-            jit.for_kernel(self.board.flat), jit.for_kernel(row), jit.for_kernel(w), jit.for_kernel(out), action
+            jit.as_kernel_arg(self.board.flat),
+            jit.as_kernel_arg(row),
+            jit.as_kernel_arg(w),
+            jit.as_kernel_arg(out),
+            action,
         )
 
     def scratch(self) -> tuple[Int16Array, np.ndarray[tuple[int], np.dtype[np.uint16]]]:

@@ -10,7 +10,7 @@ from tests.unit.search.slow_search import considered_visits
 
 def planned(considered: int, simulations: int) -> list[int]:
     plan = np.full(simulations, -1, np.int32)
-    plan_halving(jit.for_kernel(plan), considered, simulations)
+    plan_halving(jit.as_kernel_arg(plan), considered, simulations)
     return plan.tolist()
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game import Game
-from ringrift_core.game.record import plies_of, read_records
+from ringrift_core.game.record import extract_plies, read_records
 from ringrift_core.serving.records import PositionRequest
 from ringrift_core.serving.replays import Replays
 from tests.tidy import ROOT
@@ -13,7 +13,7 @@ _, RECORD = next(read_records(ROOT / "tests/conformance/parity/hex8-3p.jsonl.gz"
 
 
 def test_the_requests_of_a_game_play_each_ply_once_and_find_the_right_position(monkeypatch: pytest.MonkeyPatch):
-    replays, plies, played, play = Replays(), plies_of(RECORD), [], Game.play
+    replays, plies, played, play = Replays(), extract_plies(RECORD), [], Game.play
     counts = range(0, len(plies), 3)
     expected = [Game.from_json(RECORD, plies=count).row.tolist() for count in counts]
     monkeypatch.setattr(Game, "play", lambda game, text: (played.append(text), play(game, text)))

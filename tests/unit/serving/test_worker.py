@@ -12,7 +12,7 @@ import torch
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.record import plies_of, read_records
+from ringrift_core.game.record import extract_plies, read_records
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.play.hint import hint_in
 from ringrift_core.play.thinker import PlayEngine, Snapshot
@@ -114,7 +114,7 @@ def test_each_kind_of_ply_is_answered_with_a_legal_one_and_what_follows(asked: A
     """Forced plies and recovery slides, which take several decisions, are among them."""
     places = {}
     for record in RECORDS:
-        for number, text in enumerate(plies_of(record)):
+        for number, text in enumerate(extract_plies(record)):
             places[text.partition(" ")[0], len(record["plies"][number]["l"]) > 1] = record, number
     assert {("NL", False), ("RS", True), ("T", True), ("SW", True)} <= places.keys()
     for record, number in places.values():
@@ -128,8 +128,8 @@ def test_each_kind_of_ply_is_answered_with_a_legal_one_and_what_follows(asked: A
 
 
 def test_chances_are_by_seat_after_a_swap(asked: Asked):
-    record = next(it for it in RECORDS if "SW" in plies_of(it))
-    answer = asked.move(record={**record, "plies": plies_of(record)[:-1], "end": None}, sims=32)
+    record = next(it for it in RECORDS if "SW" in extract_plies(it))
+    answer = asked.move(record={**record, "plies": extract_plies(record)[:-1], "end": None}, sims=32)
     assert answer["agents"] == [2, 1]
     assert answer["chances"][answer["end"]["winner"] - 1] > 0.9
 

@@ -90,9 +90,9 @@ def test_ids_under_a_symmetry_are_the_legal_ones_of_the_turned_state_and_keep_th
 
 
 def as_ragged(ids: np.ndarray, offsets: np.ndarray):
-    from ringrift_core.game.batch import Ragged
+    from ringrift_core.game.batch import RaggedIds
 
-    return Ragged(ids.astype(np.uint16), offsets)
+    return RaggedIds(ids.astype(np.uint16), offsets)
 
 
 def inverse_of(board: Board, symmetry: int) -> int:

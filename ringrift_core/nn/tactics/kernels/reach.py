@@ -6,7 +6,7 @@ each pair of cap and height.
 
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, kernel
-from ringrift_core.game.rules.stacks import cap, height
+from ringrift_core.game.rules.stacks import cap_height, height
 from ringrift_core.nn.tactics.kernels import fields as f
 from ringrift_core.nn.tactics.kernels.sight import BYTE, step_table
 
@@ -34,7 +34,7 @@ def largest_hand(s: Words, side: int) -> int:
 def mark_target(g: Table, s: Words, target: int, views: Rows, attackers: Rows, out: Words) -> None:
     """Add the cells from which the other side could capture a stack to `attackers`, and flag such placements."""
     axes, mine, threat = g[at.AXES], at.STACK + s[at.PLAYER], out[f.THREAT * g[at.CELLS] :]
-    side, needed = int(s[at.CODE + target] == mine), cap(g, s, target)
+    side, needed = int(s[at.CODE + target] == mine), cap_height(g, s, target)
     hand, sets, launches = largest_hand(s, side), attackers[side], 0
     caps = EVERY_CAP & -attacker_bit(needed, 1)
     for direction in range(2 * axes):
@@ -52,7 +52,7 @@ def mark_target(g: Table, s: Words, target: int, views: Rows, attackers: Rows, o
             cell = g[steps + cell * axes]
         code = s[at.CODE + cell]
         if code <= at.STACK_LAST:
-            capped = 1 + cap(g, s, cell) * ((code != mine) == side)
+            capped = 1 + cap_height(g, s, cell) * ((code != mine) == side)
             can_launch = (hand > 0) & (needed <= capped) & (height(g, s, cell) <= span)
             threat[cell] |= can_launch * f.LAUNCH << side
             launches += can_launch
@@ -63,7 +63,7 @@ def mark_target(g: Table, s: Words, target: int, views: Rows, attackers: Rows, o
 def mark_stack(g: Table, s: Words, source: int, views: Rows, attackers: Rows, out: Words) -> None:
     """Flag the landings, the targets and the mobility of a stack."""
     cells, axes, seat = g[at.CELLS], g[at.AXES], s[at.CODE + source] - at.STACK
-    side, tall, capped = int(seat != s[at.PLAYER]), height(g, s, source), cap(g, s, source)
+    side, tall, capped = int(seat != s[at.PLAYER]), height(g, s, source), cap_height(g, s, source)
     landing, sets = out[(f.LANDING + side) * cells :], attackers[side]
     obliged = s[at.MUST_MOVE] if s[at.PHASE] == at.MOVEMENT else s[at.ACTIVE]
     is_shown = (side == 1) | (obliged == at.NONE) | (obliged == source)
@@ -87,8 +87,8 @@ def mark_stack(g: Table, s: Words, source: int, views: Rows, attackers: Rows, ou
                 mobility |= (distance >= tall) * f.CAN_CAPTURE
                 break
             cell, distance = g[steps + cell * axes], distance + 1
-            if s[at.CODE + cell] > at.STACK_LAST or cap(g, s, cell) > capped or view[cell] == 0:
+            if s[at.CODE + cell] > at.STACK_LAST or cap_height(g, s, cell) > capped or view[cell] == 0:
                 break
-            needed = cap(g, s, cell)
+            needed = cap_height(g, s, cell)
             flags |= f.TAKES_OWN if s[at.CODE + cell] == at.STACK + seat else f.TAKES_FOREIGN
     out[f.MOBILITY * cells + source] = mobility | f.STUCK * (moves == 0) | f.CRAMPED * (moves <= CRAMPED_MOVES)

@@ -6,9 +6,9 @@ import pytest
 from benchmarks.web_game_requests import WebGame
 from ringrift_core.errors import RulesError
 from ringrift_core.game import Game
-from ringrift_core.game.record import plies_of, read_records
+from ringrift_core.game.record import extract_plies, read_records
 from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import state_json
+from ringrift_core.game.state import state_to_json
 from ringrift_core.serving.web_game.candidates import list_accepted
 from ringrift_core.serving.web_game.messages import GameState, Move, MoveRequest
 from ringrift_core.serving.web_game.moves import encode_move
@@ -43,10 +43,10 @@ def check_ply(web_game: WebGame, ply: str) -> bool:
     game, state = web_game.game, parse_state(web_game)
     position = build_position(state)
     if game.row[at.LINE_DUE] and not position.state[at.LINE_DUE]:
-        assert encode_move(position, (position.legal()[0],)).type == "process_line"
+        assert encode_move(position, (position.legal_decisions()[0],)).type == "process_line"
         return False
-    assert position.legal() == game.legal_decisions()
-    rebuilt, original = state_json(game.board, position.state), game.state()
+    assert position.legal_decisions() == game.legal_decisions()
+    rebuilt, original = state_to_json(game.board, position.state), game.state()
     assert [rebuilt[key] for key in "smche"] == [original[key] for key in "smche"]
     assert find_violation(state, msgspec.convert(web_game.encode(ply), Move)) is None
     return True
@@ -58,7 +58,7 @@ def test_positions_built_from_the_board_have_the_legal_moves_of_the_replayed_gam
         records = read_records(ROOT / f"tests/conformance/parity/{name}.jsonl.gz")
         for _, (_, record) in zip(range(count * SCALE), records, strict=False):
             web_game = WebGame(Game.from_json(record, plies=0))
-            for number, ply in enumerate(plies_of(record, None)):
+            for number, ply in enumerate(extract_plies(record, None)):
                 letter = ply.split()[0]
                 if (letter in RARE_PLIES or number % 7 == 0 or SCALE > 1) and check_ply(web_game, ply):
                     checked.add(letter)

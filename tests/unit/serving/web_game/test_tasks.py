@@ -108,7 +108,7 @@ def test_difficulty_9_finds_a_win_that_its_evaluator_does_not_expect(judges: Eva
     while game.turn == 3 and not game.over:
         position = Position(game.board, game.row)
         (choice,) = run_concurrently(
-            [player.choose(position, position.legal(), Caller.SERVER, np.random.default_rng(1))]
+            [player.choose(position, position.legal_decisions(), Caller.SERVER, np.random.default_rng(1))]
         )
         game.decide(choice.decision)
     assert game.outcome.winner == 1
