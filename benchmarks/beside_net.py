@@ -23,7 +23,7 @@ import numpy as np
 from config.environment import process_environment
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.selfplay import settings_of
+from ringrift_core.jobs.selfplay import selfplay_settings
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn import device_link, net_evaluator
 from ringrift_core.search.evaluator import Evaluation, Positions
@@ -73,7 +73,7 @@ def measured(game: str, sims: int, slots: int, seconds: float, version: int) -> 
     key, spent = ConfigKey.parse(game), Spent()
     # unvalidated, because older checkouts have no search version
     spec = SelfplaySpec.model_construct(game=game, model="", out=Path(), seed=5, sims=sims, search_version=version)
-    search = settings_of(spec, by_net=True).search
+    search = selfplay_settings(spec, by_net=True).search
     settings = SelfplaySettings(sims=sims, opening_max=OPENING_MAX, search=search)
     selfplay = Selfplay(key, [NullEvaluator(key, spent)], settings, slots=slots, seed=5)
     for name in ("collect", "feed"):

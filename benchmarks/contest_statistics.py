@@ -14,7 +14,7 @@ from benchmarks.gate_statistics import MODELS, SEED, chances_of
 from ringrift_core.evaluation.equal_time import STAGES, can_stop_early, required_win_rate, win_rate_and_games
 from ringrift_core.evaluation.intervals import design_effect
 from ringrift_core.evaluation.odds import PLAYERS, elo_to_win_rate
-from ringrift_core.jobs.contest import GAMES
+from ringrift_core.jobs.contest import MATCH_GAMES_MAX
 
 ELOS = (-20, 0, 35, 70, 100)
 
@@ -24,7 +24,7 @@ def simulate_contest(chances: ArrayLike, rng: np.random.Generator) -> tuple[bool
     blocks = np.zeros_like(chances, np.int64)
     players = len(blocks) - 1
     for stage in STAGES:
-        blocks += rng.multinomial(ceil(stage * ceil(GAMES / players)) - blocks.sum(), np.asarray(chances))
+        blocks += rng.multinomial(ceil(stage * ceil(MATCH_GAMES_MAX / players)) - blocks.sum(), np.asarray(chances))
         if can_stop_early(blocks.tolist()):
             break
     share, games = win_rate_and_games(blocks.tolist())

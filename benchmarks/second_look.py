@@ -25,8 +25,8 @@ from ringrift_core.evaluation.match import play_match
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, OpeningBook
 from ringrift_core.evaluation.second_look import recompute_decisions
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.evidence import by_net
-from ringrift_core.jobs.selfplay import settings_of
+from ringrift_core.jobs.evidence import make_net_examiner
+from ringrift_core.jobs.selfplay import selfplay_settings
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.net import Net
@@ -52,7 +52,7 @@ def measure_gauntlets(net: Net, precisions: Sequence[str], games: int, search: i
         OpeningBook.of(net.key, BOOK_BY_SEARCH[search]),
         np.random.default_rng(1),
     )
-    examiners = [by_net(each, NET_SIMS, search) for each in nets]
+    examiners = [make_net_examiner(each, NET_SIMS, search) for each in nets]
     for name in precisions:
         players = [
             SearchPlayer("net", evaluator_in(name, each), NET_SIMS, np.random.default_rng(1), default_settings(search))
@@ -88,7 +88,7 @@ def audit(
     label: str, spec: SelfplaySpec, nets: Sequence[tuple[Evaluator, Evaluator]], kind: type[Selfplay] = Selfplay
 ) -> None:
     """Play with `nets` in turn, each as the player and the auditor evaluate it, and print the comparison."""
-    key, settings = ConfigKey.parse(spec.game), settings_of(spec, by_net=True)
+    key, settings = ConfigKey.parse(spec.game), selfplay_settings(spec, by_net=True)
     selfplay = kind(key, [nets[0][0]], settings, slots=spec.games, seed=spec.seed)
     ticks, finished = selfplay.play(iter(range(spec.games))), defaultdict[int, list[PlayedGame]](list)
     ticks_per_sample = round(settings.sims + settings.cheap_sims * (1 / settings.full_share - 1))

@@ -30,7 +30,7 @@ from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.game import batch  # noqa: F401 - this import and the next ones register all entries
 from ringrift_core.game.rules import jit, kernel_folder
 from ringrift_core.game.rules.kernel_folder import COMPLETE
-from ringrift_core.jobs.parent import end_with_parent
+from ringrift_core.jobs.parent import exit_with_parent
 from ringrift_core.nn.kernels import encode, forward, learning  # noqa: F401
 from ringrift_core.nn.tactics.kernels import observe  # noqa: F401
 from ringrift_core.players.kernels import heuristic  # noqa: F401
@@ -288,7 +288,7 @@ def print_progress(line: str) -> None:
 
 if __name__ == "__main__":
     if names := sys.argv[1:]:
-        end_with_parent(partial(os._exit, 1))
+        exit_with_parent(partial(os._exit, 1))
         gc.set_threshold(GC_THRESHOLD)
         sys.exit(0 if compile_entries(names) else EXIT_NOT_CACHED)
     else:

@@ -21,7 +21,7 @@ from managers.deciders.trusted_network import DDP_SHARE_S, DdpNetwork
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus, JobTable
 from managers.state.tasks import NET_FREE_EVALUATORS, TrainingOutcome, TrainingTask
-from ringrift_core.jobs.spec import searches_of
+from ringrift_core.jobs.spec import resolve_playout_cap
 from ringrift_core.nn.net_size import cost_of
 from ringrift_core.training.window_size import replay_window_size
 
@@ -205,7 +205,7 @@ class LearningPace:
     def _samples_per_sim(self, sims: int) -> float:
         """Rows for each simulation; only full searches make rows."""
         selfplay = self.settings.selfplay
-        cheap, full = searches_of(sims, selfplay.cheap_sims, selfplay.full_share)
+        cheap, full = resolve_playout_cap(sims, selfplay.cheap_sims, selfplay.full_share)
         return full / (full * sims + (1 - full) * cheap)
 
 

@@ -64,7 +64,7 @@ from managers.state.proposer import PROPOSE_S, Proposer
 from managers.state.tasks import CanaryTask, TrainingTask, effective_task, is_child_task
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import InvariantError, RingriftError, StorageError
-from ringrift_core.jobs.spec import GauntletSpec, RecordSpec, SelfplaySpec
+from ringrift_core.jobs.spec import GauntletSpec, RecordingSpec, SelfplaySpec
 from ringrift_core.storage import make_folder
 
 REFUSAL_MAX = 500  # characters of the log line about a part that a gauntlet refused
@@ -159,7 +159,7 @@ class JobHost:
         threads = self.thread_count(job, cores, devices)
         spec = build_job_spec(job, folder, cores=threads, seed=settings.seed, precision=settings.training.precision)
         if isinstance(spec, SelfplaySpec | GauntletSpec) and (bytes_max := recorded_bytes_max(settings)):
-            spec = spec.model_copy(update={"record": RecordSpec(folder=folder.games, bytes_max=bytes_max)})
+            spec = spec.model_copy(update={"record": RecordingSpec(folder=folder.games, bytes_max=bytes_max)})
         memory = await asyncio.to_thread(
             job_memory_budget, job.process_kind, cores, settings, max(1, devices), on_gpu=devices > 0
         )

@@ -24,11 +24,11 @@ from ringrift_core.errors import TrainingError
 from ringrift_core.jobs.ddp.interface import find_interface
 from ringrift_core.jobs.spec import (
     CanarySpec,
+    DdpGroupSpec,
+    GauntletPartSpec,
     GauntletSpec,
-    GroupSpec,
     OpponentSpec,
-    PartSpec,
-    Rates,
+    RequiredWinRates,
     RivalSpec,
     SelfplaySpec,
     TrainingSpec,
@@ -41,7 +41,7 @@ SPOOL_S = 15.0  # between two writes of a job to its machine's spool
 EPHEMERAL_PACK_S = 2.0  # between two shards of a guest whose games must be copied within five seconds
 
 Precision = Literal["auto", "fp32", "bf16"]
-ProcessSpec = SelfplaySpec | TrainingSpec | GauntletSpec | PartSpec | CanarySpec | TrialSpec
+ProcessSpec = SelfplaySpec | TrainingSpec | GauntletSpec | GauntletPartSpec | CanarySpec | TrialSpec
 
 
 def build_job_spec(
@@ -64,7 +64,7 @@ def build_job_spec(
         case GauntletTask():
             return _build_gauntlet_spec(task, folder, job.id)
         case GauntletPartTask():
-            return PartSpec(
+            return GauntletPartSpec(
                 kind="part",
                 gauntlet=_build_gauntlet_spec(task.of, folder, job.id),
                 row=task.row,
@@ -105,11 +105,11 @@ def ddp_group_options(job: Job, folder: NodeFolder, network: str | None, *, only
     if isinstance(task, HelperTask) and task.engine == "ddp":
         if network is None:
             raise LaunchError("this node is not in training.trusted_network")
-        group = GroupSpec(network=network, folder=home, helper=job.id, machines=task.world_size)
+        group = DdpGroupSpec(network=network, folder=home, helper=job.id, machines=task.world_size)
         return {"helps": None, "group": group}
     with suppress(TrainingError):  # /advice reports an unusable address
         if isinstance(task, TrainingTask) and network is not None and find_interface(network):
-            return {"group": GroupSpec(network=network, folder=home, only_if_faster=only_if_faster)}
+            return {"group": DdpGroupSpec(network=network, folder=home, only_if_faster=only_if_faster)}
     return {}
 
 
@@ -187,7 +187,7 @@ def _build_gauntlet_spec(task: GauntletTask, folder: NodeFolder, name: str) -> G
         games=task.form.games,
         games_max=task.form.games_max,
         candidate_number=task.candidate_number,
-        rates=Rates(random=task.form.random, heuristic=task.form.heuristic, champion=task.form.champion),
+        rates=RequiredWinRates(random=task.form.random, heuristic=task.form.heuristic, champion=task.form.champion),
         qualify_games=0 if task.form.asked else task.form.qualify_games,
         search=task.search,
     )

@@ -22,7 +22,7 @@ from config.environment import process_environment
 from managers.jobs.slurm_files import SlurmSharedFiles
 from ringrift_core.errors import RingriftError
 from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT
-from ringrift_core.jobs.parent import end_with_parent
+from ringrift_core.jobs.parent import exit_with_parent
 
 NOT_INSTALLED = "Slurm is not installed here ({program} is not on the PATH); install it, or set execution_backend=local"
 CALL_S = 30.0  # a controller that is down keeps a call waiting for ten seconds
@@ -126,7 +126,7 @@ def main() -> int:
     stops: list[int] = []
     signal.signal(signal.SIGTERM, lambda number, _frame: stops.append(number))
     signal.signal(signal.SIGINT, lambda number, _frame: stops.append(number))
-    end_with_parent(lambda: stops.append(signal.SIGTERM))
+    exit_with_parent(lambda: stops.append(signal.SIGTERM))
     job = SlurmJob(Path(sys.argv[-1]).resolve(), sys.argv[1:-1])
     try:
         job.submit()

@@ -16,7 +16,7 @@ from p2p.exchange.node_files import RESPONSE_BYTES_MAX, NodeFiles
 from p2p.exchange.round_transfer import WeightsRef, fetch_weights, serve_weights
 from p2p.net.node_calls import CallError
 from ringrift_core.errors import StorageError
-from ringrift_core.jobs.ddp.protocol import ENDPOINT, GroupEndpoint
+from ringrift_core.jobs.ddp.protocol import ENDPOINT_FILE, GroupEndpoint
 from ringrift_core.storage import make_folder, write_atomic
 from ringrift_core.training.run_folder import WINDOW
 
@@ -61,6 +61,6 @@ async def fetch_invitation(files: NodeFiles, job: Job, task: HelperTask) -> str:
         )
     await asyncio.to_thread(make_folder, node.folder.run(job.id))
     content = invitation.endpoint.model_dump_json().encode()
-    await asyncio.to_thread(write_atomic, node.folder.job(job.id) / ENDPOINT, content)
+    await asyncio.to_thread(write_atomic, node.folder.job(job.id) / ENDPOINT_FILE, content)
     await fetch_weights(files, invitation.window, job.game, host.node, node.folder.run(job.id) / WINDOW)
     return host.node

@@ -1,4 +1,4 @@
-"""Runs a module so that it exits with its parent: `python -m p2p.local_cluster.tether SECONDS MODULE ARGUMENTS...`.
+"""Runs a module so that it exits with its parent: `python -m p2p.local_cluster.tether SECONDS PYTHON_M ARGUMENTS...`.
 
 The module runs as with `python -m`. Standard input is a pipe whose other end only the parent holds and never writes to:
 however the parent exits, kill -9 included, the kernel closes that end. Then this process sends itself SIGTERM, and

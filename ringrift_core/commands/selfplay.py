@@ -17,7 +17,7 @@ from ringrift_core.commands.worker_gpus import CUDA_DEVICE, worker_gpus
 from ringrift_core.commands.workers import SIGNAL_EXIT_BASE, WorkerProcesses
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.spec import OpponentSpec, SelfplaySpec, reasons
+from ringrift_core.jobs.spec import OpponentSpec, SelfplaySpec, format_validation_error
 from ringrift_core.players.names import NET_FREE_DIGESTS
 from ringrift_core.players.roster import load_evaluator
 from ringrift_core.storage import make_writable_folder
@@ -81,7 +81,7 @@ def run_selfplay_command(
             opponents=tuple(parse_opponent(text) for text in opponents),
         )
     except ValidationError as error:
-        raise InvalidArgumentError(reasons(error)) from None
+        raise InvalidArgumentError(format_validation_error(error)) from None
     device, key = device if CUDA_DEVICE.fullmatch(device) else spec.device, ConfigKey.parse(spec.game)
     # refuse bad names before anything starts, and tune nets before the workers compete for the cores
     evaluators = [

@@ -14,7 +14,7 @@ from ringrift_core.capacity import usable_cores
 from ringrift_core.commands.progress import progress_display
 from ringrift_core.commands.workers import JOB_ARGUMENTS, SIGNAL_EXIT_BASE, WorkerProcesses
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.jobs.spec import TrainingSpec, reasons
+from ringrift_core.jobs.spec import TrainingSpec, format_validation_error
 from ringrift_core.training.run_folder import RUN, begun_settings
 
 SEED_BITS = 48
@@ -43,7 +43,7 @@ def run_train_command(options: dict[str, Any], *, seed: int | None, processes: i
     try:
         spec = TrainingSpec(**options, **inherited, seed=seed)
     except ValidationError as error:
-        raise InvalidArgumentError(reasons(error)) from None
+        raise InvalidArgumentError(format_validation_error(error)) from None
     if processes > 1 and spec.batch % processes:
         raise InvalidArgumentError(f"a batch of {spec.batch} cannot be divided among {processes} processes")
     workers = WorkerProcesses([spec], JOB_ARGUMENTS if processes == 1 else [*JOB_ARGUMENTS, f"--processes={processes}"])

@@ -21,7 +21,7 @@ from ringrift_core.evaluation.openings import choose_openings, play_openings
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.gpu_priority import quiet_gpu
+from ringrift_core.jobs.gpu_priority import pause_other_gpu_jobs
 from ringrift_core.nn.net_evaluator import NetEvaluator, split
 from ringrift_core.nn.net_size import cost_of
 from ringrift_core.nn.tuning import checked_dtype, random_positions
@@ -178,7 +178,7 @@ def _time_gpu_batches(evaluators: Sequence[NetEvaluator], beat: Callable[[], Non
     """
     added, calls = zip(*map(_full_and_double_batch, evaluators), strict=True)
     times_s = np.zeros((TIMED_BATCHES, len(evaluators), 2))
-    with quiet_gpu():
+    with pause_other_gpu_jobs():
         for repeat, net, size in np.ndindex(times_s.shape):
             began = perf_counter()
             calls[net][size]()

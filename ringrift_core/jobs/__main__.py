@@ -18,25 +18,25 @@ from ringrift_core.errors import RingriftError
 from ringrift_core.fallback import reporting_fallbacks
 from ringrift_core.jobs.gpu_priority import MatchThrottle
 from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT, JobControl
-from ringrift_core.jobs.parent import end_with_parent
+from ringrift_core.jobs.parent import exit_with_parent
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import (
     AnySpec,
     CanarySpec,
+    DdpGroupSpec,
+    GauntletPartSpec,
     GauntletSpec,
-    GroupSpec,
-    PartSpec,
     SelfplaySpec,
     TrainingSpec,
     TrialSpec,
     VerificationSpec,
     read_spec,
 )
-from ringrift_core.jobs.torchrun import is_rank, processes_for, run_ranks
+from ringrift_core.jobs.torchrun import choose_process_count, is_torchrun_worker, run_local_ranks
 from ringrift_core.kernel_cache import KernelSet, can_cache, compile_progress, ensure_compiled, is_compiled
 from ringrift_core.priority import lower_priority
 
-WITHOUT_NET = frozenset({"heuristic", "random"})  # models that are not nets
+NET_FREE_MODELS = frozenset({"heuristic", "random"})  # models that are not nets
 NO_MEMORY = "out of memory: choose fewer slots or a smaller batch"
 GPU_ERRORS = ("CUDA error", "CUDA out of memory", "CUDA driver error", "cuDNN error", "CUBLAS_STATUS_", "NCCL error")
 MEMORY_ERRORS = ("out of memory", "can't allocate memory", "not enough memory", "OUT_OF_MEMORY")
@@ -45,37 +45,37 @@ NO_TORCH = "PyTorch is not installed; install it, or play with random and heuris
 
 def main() -> int:
     """Run the job and return the exit code: 0, or 2 with one line on standard error when the job cannot run."""
-    stop = JobControl()
-    signal.signal(signal.SIGTERM, stop.request_stop)
-    signal.signal(signal.SIGINT, stop.request_stop)
-    end_with_parent(stop.request_stop)
+    control = JobControl()
+    signal.signal(signal.SIGTERM, control.request_stop)
+    signal.signal(signal.SIGINT, control.request_stop)
+    exit_with_parent(control.request_stop)
     lower_priority()
     disable_openmp_spinning()
     numba.set_num_threads(1)
-    args = arguments()
+    args = parse_arguments()
     try:
         spec = read_spec(args.spec)
-        processes = processes_for(spec, args.processes)
-        if isinstance(spec, TrainingSpec) and spec.group is not None and not is_rank():
-            return run_group(args.spec, spec, spec.group, processes, stop)
+        processes = choose_process_count(spec, args.processes)
+        if isinstance(spec, TrainingSpec) and spec.group is not None and not is_torchrun_worker():
+            return run_ddp_group(args.spec, spec, spec.group, processes, control)
         if processes > 1:
-            return run_ranks(args.spec, processes, stop)
-        with reporting_fallbacks(stop.emit):
-            run(spec, stop)
+            return run_local_ranks(args.spec, processes, control)
+        with reporting_fallbacks(control.emit):
+            run_job(spec, control)
     except RingriftError as error:
-        return refused(str(error))
+        return print_fatal_error(str(error))
     except (MemoryError, RuntimeError) as error:
-        if not is_memory(error) and not is_gpu(error):
+        if not is_memory_error(error) and not is_gpu_error(error):
             raise
-        return refused(report_machine_failure(error, stop))
+        return print_fatal_error(report_machine_failure(error, control))
     except ModuleNotFoundError as error:
         if (error.name or "").partition(".")[0] != "torch":
             raise
-        return refused(NO_TORCH)
+        return print_fatal_error(NO_TORCH)
     return 0
 
 
-def arguments() -> argparse.Namespace:
+def parse_arguments() -> argparse.Namespace:
     """The arguments of this process."""
     parser = argparse.ArgumentParser(prog="python -m ringrift_core.jobs")
     parser.add_argument("spec", type=Path, help="JSON file that describes the job")
@@ -83,30 +83,30 @@ def arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def run_group(path: Path, spec: TrainingSpec, group: GroupSpec, processes: int, stop: JobControl) -> int:
+def run_ddp_group(path: Path, spec: TrainingSpec, group: DdpGroupSpec, processes: int, control: JobControl) -> int:
     """Supervise this machine's ranks of a run that may span machines; returns the exit code."""
     if group.helper is not None:
-        from ringrift_core.jobs.ddp.helper import GroupHelper  # noqa: PLC0415 - imports torch
+        from ringrift_core.jobs.ddp.helper import DdpHelper  # noqa: PLC0415 - imports torch
 
-        return GroupHelper(path, spec, group, processes, stop).run()
-    from ringrift_core.jobs.ddp.host import GroupHost  # noqa: PLC0415
+        return DdpHelper(path, spec, group, processes, control).run()
+    from ringrift_core.jobs.ddp.host import DdpHost  # noqa: PLC0415
 
-    return GroupHost(path, spec, group, processes, stop).run()
+    return DdpHost(path, spec, group, processes, control).run()
 
 
-def run(spec: AnySpec, stop: JobControl) -> None:
+def run_job(spec: AnySpec, stop: JobControl) -> None:
     """Run the job of a spec, once the kernels that it needs are compiled."""
-    await_kernels(part_of(spec), stop)
+    await_kernels(required_kernels(spec), stop)
     if isinstance(spec, SelfplaySpec):
         run_selfplay(spec, stop.emit, stop)
     elif isinstance(spec, GauntletSpec):
         from ringrift_core.jobs.gauntlet import run_gauntlet  # noqa: PLC0415 - statistics take a second to import
 
         run_gauntlet(spec, stop.emit, MatchThrottle(stop))
-    elif isinstance(spec, PartSpec):
-        from ringrift_core.jobs.part import run_part  # noqa: PLC0415
+    elif isinstance(spec, GauntletPartSpec):
+        from ringrift_core.jobs.part import run_gauntlet_part  # noqa: PLC0415
 
-        run_part(spec, stop.emit, MatchThrottle(stop))
+        run_gauntlet_part(spec, stop.emit, MatchThrottle(stop))
     elif isinstance(spec, VerificationSpec):
         from ringrift_core.jobs.evidence import run_verification  # noqa: PLC0415
 
@@ -124,9 +124,9 @@ def run(spec: AnySpec, stop: JobControl) -> None:
 
         run_ddp_rank(spec, stop.emit, stop)
     elif spec.helps is not None:
-        from ringrift_core.jobs.helper import run_helper  # noqa: PLC0415
+        from ringrift_core.jobs.helper import run_diloco_helper  # noqa: PLC0415
 
-        run_helper(spec, spec.helps, stop.emit, stop)
+        run_diloco_helper(spec, spec.helps, stop.emit, stop)
     elif spec.rival is not None:
         from ringrift_core.jobs.contest import run_contest  # noqa: PLC0415
 
@@ -137,36 +137,36 @@ def run(spec: AnySpec, stop: JobControl) -> None:
         run_training(spec, stop.emit, MatchThrottle(stop) if is_background_job() else stop)
 
 
-def await_kernels(part: KernelSet, stop: JobControl) -> None:
+def await_kernels(kernels: KernelSet, control: JobControl) -> None:
     """Compile the kernels or wait for the process that does, and report how many are ready."""
-    if not can_cache() or is_compiled(part):
-        ensure_compiled(part, log, stop)  # it may have a warning
+    if not can_cache() or is_compiled(kernels):
+        ensure_compiled(kernels, write_log_line, control)  # it may have a warning
         return
-    reported, count = None, compile_progress(part)[1]
+    reported, count = None, compile_progress(kernels)[1]
 
     def beat() -> bool:
         nonlocal reported
-        if (ready := compile_progress(part)[0]) != reported:
+        if (ready := compile_progress(kernels)[0]) != reported:
             reported = ready
-            stop.emit({"event": "compiling", "compiled": ready, "kernels": count})
-        return stop()
+            control.emit({"event": "compiling", "compiled": ready, "kernels": count})
+        return control()
 
-    ensure_compiled(part, log, beat)
-    stop.emit({"event": "compiling", "compiled": count, "kernels": count})
+    ensure_compiled(kernels, write_log_line, beat)
+    control.emit({"event": "compiling", "compiled": count, "kernels": count})
 
 
-def part_of(spec: AnySpec) -> KernelSet:
+def required_kernels(spec: AnySpec) -> KernelSet:
     """The kernels that a job needs: selfplay without nets needs only `KernelSet.FIRST`."""
     models = [spec.model, *(it.model for it in spec.opponents)] if isinstance(spec, SelfplaySpec) else []
-    return KernelSet.FIRST if models and WITHOUT_NET.issuperset(models) else KernelSet.ALL
+    return KernelSet.FIRST if models and NET_FREE_MODELS.issuperset(models) else KernelSet.ALL
 
 
-def log(line: str) -> None:
+def write_log_line(line: str) -> None:
     """Write a line to the job's log."""
     print(line, file=sys.stderr, flush=True)  # noqa: T201
 
 
-def refused(reason: str) -> int:
+def print_fatal_error(reason: str) -> int:
     """Print in one line why the job cannot run; returns the exit code."""
     print(f"error: {reason}", file=sys.stderr)  # noqa: T201
     return 2
@@ -174,21 +174,21 @@ def refused(reason: str) -> int:
 
 def report_machine_failure(error: Exception, control: JobControl) -> str:
     """Report a lack of memory or a GPU failure to the node; returns the message for people."""
-    if is_memory(error):
+    if is_memory_error(error):
         control.emit({"event": OUT_OF_MEMORY_EVENT})
-    if not is_gpu(error):
+    if not is_gpu_error(error):
         return NO_MEMORY
     control.emit({"event": "device_failed"})  # nothing more can be computed in this process
     detail = str(error).splitlines()[0]
-    return f"out of memory: on the GPU: {detail}" if is_memory(error) else f"the GPU failed: {detail}"
+    return f"out of memory: on the GPU: {detail}" if is_memory_error(error) else f"the GPU failed: {detail}"
 
 
-def is_gpu(error: Exception) -> bool:
+def is_gpu_error(error: Exception) -> bool:
     """True when a CUDA device failed, or had too little memory for the smallest batch."""
     return any(words in str(error) for words in GPU_ERRORS)
 
 
-def is_memory(error: Exception) -> bool:
+def is_memory_error(error: Exception) -> bool:
     """True when memory ran out; on a CPU, torch then raises a plain RuntimeError."""
     return isinstance(error, MemoryError) or any(words in str(error) for words in MEMORY_ERRORS)
 

@@ -12,9 +12,9 @@ from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, Opening, OpeningBo
 from ringrift_core.evaluation.series import MatchSeries, SeriesHooks
 from ringrift_core.evaluation.stored_match import write_match
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.device_report import DeviceReport
-from ringrift_core.jobs.job_control import Emit, Stopped, stop_check
-from ringrift_core.jobs.latest_ratings import latest_ratings
+from ringrift_core.jobs.device_report import DeviceReporter
+from ringrift_core.jobs.job_control import EmitReport, JobStopped, make_stop_check
+from ringrift_core.jobs.latest_ratings import rate_recent_matches
 from ringrift_core.jobs.spec import CanarySpec
 from ringrift_core.players.names import BUILT_IN_PLAYERS
 from ringrift_core.players.roster import Agent, agent_of
@@ -24,25 +24,25 @@ PURPOSE = "canary"  # recorded in the stored matches
 DIGEST_SEED_BITS = 64  # leading bits of an opponent's digest that go into the seed
 
 
-def run_canary(spec: CanarySpec, emit: Emit, stopped: Callable[[], bool]) -> None:
+def run_canary(spec: CanarySpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
     """Play against every opponent, or until `stopped()`; `emit` gets device, progress, done or stopped reports."""
     key = ConfigKey.parse(spec.game)
-    model, opponents = agents_of(spec, key)
+    model, opponents = load_canary_agents(spec, key)
     make_writable_folder(spec.out)
-    watch = SeriesHooks(beat=stop_check(DeviceReport(stopped, emit, [model.evaluator])))
+    hooks = SeriesHooks(beat=make_stop_check(DeviceReporter(stopped, emit, [model.evaluator])))
     blocks: list[dict[str, object]] = []
     try:
         for opponent in opponents:
-            blocks.append(meet(spec, model, opponent, watch))
+            blocks.append(play_opponent(spec, model, opponent, hooks))
             emit({"event": "progress", "opponents": len(opponents), "met": len(blocks), **blocks[-1]})
-    except Stopped:
+    except JobStopped:
         emit({"event": "stopped"})
         return
-    ratings = latest_ratings(spec.out, key, search=spec.search)
+    ratings = rate_recent_matches(spec.out, key, search=spec.search)
     emit({"event": "done", "model": model.identity.sha256, "blocks": blocks, "ratings": ratings})
 
 
-def agents_of(spec: CanarySpec, key: ConfigKey) -> tuple[Agent, list[Agent]]:
+def load_canary_agents(spec: CanarySpec, key: ConfigKey) -> tuple[Agent, list[Agent]]:
     """The net and its opponents without duplicates; RulesError or StorageError when one of them cannot play."""
 
     def agent(text: str) -> Agent:
@@ -53,14 +53,14 @@ def agents_of(spec: CanarySpec, key: ConfigKey) -> tuple[Agent, list[Agent]]:
     return agent(f"{spec.model}:{spec.sims}"), list(opponents.values())
 
 
-def meet(spec: CanarySpec, model: Agent, opponent: Agent, watch: SeriesHooks) -> dict[str, object]:
+def play_opponent(spec: CanarySpec, model: Agent, opponent: Agent, hooks: SeriesHooks) -> dict[str, object]:
     """Play against one opponent and store the match; `wins` in the report has the games won in each block."""
     book = OpeningBook.of(spec.game, BOOK_BY_SEARCH[spec.search])
     players = book.key.players
     salt = int(opponent.identity.sha256, 16) >> (256 - DIGEST_SEED_BITS)
     seed = [spec.seed, spec.number, salt]
-    openings = openings_of(book, -(-spec.games // players), spec.number, [spec.seed, salt])
-    series = MatchSeries(PURPOSE, model, opponent, book, openings, seed, watch)
+    openings = draw_fresh_openings(book, -(-spec.games // players), spec.number, [spec.seed, salt])
+    series = MatchSeries(PURPOSE, model, opponent, book, openings, seed, hooks)
     games = series.play_all(CHUNK_GAMES)
     ended_at = datetime.now(UTC)
     path = write_match(spec.out, series.match(games, seed=spec.seed, purpose=PURPOSE, now=ended_at))
@@ -75,7 +75,7 @@ def meet(spec: CanarySpec, model: Agent, opponent: Agent, watch: SeriesHooks) ->
     }
 
 
-def openings_of(book: OpeningBook, count: int, number: int, seed: Sequence[int]) -> tuple[Opening, ...]:
+def draw_fresh_openings(book: OpeningBook, count: int, number: int, seed: Sequence[int]) -> tuple[Opening, ...]:
     """The openings of canary `number`; RulesError when the book has fewer than `count`."""
     turn, place = divmod(number, max(1, len(book.openings) // count))
     first = place * count

@@ -13,11 +13,11 @@ from pathlib import Path
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.equal_time import STAGES, is_weaker, play_equal_time, required_win_rate
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.gpu_priority import GpuLease
-from ringrift_core.jobs.job_control import Emit, Stopped, stop_check
-from ringrift_core.jobs.ranks import ranks
+from ringrift_core.jobs.gpu_priority import GpuPriorityLease
+from ringrift_core.jobs.job_control import EmitReport, JobStopped, make_stop_check
+from ringrift_core.jobs.ranks import join_process_group
 from ringrift_core.jobs.spec import RivalSpec, TrainingSpec
-from ringrift_core.jobs.training import train
+from ringrift_core.jobs.training import train_on_rank
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.players.roster import load_evaluator
 from ringrift_core.registry import ModelRegistry
@@ -25,30 +25,30 @@ from ringrift_core.storage import copy_atomic, exists, is_read_error, make_folde
 from ringrift_core.training.run_folder import RUN, WINDOW
 from ringrift_core.training.window import read_window
 
-GAMES = 400  # at most
+MATCH_GAMES_MAX = 400  # at most
 SMALLER, LARGER = "parent", "larger"  # folders of the two runs
 
 
-def run_contest(spec: TrainingSpec, rival: RivalSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
+def run_contest(spec: TrainingSpec, rival: RivalSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
     """Run the job to its end or until `stopped()`; the reports are those of a training run, and one of the match."""
-    reports = [Relay(emit, number) for number in range(2)]
-    with ranks(spec) as rank:
+    reports = [ContestReportRelay(emit, number) for number in range(2)]
+    with join_process_group(spec) as rank:
         if rank.writes:  # the other ranks wait for it in the first run
-            with suppress(Stopped):  # that run then stops all ranks together
-                _drop_if_behind(spec, rival, emit, _priority_beat(stopped))
-        train(contestant_spec(spec, is_larger=False), rank, reports[0], stopped)
+            with suppress(JobStopped):  # that run then stops all ranks together
+                _drop_rival_if_weaker(spec, rival, emit, _lease_renewing_callback(stopped))
+        train_on_rank(contestant_spec(spec, is_larger=False), rank, reports[0], stopped)
         if reports[0].stopped:
             return
         window = read_window(spec.out / SMALLER / WINDOW)  # selfplay goes on, so a new one would have newer games
-        train(contestant_spec(spec, is_larger=True), rank, reports[1], stopped, window)
+        train_on_rank(contestant_spec(spec, is_larger=True), rank, reports[1], stopped, window)
     if reports[1].stopped or not rank.writes:
         return
     try:
-        is_better = _wins(spec, reports, emit, _priority_beat(stopped))
-    except Stopped:
+        is_better = _does_larger_net_win(spec, reports, emit, _lease_renewing_callback(stopped))
+    except JobStopped:
         emit({"event": "stopped"})
         return
-    chosen = reports[is_better].done
+    chosen = reports[is_better].done_report
     if spec.registry is not None:
         ModelRegistry(spec.registry).register(Path(str(chosen["candidate"])), datetime.now(UTC))
     emit(chosen)
@@ -56,12 +56,12 @@ def run_contest(spec: TrainingSpec, rival: RivalSpec, emit: Emit, stopped: Calla
         rival.kept.unlink(missing_ok=True)
     else:
         make_folder(rival.kept.parent)
-        copy_atomic(Path(str(reports[1].done["candidate"])), rival.kept)
+        copy_atomic(Path(str(reports[1].done_report["candidate"])), rival.kept)
 
 
-def _priority_beat(stopped: Callable[[], bool]) -> Callable[[], None]:
+def _lease_renewing_callback(stopped: Callable[[], bool]) -> Callable[[], None]:
     """A match's callback that keeps the run's priority on its GPU: the loop waits for the result."""
-    lease, check = GpuLease(), stop_check(stopped)
+    lease, check = GpuPriorityLease(), make_stop_check(stopped)
 
     def beat() -> None:
         check()
@@ -70,9 +70,9 @@ def _priority_beat(stopped: Callable[[], bool]) -> Callable[[], None]:
     return beat
 
 
-def _drop_if_behind(spec: TrainingSpec, rival: RivalSpec, emit: Emit, beat: Callable[[], None]) -> None:
+def _drop_rival_if_weaker(spec: TrainingSpec, rival: RivalSpec, emit: EmitReport, beat: Callable[[], None]) -> None:
     """Delete the kept net if the parent, which has had all runs since the last contest, is the better start."""
-    if spec.parent is None or (spec.out / LARGER / RUN).exists() or not is_net(rival.kept, rival.size):
+    if spec.parent is None or (spec.out / LARGER / RUN).exists() or not is_net_of_size(rival.kept, rival.size):
         return
     key = ConfigKey.parse(spec.game)
     saved, parent = (load_evaluator(str(path), key, device=spec.device) for path in (rival.kept, spec.parent))
@@ -87,7 +87,7 @@ def contestant_spec(spec: TrainingSpec, *, is_larger: bool) -> TrainingSpec:
     assert rival is not None, "only a contest has two nets"
     changes: dict[str, object] = {"rival": None, "registry": None, "out": contestant_folder(spec, is_larger=is_larger)}
     if is_larger:
-        changes |= {"parent": rival.kept if is_net(rival.kept, rival.size) else spec.parent, "size": rival.size}
+        changes |= {"parent": rival.kept if is_net_of_size(rival.kept, rival.size) else spec.parent, "size": rival.size}
     return spec.model_copy(update=changes)
 
 
@@ -96,7 +96,7 @@ def contestant_folder(spec: TrainingSpec, *, is_larger: bool) -> Path:
     return spec.out / (LARGER if is_larger else SMALLER)
 
 
-def is_net(path: Path, size: str) -> bool:
+def is_net_of_size(path: Path, size: str) -> bool:
     """Whether a file is a sound net of a size."""
     try:
         return exists(path) and load_checkpoint(path).net.arch.name == size
@@ -106,18 +106,18 @@ def is_net(path: Path, size: str) -> bool:
         return False
 
 
-class Relay:
+class ContestReportRelay:
     """Passes on the reports of one of the two training runs, as parts of a single one; keeps the last one."""
 
-    def __init__(self, emit: Emit, number: int) -> None:
-        self.done: dict[str, object] = {}
+    def __init__(self, emit: EmitReport, number: int) -> None:
+        self.done_report: dict[str, object] = {}
         self.stopped = False
         self._emit, self._number = emit, number
 
     def __call__(self, report: dict[str, object]) -> None:
         """Take a report of the training."""
         if report["event"] == "done":
-            self.done = report
+            self.done_report = report
             return
         self.stopped |= report["event"] == "stopped"
         match report:
@@ -126,11 +126,13 @@ class Relay:
         self._emit(report)
 
 
-def _wins(spec: TrainingSpec, reports: Sequence[Relay], emit: Emit, beat: Callable[[], None]) -> bool:
+def _does_larger_net_win(
+    spec: TrainingSpec, reports: Sequence[ContestReportRelay], emit: EmitReport, beat: Callable[[], None]
+) -> bool:
     """Whether the larger net wins the match by a margin: nets never shrink, so luck must not make one grow."""
     key = ConfigKey.parse(spec.game)
-    smaller, larger = (load_evaluator(str(it.done["candidate"]), key, device=spec.device) for it in reports)
-    result = play_equal_time(key, larger, smaller, GAMES, spec.seed, beat, STAGES)
+    smaller, larger = (load_evaluator(str(it.done_report["candidate"]), key, device=spec.device) for it in reports)
+    result = play_equal_time(key, larger, smaller, MATCH_GAMES_MAX, spec.seed, beat, STAGES)
     sims = dict(zip(("larger_sims", "smaller_sims"), result.sims, strict=True))
     emit({"event": "contest", "games": result.games, "share": round(result.share, 4), **sims})
     return result.share >= required_win_rate(key.players, result.games, result.design_effect)

@@ -10,20 +10,20 @@ from collections.abc import Callable, Iterable
 from math import inf
 from time import monotonic
 
-from ringrift_core.jobs.job_control import Emit
+from ringrift_core.jobs.job_control import EmitReport
 from ringrift_core.players.roster import NamedEvaluator
 
 COMPILE_AFTER_S = 60.0  # shorter jobs would lose more time by compiling than they gain
 COMPILE_EVERY_S = 600.0  # between two checks: another job may have measured it, or the precision may have changed
 
 
-class DeviceReport:
+class DeviceReporter:
     """Wraps a job's `stopped` callback; emits one device report as soon as a net has evaluated positions."""
 
     def __init__(
         self,
         stopped: Callable[[], bool],
-        emit: Emit,
+        emit: EmitReport,
         evaluators: Iterable[NamedEvaluator | None],
         *,
         may_compile: bool = True,
@@ -43,10 +43,10 @@ class DeviceReport:
             self._emit({"event": "device", "device": device})
         stopped = self._stopped()
         if self._to_compile and not stopped and monotonic() >= self._compile_at:
-            self._compile()
+            self._compile_nets()
         return stopped
 
-    def _compile(self) -> None:
+    def _compile_nets(self) -> None:
         from ringrift_core.nn.compiling import compile_if_faster  # noqa: PLC0415 - torch takes seconds to import
         from ringrift_core.nn.net_evaluator import NetEvaluator  # noqa: PLC0415
 

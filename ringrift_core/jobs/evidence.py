@@ -21,8 +21,8 @@ from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.gauntlet import settings_of
-from ringrift_core.jobs.job_control import Emit, Stopped, stop_check
+from ringrift_core.jobs.gauntlet import gauntlet_settings
+from ringrift_core.jobs.job_control import EmitReport, JobStopped, make_stop_check
 from ringrift_core.jobs.spec import VerificationSpec
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.net import Net
@@ -37,24 +37,26 @@ NOISY_SEARCHES = 4  # of a decision that is odd in both fp32 and int8
 NOISE = 0.035  # on their logits, about the error of bf16; more would also excuse the decisions of a similar net
 
 
-def run_verification(spec: VerificationSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
+def run_verification(spec: VerificationSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
     """Check the result; emits a done report with what is wrong, or "" if the gauntlet passes."""
     request = spec.gauntlet
     key = ConfigKey.parse(request.game)
     champion = None if request.champion is None else request.champion.stem
     anchors = tuple(path.stem for path in request.anchors)
     wanted = RequestedGauntlet(
-        key, settings_of(request), request.candidate.stem, champion, anchors, spec.verdict, request.search
+        key, gauntlet_settings(request), request.candidate.stem, champion, anchors, spec.verdict, request.search
     )
     named = (request.candidate, request.champion, *request.anchors)
     nets = {path.stem: path for path in named if path is not None and path.exists()}
     examined, fault = 0, ""
     try:
         matches = verify_gauntlet(wanted, request.out, spec.result)
-        examiners = Examiners(key, nets, request.sims, request.search, stop_check(stopped))
+        examiners = ExaminerCache(key, nets, request.sims, request.search, make_stop_check(stopped))
         book = OpeningBook.of(key, wanted.settings.book)
-        examined = audit_decisions(book, matches, spec.blocks, examiners.of, np.random.default_rng(), spec.search_s)
-    except Stopped:
+        examined = audit_decisions(
+            book, matches, spec.blocks, examiners.for_match, np.random.default_rng(), spec.search_s
+        )
+    except JobStopped:
         emit({"event": "stopped"})
         return
     except StorageError as error:
@@ -64,7 +66,7 @@ def run_verification(spec: VerificationSpec, emit: Emit, stopped: Callable[[], b
     emit({"event": "done", "fault": fault, "decisions": examined})
 
 
-def by_net(net: Net, sims: int, search: int = NEWEST_SEARCH) -> DecisionChecker:
+def make_net_examiner(net: Net, sims: int, search: int = NEWEST_SEARCH) -> DecisionChecker:
     """Examines a net that may have played in any precision.
 
     int8 rounds in the same way on every machine. A GPU's rounding cannot be repeated, so noise stands in for it.
@@ -79,7 +81,7 @@ def by_net(net: Net, sims: int, search: int = NEWEST_SEARCH) -> DecisionChecker:
     )
 
 
-class Examiners:
+class ExaminerCache:
     """The examiners of the agents of a gauntlet; each net is read once."""
 
     def __init__(
@@ -91,20 +93,20 @@ class Examiners:
         self._sims = sims
         self._search = search
         self._beat = beat
-        self._known: dict[str, DecisionChecker] = {HEURISTIC_V1_DIGEST: check_heuristic_moves}
+        self._by_digest: dict[str, DecisionChecker] = {HEURISTIC_V1_DIGEST: check_heuristic_moves}
 
-    def of(self, match: StoredMatch) -> Mapping[int, DecisionChecker]:
+    def for_match(self, match: StoredMatch) -> Mapping[int, DecisionChecker]:
         """The examiners of a match by player; none for random players."""
-        found = ((player, self._of(agent)) for player, agent in enumerate(match.agents))
+        found = ((player, self._get_or_load(agent)) for player, agent in enumerate(match.agents))
         return {player: examiner for player, examiner in found if examiner is not None}
 
-    def _of(self, agent: MatchAgent) -> DecisionChecker | None:
-        if agent.sha256 in self._nets and agent.sha256 not in self._known:
+    def _get_or_load(self, agent: MatchAgent) -> DecisionChecker | None:
+        if agent.sha256 in self._nets and agent.sha256 not in self._by_digest:
             net = load_checkpoint(self._nets[agent.sha256], self._key).net
-            self._known[agent.sha256] = self._beating(by_net(net, self._sims, self._search))
-        return self._known.get(agent.sha256)
+            self._by_digest[agent.sha256] = self._with_heartbeat(make_net_examiner(net, self._sims, self._search))
+        return self._by_digest.get(agent.sha256)
 
-    def _beating(self, examiner: DecisionChecker) -> DecisionChecker:
+    def _with_heartbeat(self, examiner: DecisionChecker) -> DecisionChecker:
         def examine(batch: GameBatch, made: IntArray) -> MismatchMask:
             self._beat()
             return examiner(batch, made)

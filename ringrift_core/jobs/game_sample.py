@@ -9,15 +9,15 @@ from ringrift_core.play.records import SeatInfo
 
 
 @contextmanager
-def game_sample(spec: SelfplaySpec | GauntletSpec, players: Sequence[SeatInfo] = ()) -> Iterator[GameWatch | None]:
+def record_games(spec: SelfplaySpec | GauntletSpec, players: Sequence[SeatInfo] = ()) -> Iterator[GameWatch | None]:
     """What keeps the games until the block ends; None if none are to be kept. `players`: see GameWatch."""
     record = spec.record
     if record is None:
         yield None
         return
-    watch = GameWatch(record.folder, record.bytes_max, spec.game, spec.kind)
-    watch.players = players
+    recorder = GameWatch(record.folder, record.bytes_max, spec.game, spec.kind)
+    recorder.players = players
     try:
-        yield watch
+        yield recorder
     finally:
-        watch.close()
+        recorder.close()

@@ -31,15 +31,15 @@ from ringrift_core.evaluation.stored_match import write_match
 from ringrift_core.evaluation.tally import GameTally
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.device_report import DeviceReport
-from ringrift_core.jobs.game_sample import game_sample
-from ringrift_core.jobs.job_control import Emit, Stopped, stop_check
-from ringrift_core.jobs.latest_ratings import LINK_SIMS, latest_tally, report_ratings
+from ringrift_core.jobs.device_report import DeviceReporter
+from ringrift_core.jobs.game_sample import record_games
+from ringrift_core.jobs.job_control import EmitReport, JobStopped, make_stop_check
+from ringrift_core.jobs.latest_ratings import LINK_SIMS, ratings_to_dicts, tally_recent_matches
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.players.roster import Agent, agent_of
 from ringrift_core.storage import make_writable_folder
 
-CHUNKS = "chunks.jsonl"
+CHUNKS_FILE = "chunks.jsonl"
 QUALIFICATION = "qualification"  # purpose of the match against the champion before the gate
 QUALIFICATION_SEED = 1 << 32  # in place of a row number, so that the match has other openings than the rows
 CALIBRATION = "calibration"  # purpose of matches that only link ratings
@@ -58,38 +58,40 @@ RELOCATABLE_FIELDS = {
 }  # may differ when a job resumes
 
 
-def run_gauntlet(spec: GauntletSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
+def run_gauntlet(spec: GauntletSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
     """Run the job to its verdict or until `stopped()`, which is called after every decision in a game.
 
     `emit` gets resumed, device, qualified, playing, taken, refused, progress and then done or stopped reports.
     """
     key = ConfigKey.parse(spec.game)
-    candidate, opponents = agents_of(spec, key)
+    candidate, opponents = load_gauntlet_agents(spec, key)
     check_opponents(candidate, opponents)
-    stopped = DeviceReport(stopped, emit, [candidate.evaluator])
+    stopped = DeviceReporter(stopped, emit, [candidate.evaluator])
     make_writable_folder(spec.out)
-    job = identity(spec, candidate, opponents)
-    with ChunkJournal(spec.work / CHUNKS, job, datetime.now(UTC)) as chunks, game_sample(spec) as games:
-        watch = SeriesHooks(chunks, stop_check(stopped), games)
-        helpers = _HelperReports(emit)
-        gauntlet = GameGauntlet(key, settings_of(spec), spec.out, watch, helpers.of(spec))
+    job = job_fingerprint(spec, candidate, opponents)
+    with ChunkJournal(spec.work / CHUNKS_FILE, job, datetime.now(UTC)) as chunks, record_games(spec) as games:
+        hooks = SeriesHooks(chunks, make_stop_check(stopped), games)
+        helpers = _PartReporter(emit)
+        gauntlet = GameGauntlet(key, gauntlet_settings(spec), spec.out, hooks, helpers.connect_helpers(spec))
         if chunks.game_count:
             emit({"event": "resumed", "games": chunks.game_count})
         try:
             champion = next((one.agent for one in opponents if one.role == "champion"), None)
             if champion is not None and spec.qualify_games:
-                emit({"event": "qualified", **qualify(spec, candidate, champion, watch, chunks.started_at)})
-            result = gauntlet.run(candidate, opponents, chunks.started_at, lambda matchup: emit(progress(matchup)))
-            tally = latest_tally(spec.out, key)
+                emit({"event": "qualified", **play_qualification(spec, candidate, champion, hooks, chunks.started_at)})
+            result = gauntlet.run(
+                candidate, opponents, chunks.started_at, lambda matchup: emit(progress_report(matchup))
+            )
+            tally = tally_recent_matches(spec.out, key)
             if (
                 champion is not None
                 and tally is not None
-                and calibrate(spec, champion, tally, watch, chunks.started_at)
+                and link_search_versions(spec, champion, tally, hooks, chunks.started_at)
             ):
-                tally = latest_tally(spec.out, key)
+                tally = tally_recent_matches(spec.out, key)
             if tally is not None and spec.search > 1 and spec.games_max is None:  # else the games are as specified
-                tally = link_to_heuristic(spec, candidate, tally, watch, chunks.started_at)
-        except Stopped:
+                tally = link_to_heuristic(spec, candidate, tally, hooks, chunks.started_at)
+        except JobStopped:
             emit({"event": "stopped"})
             return
         path = gauntlet.save_result(result)
@@ -102,12 +104,12 @@ def run_gauntlet(spec: GauntletSpec, emit: Emit, stopped: Callable[[], bool]) ->
             "reason": result.reason,
             "rows": [matchup_to_dict(matchup) for matchup in result.rows],
             "parts": helpers.parts_used,
-            "ratings": report_ratings(tally, spec.search),
+            "ratings": ratings_to_dicts(tally, spec.search),
         }
     )
 
 
-def agents_of(spec: GauntletSpec, key: ConfigKey) -> tuple[Agent, list[GauntletOpponent]]:
+def load_gauntlet_agents(spec: GauntletSpec, key: ConfigKey) -> tuple[Agent, list[GauntletOpponent]]:
     """The candidate and its opponents; RulesError or StorageError when a file is not a net of this game."""
     champion = None if spec.champion is None else _load_agent(spec, spec.champion, spec.search)
     candidate, *anchors = (_load_agent(spec, path, spec.search) for path in (spec.candidate, *spec.anchors))
@@ -119,14 +121,14 @@ def _load_agent(spec: GauntletSpec, net: Path, search: int) -> Agent:
     return agent_of(f"{net}:{spec.sims}", key, search=search, device=spec.device, deterministic=spec.deterministic)
 
 
-def settings_of(spec: GauntletSpec) -> GauntletSettings:
+def gauntlet_settings(spec: GauntletSpec) -> GauntletSettings:
     """The gauntlet's settings from a spec; RulesError when they do not fit together."""
     return GauntletSettings(
         spec.seed, spec.games, spec.games_max, spec.candidate_number, spec.rates.thresholds, BOOK_BY_SEARCH[spec.search]
     )
 
 
-def identity(spec: GauntletSpec, candidate: Agent, opponents: list[GauntletOpponent]) -> bytes:
+def job_fingerprint(spec: GauntletSpec, candidate: Agent, opponents: list[GauntletOpponent]) -> bytes:
     """Identifies the job, wherever its files are; saved chunks of a job with another identity are discarded."""
     fields = {
         "spec": spec.model_dump(mode="json", exclude=RELOCATABLE_FIELDS),
@@ -138,30 +140,32 @@ def identity(spec: GauntletSpec, candidate: Agent, opponents: list[GauntletOppon
     return json.dumps(fields, sort_keys=True).encode()
 
 
-class _HelperReports:
+class _PartReporter:
     """Reports and counts the chunks that other processes have played in advance."""
 
-    def __init__(self, emit: Emit) -> None:
+    def __init__(self, emit: EmitReport) -> None:
         self._emit = emit
         self.parts_used = 0  # chunks used instead of being played here
 
-    def of(self, spec: GauntletSpec) -> HelperHooks:
+    def connect_helpers(self, spec: GauntletSpec) -> HelperHooks:
         """The helpers in the spec's `parts` file; ALONE when it names no such file."""
         if spec.parts is None:
             return NO_HELPERS
         return HelperHooks(
-            OfferFilePartSource(spec.parts, self._refused), lambda begun: self._emit(playing(begun)), self._count_part
+            OfferFilePartSource(spec.parts, self._report_refused_part),
+            lambda begun: self._emit(chunk_started_report(begun)),
+            self._count_part,
         )
 
     def _count_part(self) -> None:
         self.parts_used += 1
         self._emit({"event": "taken", "parts": self.parts_used})
 
-    def _refused(self, name: str, reason: str) -> None:
+    def _report_refused_part(self, name: str, reason: str) -> None:
         self._emit({"event": "refused", "part": name, "reason": reason})
 
 
-def playing(started: ChunkStarted) -> dict[str, object]:
+def chunk_started_report(started: ChunkStarted) -> dict[str, object]:
     """The report of the chunk that this process begins, and of those that others may play meanwhile."""
     first, last = started.chunk
     return {
@@ -173,8 +177,8 @@ def playing(started: ChunkStarted) -> dict[str, object]:
     }
 
 
-def qualify(
-    spec: GauntletSpec, candidate: Agent, champion: Agent, watch: SeriesHooks, now: datetime
+def play_qualification(
+    spec: GauntletSpec, candidate: Agent, champion: Agent, hooks: SeriesHooks, now: datetime
 ) -> dict[str, object]:
     """Play and store the qualification match against the champion; returns its report.
 
@@ -184,7 +188,7 @@ def qualify(
     players = book.key.players
     seed = [spec.seed, QUALIFICATION_SEED]
     openings = book.draw(-(-spec.qualify_games // players), seed)
-    series = MatchSeries(QUALIFICATION, candidate, champion, book, openings, seed, watch)
+    series = MatchSeries(QUALIFICATION, candidate, champion, book, openings, seed, hooks)
     games = series.play_all(CHUNK_GAMES)
     path = write_match(spec.out, series.match(games, seed=spec.seed, purpose=QUALIFICATION, now=now))
     wins = series.result(games).wins[0]
@@ -200,7 +204,9 @@ def qualify(
     }
 
 
-def calibrate(spec: GauntletSpec, champion: Agent, tally: GameTally, watch: SeriesHooks, now: datetime) -> bool:
+def link_search_versions(
+    spec: GauntletSpec, champion: Agent, tally: GameTally, hooks: SeriesHooks, now: datetime
+) -> bool:
     """Play a champion that is rated with the previous search version against that version, once; True if it played.
 
     Without this match only the heuristic links the ratings of both versions, and a strong net never loses to it.
@@ -210,12 +216,12 @@ def calibrate(spec: GauntletSpec, champion: Agent, tally: GameTally, watch: Seri
     if spec.champion is None or previous.id not in tally.agents or is_linked:
         return False
     opponent = _load_agent(spec, spec.champion, previous.search)
-    _play_calibration(spec, (champion, opponent), CALIBRATION_GAMES, watch, now)
+    _play_calibration(spec, (champion, opponent), CALIBRATION_GAMES, hooks, now)
     return True
 
 
 def link_to_heuristic(
-    spec: GauntletSpec, candidate: Agent, tally: GameTally, watch: SeriesHooks, now: datetime
+    spec: GauntletSpec, candidate: Agent, tally: GameTally, hooks: SeriesHooks, now: datetime
 ) -> GameTally:
     """Give a rating to a candidate that is too strong for the heuristic; returns the tally with any new games.
 
@@ -230,21 +236,21 @@ def link_to_heuristic(
             break
         weaker = _load_agent(spec.model_copy(update={"sims": sims}), spec.candidate, spec.search)
         for pair in (stronger, weaker), (weaker, heuristic):
-            _play_calibration(spec, pair, LINK_GAMES, watch, now)
-        stronger, tally = weaker, latest_tally(spec.out, tally.key) or tally
+            _play_calibration(spec, pair, LINK_GAMES, hooks, now)
+        stronger, tally = weaker, tally_recent_matches(spec.out, tally.key) or tally
     return tally
 
 
 def _play_calibration(
-    spec: GauntletSpec, pair: tuple[Agent, Agent], games: int, watch: SeriesHooks, now: datetime
+    spec: GauntletSpec, pair: tuple[Agent, Agent], games: int, hooks: SeriesHooks, now: datetime
 ) -> None:
     book, seed = OpeningBook.of(spec.game, BOOK_BY_SEARCH[spec.search]), [spec.seed, CALIBRATION_SEED]
     name = " ".join([CALIBRATION, *(agent.identity.id for agent in pair)])
-    series = MatchSeries(name, *pair, book, book.draw(games // book.key.players, seed), seed, watch)
+    series = MatchSeries(name, *pair, book, book.draw(games // book.key.players, seed), seed, hooks)
     write_match(spec.out, series.match(series.play_all(CHUNK_GAMES), seed=spec.seed, purpose=CALIBRATION, now=now))
 
 
-def progress(matchup: MatchupProgress) -> dict[str, object]:
+def progress_report(matchup: MatchupProgress) -> dict[str, object]:
     """The report of an unfinished row, which ends when `llr` (the log-likelihood ratio) leaves `low` .. `high`."""
     low, high = matchup.bounds
     return {

@@ -32,7 +32,7 @@ Item = TypeVar("Item")
 logger = logging.getLogger(__name__)
 
 
-class GpuLease:
+class GpuPriorityLease:
     """A lease on this process's GPU. Runs that share the GPU renew the same lease; a background job only reads it."""
 
     def __init__(self, purpose: str = TRAINING) -> None:
@@ -44,9 +44,9 @@ class GpuLease:
 
     def is_held(self) -> bool:
         """Whether any process holds the lease."""
-        return self.excludes(PROCESSES_MAX)
+        return self.pauses_slot(PROCESSES_MAX)
 
-    def excludes(self, slot: int) -> bool:
+    def pauses_slot(self, slot: int) -> bool:
         """Whether the selfplay process in a slot must pause; an expiry from before the clock was set back is void."""
         if self._path is None:
             return False
@@ -63,9 +63,9 @@ class GpuLease:
         self._stepped_at = now
         if now >= self._renew_at:
             self._renew_at = now + POLL_S
-            self.hold(min(LEASE_MAX_S, max(LEASE_MIN_S, LEASE_STEPS * step_s)))
+            self.hold_for(min(LEASE_MAX_S, max(LEASE_MIN_S, LEASE_STEPS * step_s)))
 
-    def renewing(self, batches: Iterable[Item], *, shared: bool = False) -> Iterator[Item]:
+    def renew_per_batch(self, batches: Iterable[Item], *, shared: bool = False) -> Iterator[Item]:
         """Yield the batches, and renew the lease whenever one is ready; if `shared`, selfplay gets a quota."""
         for batch in batches:
             if shared:
@@ -73,7 +73,7 @@ class GpuLease:
             self.renew()
             yield batch
 
-    def hold(self, seconds: float) -> None:
+    def hold_for(self, seconds: float) -> None:
         """Let the lease expire this many seconds from now."""
         if self._path is None or self._is_read_only:
             return
@@ -98,10 +98,10 @@ class GpuLease:
 
 
 @contextmanager
-def quiet_gpu() -> Iterator[None]:
+def pause_other_gpu_jobs() -> Iterator[None]:
     """Pause selfplay and matches on this process's GPU for a measurement, for at most LEASE_MAX_S."""
-    lease = GpuLease(QUIET)
-    lease.hold(LEASE_MAX_S)
+    lease = GpuPriorityLease(QUIET)
+    lease.hold_for(LEASE_MAX_S)
     try:
         if lease.is_held():
             sleep(DRAIN_S)
@@ -110,33 +110,33 @@ def quiet_gpu() -> Iterator[None]:
         lease.release()
 
 
-class SelfplayPause:
+class SelfplayPauser:
     """Pauses a selfplay process while a run on its GPU has no time to spare for it."""
 
     def __init__(self) -> None:
-        self._leases = GpuLease(), GpuLease(QUIET)
-        self.is_active = False
+        self._leases = GpuPriorityLease(), GpuPriorityLease(QUIET)
+        self.is_paused = False
         self._paused_s = 0.0
 
-    def running_time(self) -> float:
+    def unpaused_time_s(self) -> float:
         """A monotonic clock, in seconds, that stands still during pauses."""
         return monotonic() - self._paused_s
 
-    def between(self, ticks: Iterable[list[Item]]) -> Iterator[list[Item]]:
+    def pause_between(self, ticks: Iterable[list[Item]]) -> Iterator[list[Item]]:
         """Yield the games of each tick, and empty ticks in a pause, so that the job still reports and can stop."""
-        with _lowest_free_slot() as slot:
+        with _claim_selfplay_slot() as slot:
             for games in ticks:
-                self.is_active = False
+                self.is_paused = False
                 yield games
-                while any(lease.excludes(slot) for lease in self._leases):
-                    self.is_active, started = True, monotonic()
+                while any(lease.pauses_slot(slot) for lease in self._leases):
+                    self.is_paused, started = True, monotonic()
                     sleep(POLL_S)
                     yield []
                     self._paused_s += monotonic() - started
 
 
 @contextmanager
-def _lowest_free_slot() -> Iterator[int]:
+def _claim_selfplay_slot() -> Iterator[int]:
     """Number this process among the selfplay on its GPU; one that gets no lock is outside every quota."""
     for slot in range(PROCESSES_MAX):
         path, lock = gpu_lease_path(f"{SLOT}{slot}"), None
@@ -168,7 +168,7 @@ class MatchThrottle:
 
     def __init__(self, stopped: Callable[[], bool]) -> None:
         self._stopped = stopped
-        self._training, self._quiet = GpuLease(), GpuLease(QUIET)
+        self._training, self._quiet = GpuPriorityLease(), GpuPriorityLease(QUIET)
         self._lock_path = gpu_lease_path(TURN)
         self._lock: IO[bytes] | None = None
         self._resumed_at: float | None = None
@@ -196,9 +196,9 @@ class MatchThrottle:
     def _may_compute(self) -> bool:
         if self._quiet.is_held():
             return False
-        return self._lock_path is None or not self._training.is_held() or self._take_turn(self._lock_path)
+        return self._lock_path is None or not self._training.is_held() or self._try_lock_turn(self._lock_path)
 
-    def _take_turn(self, path: Path) -> bool:
+    def _try_lock_turn(self, path: Path) -> bool:
         try:
             self._lock = _try_lock(path)
         except OSError as error:

@@ -6,10 +6,10 @@ from time import monotonic, sleep
 
 import torch
 
-from ringrift_core.jobs.job_control import Emit
-from ringrift_core.jobs.ranks import of_first_rank, ranks
+from ringrift_core.jobs.job_control import EmitReport
+from ringrift_core.jobs.ranks import broadcast_tensor, join_process_group
 from ringrift_core.jobs.spec import TrainingSpec
-from ringrift_core.jobs.training import Run
+from ringrift_core.jobs.training import TrainingSession
 from ringrift_core.training.batches import Batch
 from ringrift_core.training.round_files import CHANGE, START, RoundHeader
 from ringrift_core.training.round_weights import read_weights, write_weights
@@ -21,33 +21,33 @@ POLL_S = 0.02
 WARMUP_STEPS = 10  # a helper joins with a new optimiser, whose first steps are too long
 
 
-def run_ddp_rank(spec: TrainingSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
+def run_ddp_rank(spec: TrainingSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
     """Train with the group; outside one, make a trial step, which also tunes this machine and compiles its kernels."""
-    with ranks(spec) as rank:
-        run = Run(spec, rank, emit, read_window(spec.out / WINDOW))
-        run.begin()
+    with join_process_group(spec) as rank:
+        run = TrainingSession(spec, rank, emit, read_window(spec.out / WINDOW))
+        run.prepare()
         if rank.local is not None:
-            run.go(stopped)
+            run.train_to_end(stopped)
             return
-        with run.feed() as batches:
+        with run.open_batches() as batches:
             run.trainer.step(*next(batches), rate=0.0)
         run.report("device", device=run.trainer.computed_on)
 
 
-def run_helper(spec: TrainingSpec, folder: Path, emit: Emit, stopped: Callable[[], bool]) -> None:
+def run_diloco_helper(spec: TrainingSpec, folder: Path, emit: EmitReport, stopped: Callable[[], bool]) -> None:
     """DiLoCo: write a CHANGE for each START in the folder; reports `ready` whenever it waits for the next one."""
-    with ranks(spec) as rank:
-        run = Run(spec, rank, emit)
-        run.begin()
+    with join_process_group(spec) as rank:
+        run = TrainingSession(spec, rank, emit)
+        run.prepare()
         count = sum(it.numel() for it in run.trainer.net.parameters())
-        with run.feed() as batches:
+        with run.open_batches() as batches:
             run.trainer.step(*next(batches), rate=0.0)  # the first step is slow, and would hold up a round
             run.report("device", device=run.trainer.computed_on)
             run.report("ready")
-            while _arrives(folder / START, stopped):
+            while _wait_for_file(folder / START, stopped):
                 header, start = read_weights(folder / START, count)
                 run.trainer.load_weights(start)
-                steps = _learn(run.trainer, batches, header, stopped)
+                steps = _train_round(run.trainer, batches, header, stopped)
                 if rank.writes:
                     (folder / START).unlink()
                     made = header.model_copy(update={"steps": steps})
@@ -56,20 +56,20 @@ def run_helper(spec: TrainingSpec, folder: Path, emit: Emit, stopped: Callable[[
         run.report("stopped")
 
 
-def _arrives(path: Path, stopped: Callable[[], bool]) -> bool:
+def _wait_for_file(path: Path, stopped: Callable[[], bool]) -> bool:
     """Wait for a file; False if the job is stopped first."""
     while True:
-        stopping, exists = of_first_rank(torch.tensor([int(stopped()), int(path.exists())]))
+        stopping, exists = broadcast_tensor(torch.tensor([int(stopped()), int(path.exists())]))
         if stopping or exists:
             return not stopping
         sleep(POLL_S)
 
 
-def _learn(trainer: Trainer, batches: Iterator[Batch], header: RoundHeader, stopped: Callable[[], bool]) -> int:
+def _train_round(trainer: Trainer, batches: Iterator[Batch], header: RoundHeader, stopped: Callable[[], bool]) -> int:
     """Make the steps of a round, as far as its time allows; returns how many."""
     until = monotonic() + header.seconds
     for made in range(1, header.steps + 1):
         trainer.step(*next(batches), rate=header.learning_rate * min(1.0, trainer.step_number / WARMUP_STEPS))
-        if of_first_rank(torch.tensor(int(stopped() or monotonic() > until))):
+        if broadcast_tensor(torch.tensor(int(stopped() or monotonic() > until))):
             return made
     return header.steps

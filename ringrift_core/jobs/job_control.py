@@ -16,10 +16,10 @@ ALIVE_EVERY_S = 10.0  # time without another report after which a heartbeat is d
 READER_EVERY_S = 1.0  # between two checks that the reports still have a reader
 OUT_OF_MEMORY_EVENT = "out_of_memory"  # reported before a job exits for that cause
 
-Emit = Callable[[dict[str, object]], None]
+EmitReport = Callable[[dict[str, object]], None]
 
 
-class Stopped(Exception):  # noqa: N818 - nothing is wrong
+class JobStopped(Exception):  # noqa: N818 - nothing is wrong
     """The job should end in the middle of a match."""
 
 
@@ -38,7 +38,7 @@ class JobControl:
         now = self._clock()
         if now - self._checked >= READER_EVERY_S:
             self._checked = now
-            self.stop_requested = self.stop_requested or reader_gone()
+            self.stop_requested = self.stop_requested or is_stdout_closed()
         if now - self._reported >= ALIVE_EVERY_S:
             self.emit({"event": "alive", "beats": self.beats})
         return self.stop_requested
@@ -58,17 +58,17 @@ class JobControl:
             sys.stdout = open(os.devnull, "w", encoding="utf-8")  # noqa: SIM115 - until the process ends
 
 
-def stop_check(stopped: Callable[[], bool]) -> Callable[[], None]:
+def make_stop_check(stopped: Callable[[], bool]) -> Callable[[], None]:
     """A callback for matches, called after each decision: raises Stopped when the job should end."""
 
     def beat() -> None:
         if stopped():
-            raise Stopped
+            raise JobStopped
 
     return beat
 
 
-def reader_gone() -> bool:
+def is_stdout_closed() -> bool:
     """True when standard output is a pipe without a reader; always False where only writing could show it."""
     if not hasattr(select, "poll"):
         return False

@@ -10,33 +10,33 @@ from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch, list_
 from ringrift_core.evaluation.tally import GameTally, tally_config
 from ringrift_core.game.config_key import ConfigKey
 
-BYTES_MAX = 32 << 20  # of match files read: about 30,000 games on a small board, seconds of work
+MATCH_BYTES_MAX = 32 << 20  # of match files read: about 30,000 games on a small board, seconds of work
 LINK_SIMS = (8, 0)  # the steps by which a net is weakened until it loses games to the heuristic
 
 logger = logging.getLogger(__name__)
 
 
-def latest_ratings(
-    folder: Path, key: ConfigKey, bytes_max: int = BYTES_MAX, *, search: int = 1
+def rate_recent_matches(
+    folder: Path, key: ConfigKey, bytes_max: int = MATCH_BYTES_MAX, *, search: int = 1
 ) -> list[dict[str, object]]:
-    """The ratings of a configuration from its latest readable matches, as `report_ratings` gives them."""
-    return report_ratings(latest_tally(folder, key, bytes_max), search)
+    """The ratings of a configuration from its latest readable matches, as `ratings_to_dicts` gives them."""
+    return ratings_to_dicts(tally_recent_matches(folder, key, bytes_max), search)
 
 
-def latest_tally(folder: Path, key: ConfigKey, bytes_max: int = BYTES_MAX) -> GameTally | None:
+def tally_recent_matches(folder: Path, key: ConfigKey, bytes_max: int = MATCH_BYTES_MAX) -> GameTally | None:
     """Count the latest readable matches of a configuration; None if there are none.
 
     Only the latest `bytes_max` of match files are read: the folder grows without limit, the work for a report must not.
     """
     try:
-        return tally_config(_matches(folder, bytes_max), key)
+        return tally_config(_read_recent_matches(folder, bytes_max), key)
     except RingriftError as error:
         if isinstance(error, StorageError):
             logger.warning("cannot compute the ratings: %s", error)
         return None
 
 
-def report_ratings(tally: GameTally | None, search: int) -> list[dict[str, object]]:
+def ratings_to_dicts(tally: GameTally | None, search: int) -> list[dict[str, object]]:
     """Ratings from all games, best first. Nets are listed with one search version only, so that they are comparable."""
     if tally is None:
         return []
@@ -59,26 +59,27 @@ def report_ratings(tally: GameTally | None, search: int) -> list[dict[str, objec
             "link": rating.link.value,
         }
         for rating in ratings
-        if tally.agents[rating.agent].uses_default_search(search) and not _is_link(tally.agents[rating.agent], tally)
+        if tally.agents[rating.agent].uses_default_search(search)
+        and not _is_weakened_net(tally.agents[rating.agent], tally)
     ]
 
 
-def _is_link(agent: MatchAgent, tally: GameTally) -> bool:
+def _is_weakened_net(agent: MatchAgent, tally: GameTally) -> bool:
     """Whether an agent is a weakened net, which only links that net's rating to the heuristic."""
     deeper = (other for other in tally.agents.values() if other.search > 1 and (other.sims or 0) > (agent.sims or 0))
     return agent.sims in LINK_SIMS and any(other.sha256 == agent.sha256 for other in deeper)
 
 
-def _matches(folder: Path, bytes_max: int) -> Iterator[StoredMatch]:
+def _read_recent_matches(folder: Path, bytes_max: int) -> Iterator[StoredMatch]:
     """The latest matches, without those that are damaged or were played by other rules."""
-    for path in _latest(folder, bytes_max):
+    for path in _recent_match_files(folder, bytes_max):
         try:
             yield read_match(path)
         except StorageError as error:
             logger.warning("the ratings leave out a match: %s", error)
 
 
-def _latest(folder: Path, bytes_max: int) -> Iterator[Path]:
+def _recent_match_files(folder: Path, bytes_max: int) -> Iterator[Path]:
     try:
         found = sorted(
             ((it.stat().st_mtime_ns, it.name, it.stat().st_size) for it in list_rated_files(folder)), reverse=True

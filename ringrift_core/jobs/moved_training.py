@@ -10,35 +10,37 @@ from pathlib import Path
 
 from ringrift_core.errors import RingriftError
 from ringrift_core.jobs.spec import TrainingSpec
-from ringrift_core.jobs.training import Run
+from ringrift_core.jobs.training import TrainingSession
 from ringrift_core.priority import lower_priority
 from ringrift_core.storage import TEMP_PREFIX, fsync_folder
 from ringrift_core.training.rank import Rank
 from ringrift_core.training.run_copy import unpack_run
 
 
-def take_over(spec: TrainingSpec, copy: Path) -> None:
+def restore_run_archive(spec: TrainingSpec, copy: Path) -> None:
     """Replace the run in the folder of a spec by the one in a copy.
 
     StorageError or RulesError, and the folder is as it was, when the copy is damaged or of another run.
     """
-    aside = spec.out.with_name(f"{TEMP_PREFIX}{spec.out.name}")
-    shutil.rmtree(aside, ignore_errors=True)
+    staging = spec.out.with_name(f"{TEMP_PREFIX}{spec.out.name}")
+    shutil.rmtree(staging, ignore_errors=True)
     try:
-        unpack_run(copy, aside)
-        Run(spec.model_copy(update={"out": aside, "device": "cpu"}), Rank(), emit=lambda _: None).check()
+        unpack_run(copy, staging)
+        TrainingSession(
+            spec.model_copy(update={"out": staging, "device": "cpu"}), Rank(), emit=lambda _: None
+        ).check_resumable()
         shutil.rmtree(spec.out, ignore_errors=True)
-        aside.replace(spec.out)
+        staging.replace(spec.out)
         fsync_folder(spec.out.parent)
     finally:
-        shutil.rmtree(aside, ignore_errors=True)
+        shutil.rmtree(staging, ignore_errors=True)
 
 
 def main() -> int:
     """Return the exit code: 0, or 2 with one line on standard error when the run cannot continue here."""
     lower_priority()
     try:
-        take_over(TrainingSpec.model_validate_json(sys.argv[1]), Path(sys.argv[2]))
+        restore_run_archive(TrainingSpec.model_validate_json(sys.argv[1]), Path(sys.argv[2]))
     except RingriftError as error:
         print(f"error: {error}", file=sys.stderr)  # noqa: T201
         return 2

@@ -1,4 +1,4 @@
-"""NextNet: lets a selfplay job continue with the next net of its configuration, in the same process.
+"""NetReloader: lets a selfplay job continue with the next net of its configuration, in the same process.
 
 A node gives the job its net as a symbolic link, and later points the link at the next net. The job polls the link's
 target, so this also works for a job on another machine that only shares the node's folders.
@@ -19,7 +19,7 @@ RETRY_S = 60.0  # after a net that could not be loaded, until the next attempt
 logger = logging.getLogger(__name__)
 
 
-class NextNet:
+class NetReloader:
     """Follows the link at the `model` of a spec, if it is one and other nets may continue the job's games."""
 
     def __init__(self, spec: SelfplaySpec, key: ConfigKey) -> None:
@@ -28,26 +28,26 @@ class NextNet:
         follows = spec.unfinished is not None and not spec.deterministic and Path(spec.model).is_symlink()
         self._link = Path(spec.model) if follows else None
         self.model = spec.model  # that plays now: a name or path, as in the spec
-        self.model = self._leads_to()
-        self._refused = ""  # the latest net that could not be loaded
-        self._again_at = 0.0
+        self.model = self._read_link_target()
+        self._failed_model = ""  # the latest net that could not be loaded
+        self._retry_at = 0.0
 
-    def take(self, current: NamedEvaluator) -> NamedEvaluator | None:
+    def reload_if_changed(self, current: NamedEvaluator) -> NamedEvaluator | None:
         """The next net, if there is one that can be loaded; it may have taken over the evaluator of `current`."""
-        model = self._leads_to()
-        if model == self.model or (model == self._refused and monotonic() < self._again_at):
+        model = self._read_link_target()
+        if model == self.model or (model == self._failed_model and monotonic() < self._retry_at):
             return None
         try:
-            found = successor(current, model, self._key, self._device)
+            found = load_next_net(current, model, self._key, self._device)
         except (RulesError, StorageError) as error:
-            if model != self._refused:
+            if model != self._failed_model:
                 logger.warning("the next net cannot be loaded, so %s keeps playing: %s", current.name, error)
-            self._refused, self._again_at = model, monotonic() + RETRY_S
+            self._failed_model, self._retry_at = model, monotonic() + RETRY_S
             return None
-        self.model, self._refused = model, ""
+        self.model, self._failed_model = model, ""
         return found
 
-    def _leads_to(self) -> str:
+    def _read_link_target(self) -> str:
         """Where the link points; the net that is playing now if the link is missing."""
         try:
             return self.model if self._link is None else str(self._link.parent / self._link.readlink())
@@ -55,7 +55,7 @@ class NextNet:
             return self.model
 
 
-def successor(current: NamedEvaluator, model: str, key: ConfigKey, device: str) -> NamedEvaluator:
+def load_next_net(current: NamedEvaluator, model: str, key: ConfigKey, device: str) -> NamedEvaluator:
     """Load the net at `model` in place of that of `current`; RulesError or StorageError if that is not possible.
 
     A net of the same size takes over the evaluator, with what was measured for it and a trunk that was compiled for it.

@@ -13,7 +13,7 @@ from collections.abc import Callable
 PR_SET_PDEATHSIG = 1  # prctl(2)
 
 
-def end_with_parent(on_orphaned: Callable[[], None]) -> bool:
+def exit_with_parent(on_orphaned: Callable[[], None]) -> bool:
     """Have the kernel send SIGTERM when the parent ends; False where it cannot. Calls `on_orphaned` if it has ended already."""
     if sys.platform != "linux":
         return False

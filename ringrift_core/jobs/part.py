@@ -15,24 +15,24 @@ from ringrift_core.evaluation.parts import PART_PURPOSE
 from ringrift_core.evaluation.series import SeriesHooks
 from ringrift_core.evaluation.stored_match import write_match
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.device_report import DeviceReport
-from ringrift_core.jobs.gauntlet import agents_of, settings_of
-from ringrift_core.jobs.job_control import Emit, Stopped, stop_check
-from ringrift_core.jobs.spec import PartSpec
+from ringrift_core.jobs.device_report import DeviceReporter
+from ringrift_core.jobs.gauntlet import gauntlet_settings, load_gauntlet_agents
+from ringrift_core.jobs.job_control import EmitReport, JobStopped, make_stop_check
+from ringrift_core.jobs.spec import GauntletPartSpec
 from ringrift_core.storage import make_writable_folder
 
 
-def run_part(spec: PartSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
+def run_gauntlet_part(spec: GauntletPartSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
     """Play the chunks at once, or until `stopped()`; InvalidArgumentError when the gauntlet has no such chunks.
 
     `emit` gets a device report and then a done or a stopped one.
     """
     whole = spec.gauntlet
     key = ConfigKey.parse(whole.game)
-    candidate, opponents = agents_of(whole, key)
+    candidate, opponents = load_gauntlet_agents(whole, key)
     make_writable_folder(spec.out)
-    stopped = DeviceReport(stopped, emit, [candidate.evaluator])
-    gauntlet = GameGauntlet(key, settings_of(whole), spec.out, SeriesHooks(beat=stop_check(stopped)))
+    stopped = DeviceReporter(stopped, emit, [candidate.evaluator])
+    gauntlet = GameGauntlet(key, gauntlet_settings(whole), spec.out, SeriesHooks(beat=make_stop_check(stopped)))
     matchups = sort_opponents(opponents)
     ends = {0, *(last for _, last in gauntlet.chunks(matchups[spec.row].role))} if spec.row < len(matchups) else set()
     if spec.first >= spec.last or not ends >= {spec.first, spec.last}:
@@ -42,7 +42,7 @@ def run_part(spec: PartSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
     series = gauntlet.series(spec.row, candidate, matchups[spec.row])
     try:
         games = series.play(spec.first, spec.last)
-    except Stopped:
+    except JobStopped:
         emit({"event": "stopped"})
         return
     path = write_match(spec.out, series.match(games, seed=whole.seed, purpose=PART_PURPOSE, now=datetime.now(UTC)))

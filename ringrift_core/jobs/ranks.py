@@ -20,7 +20,7 @@ from ringrift_core.training.train_state import STATE_BYTES_MAX
 
 
 @contextmanager
-def ranks(spec: TrainingSpec) -> Iterator[Rank]:
+def join_process_group(spec: TrainingSpec) -> Iterator[Rank]:
     """Join the process group if torchrun started this process; yields its rank, or a single rank without torchrun."""
     environment = process_environment()
     if not dist.is_torchelastic_launched() or environment.get("WORLD_SIZE") == "1":
@@ -28,11 +28,11 @@ def ranks(spec: TrainingSpec) -> Iterator[Rank]:
         return
     on_gpu = choose_device(spec.device).type == "cuda"
     if on_gpu:
-        take_own_gpu(dist.get_node_local_rank(), torch.cuda.device_count())
+        select_rank_gpu(dist.get_node_local_rank(), torch.cuda.device_count())
     local = Rank(dist.get_node_local_rank(), int(environment["LOCAL_WORLD_SIZE"]))
     spans_machines = spec.group is not None and local.of < int(environment["WORLD_SIZE"])
     try:
-        dist.init_process_group("cpu:gloo,cuda:nccl" if on_gpu else "gloo")  # `StopVote` counts on CPUs
+        dist.init_process_group("cpu:gloo,cuda:nccl" if on_gpu else "gloo")  # `StopAllReduce` counts on CPUs
         rank = Rank(dist.get_rank(), dist.get_world_size(), local if spans_machines else None)
         if spec.batch % rank.of and spec.group is None:
             raise InvalidArgumentError(f"a batch of {spec.batch} cannot be divided among {rank.of} processes")
@@ -58,12 +58,12 @@ def is_connection_error(error: RuntimeError) -> bool:
 def broadcast_file(path: Path, rank: Rank) -> None:
     """Give all machines the content that a file has on the first one, or remove it there; all ranks must call this."""
     content = bytearray(read_bounded(path, STATE_BYTES_MAX) if rank.writes and path.exists() else b"")
-    size = int(of_first_rank(torch.tensor(len(content))))
+    size = int(broadcast_tensor(torch.tensor(len(content))))
     if not 0 <= size <= STATE_BYTES_MAX:
         raise TrainingError(f"the first rank announced an invalid size for {path.name}: {size} bytes")
     if size:
         content = content or bytearray(size)
-        of_first_rank(torch.frombuffer(content, dtype=torch.uint8))
+        broadcast_tensor(torch.frombuffer(content, dtype=torch.uint8))
     if rank.on_machine.writes and not rank.writes:
         path.unlink(missing_ok=True)
         if size:
@@ -71,7 +71,7 @@ def broadcast_file(path: Path, rank: Rank) -> None:
     dist.barrier()
 
 
-def take_own_gpu(local_rank: int, devices: int) -> None:
+def select_rank_gpu(local_rank: int, devices: int) -> None:
     """Make the GPU with this local rank the default of the process; RulesError when there are fewer GPUs than ranks."""
     if local_rank >= devices:
         raise PreconditionError(
@@ -81,7 +81,7 @@ def take_own_gpu(local_rank: int, devices: int) -> None:
     torch.cuda.set_device(local_rank)
 
 
-def device_of(spec: TrainingSpec) -> torch.device:
+def rank_device(spec: TrainingSpec) -> torch.device:
     """The device of this process: under torchrun each local rank has its own CUDA device."""
     device = choose_device(spec.device)
     if device.type == "cuda" and dist.is_initialized():
@@ -89,14 +89,14 @@ def device_of(spec: TrainingSpec) -> torch.device:
     return device
 
 
-def of_first_rank(value: torch.Tensor) -> torch.Tensor:
+def broadcast_tensor(value: torch.Tensor) -> torch.Tensor:
     """Replace a tensor on the CPU by that of the first rank; all ranks must call this."""
     if dist.is_initialized():
         dist.broadcast(value, 0)
     return value
 
 
-class StopVote:
+class StopAllReduce:
     """Tells all ranks at the same step that one of them was asked to stop.
 
     The answer arrives one step later. So no rank waits in the middle of a step, and no GPU waits at all.
@@ -110,13 +110,13 @@ class StopVote:
         """Call this after each step; True when any rank was asked to stop before the last call, or a single one now."""
         if self._alone:
             return stop
-        stopping = self.close()
+        stopping = self.wait_for_result()
         if not stopping:
             flag = torch.tensor([int(stop)])
             self._vote = dist.all_reduce(flag, dist.ReduceOp.MAX, async_op=True), flag
         return stopping
 
-    def close(self) -> bool:
+    def wait_for_result(self) -> bool:
         """Wait for the last vote, which other ranks may be waiting for too; returns its result."""
         if self._vote is None:
             return False

@@ -14,7 +14,7 @@ from time import monotonic
 import torch
 
 from ringrift_core.errors import StorageError
-from ringrift_core.jobs.ranks import of_first_rank
+from ringrift_core.jobs.ranks import broadcast_tensor
 from ringrift_core.storage import make_folder, read_bounded
 from ringrift_core.training.change_validator import ChangeValidator
 from ringrift_core.training.rank import Rank
@@ -22,13 +22,13 @@ from ringrift_core.training.round_files import CLOSED, CLOSED_BYTES_MAX, ROUNDS,
 from ringrift_core.training.round_weights import Change, ChangeMerger, read_weights, write_weights
 from ringrift_core.training.trainer import Trainer
 
-STEPS_LEAST = 12  # of a round; with five, the loss rises instead of falling
+ROUND_STEPS_MIN = 12  # of a round; with five, the loss rises instead of falling
 TIMED_STEPS = 10  # before the run reports its pace
-PATIENCE = 1.5  # a helper may take this many times as long as this machine
-TAKEN = "taken.json"
+HELPER_SLOWDOWN_MAX = 1.5  # a helper may take this many times as long as this machine
+CLAIMED_FILE = "taken.json"
 
 
-class Rounds:
+class DilocoCoordinator:
     """The rounds of one run, on the machine that has the job."""
 
     def __init__(self, folder: Path, trainer: Trainer, rank: Rank, report: Callable[..., None]) -> None:
@@ -37,71 +37,78 @@ class Rounds:
         self._trainer, self._rank, self._report = trainer, rank, report
         self._merger = ChangeMerger()
         self._validators = defaultdict[str, ChangeValidator](ChangeValidator)  # by helper
-        self._open: RoundHeader | None = None
+        self._open_round: RoundHeader | None = None
         self._start = torch.zeros(0)  # the weights from which the open round began
-        self._made, self._timed_from = 0, 0.0
+        self._steps_made, self._timed_from = 0, 0.0
 
     def after_step(self) -> None:
         """Call this on all ranks after each step; it may change the trainer's weights and raise its step."""
-        self._made += 1
-        if self._made == 1:  # the first step is slow, and is not timed
+        self._steps_made += 1
+        if self._steps_made == 1:  # the first step is slow, and is not timed
             self._timed_from = monotonic()
-        elif self._made == TIMED_STEPS and self._rank.writes:
+        elif self._steps_made == TIMED_STEPS and self._rank.writes:
             shutil.rmtree(self._folder, ignore_errors=True)  # of an earlier attempt
             make_folder(self._folder)
-            self._report("pace", size=self._folder.name, alone_s=round(self._left * self._step_s, 1))
-        elif self._made > TIMED_STEPS and of_first_rank(torch.tensor(int((self._folder / CLOSED).exists()))):
-            self._next_round()
+            self._report("pace", size=self._folder.name, alone_s=round(self._steps_left * self._step_s, 1))
+        elif self._steps_made > TIMED_STEPS and broadcast_tensor(torch.tensor(int((self._folder / CLOSED).exists()))):
+            self._merge_and_advance()
 
     @property
-    def _left(self) -> int:
+    def _steps_left(self) -> int:
         return self._trainer.settings.steps - self._trainer.step_number
 
     @property
     def _step_s(self) -> float:
-        return (monotonic() - self._timed_from) / (self._made - 1)
+        return (monotonic() - self._timed_from) / (self._steps_made - 1)
 
-    def _next_round(self) -> None:
+    def _merge_and_advance(self) -> None:
         weights, steps, helpers = self._trainer.weights(), 0, 0
         if self._rank.writes:
-            taken = (self._folder / CLOSED).replace(self._folder / TAKEN)  # the node may write the next one at any time
+            taken = (self._folder / CLOSED).replace(
+                self._folder / CLAIMED_FILE
+            )  # the node may write the next one at any time
             closed = ClosedRound.model_validate_json(read_bounded(taken, CLOSED_BYTES_MAX))
             helpers = closed.helpers
-            if self._open is not None:
-                own = Change(weights - self._start, self._trainer.step_number - self._open.step)
-                changes = [*self._changes(closed, self._open, own)]
-                weights, steps = self._start + self._merger.merge([own, *changes]), sum(it.steps for it in changes)
-        if steps := int(of_first_rank(torch.tensor(steps))):
-            self._trainer.load_weights(of_first_rank(weights))
-            self._trainer.step_number += min(steps, self._left)
-        self._open, self._trainer.gain = None, float(of_first_rank(torch.tensor(self._merger.gain if helpers else 1.0)))
-        if helpers and self._left:
-            self._begin(weights, helpers + 1)
+            if self._open_round is not None:
+                own = Change(weights - self._start, self._trainer.step_number - self._open_round.step)
+                deltas = [*self._read_valid_deltas(closed, self._open_round, own)]
+                weights, steps = self._start + self._merger.merge([own, *deltas]), sum(it.steps for it in deltas)
+        if steps := int(broadcast_tensor(torch.tensor(steps))):
+            self._trainer.load_weights(broadcast_tensor(weights))
+            self._trainer.step_number += min(steps, self._steps_left)
+        self._open_round, self._trainer.gain = (
+            None,
+            float(broadcast_tensor(torch.tensor(self._merger.gain if helpers else 1.0))),
+        )
+        if helpers and self._steps_left:
+            self._start_round(weights, helpers + 1)
 
-    def _changes(self, closed: ClosedRound, expected: RoundHeader, own: Change) -> Iterator[Change]:
+    def _read_valid_deltas(self, closed: ClosedRound, expected: RoundHeader, own: Change) -> Iterator[Change]:
         """The changes that can be used; reports each helper."""
         for helper, path in closed.changes.items():
             try:
-                change = _read_change(path, expected, own)
-                self._validators[helper].validate(change, own)
+                delta = _read_helper_delta(path, expected, own)
+                self._validators[helper].validate(delta, own)
             except StorageError as error:
                 self._report("rejected", helper=helper, reason=str(error))
             else:
-                self._report("helped", helper=helper, helper_steps=change.steps)
-                yield change
+                self._report("helped", helper=helper, helper_steps=delta.steps)
+                yield delta
             path.unlink(missing_ok=True)
 
-    def _begin(self, weights: torch.Tensor, machines: int) -> None:
+    def _start_round(self, weights: torch.Tensor, machines: int) -> None:
         step = self._trainer.step_number
-        steps = ceil(min(self._left / machines, max(STEPS_LEAST, self._trainer.settings.steps / ROUNDS / machines)))
-        seconds, rate = PATIENCE * steps * self._step_s, self._trainer.rate_at(step + steps // 2)
-        self._open = RoundHeader(step=step, steps=steps, seconds=seconds, learning_rate=rate)
+        steps = ceil(
+            min(self._steps_left / machines, max(ROUND_STEPS_MIN, self._trainer.settings.steps / ROUNDS / machines))
+        )
+        seconds, rate = HELPER_SLOWDOWN_MAX * steps * self._step_s, self._trainer.rate_at(step + steps // 2)
+        self._open_round = RoundHeader(step=step, steps=steps, seconds=seconds, learning_rate=rate)
         self._start = weights
-        write_weights(self._folder / START, self._open, weights)
+        write_weights(self._folder / START, self._open_round, weights)
         self._report("round", machines=machines)
 
 
-def _read_change(path: Path, expected: RoundHeader, own: Change) -> Change:
+def _read_helper_delta(path: Path, expected: RoundHeader, own: Change) -> Change:
     """Read a helper's change; StorageError unless it belongs to this round and net."""
     header, weights = read_weights(path, len(own.weights))
     if header.step != expected.step or header.steps > expected.steps:

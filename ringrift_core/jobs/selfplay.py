@@ -20,11 +20,11 @@ from time import monotonic
 
 from ringrift_core.errors import InvariantError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.device_report import DeviceReport
-from ringrift_core.jobs.game_sample import game_sample
-from ringrift_core.jobs.gpu_priority import SelfplayPause
-from ringrift_core.jobs.job_control import Emit
-from ringrift_core.jobs.next_net import NextNet
+from ringrift_core.jobs.device_report import DeviceReporter
+from ringrift_core.jobs.game_sample import record_games
+from ringrift_core.jobs.gpu_priority import SelfplayPauser
+from ringrift_core.jobs.job_control import EmitReport
+from ringrift_core.jobs.next_net import NetReloader
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.play.records import SeatInfo
 from ringrift_core.players.names import NET_FREE_DIGESTS
@@ -46,24 +46,24 @@ REPORT_EVERY_S = 1.0
 logger = logging.getLogger(__name__)
 
 
-def run_selfplay(spec: SelfplaySpec, emit: Emit, stopped: Callable[[], bool]) -> None:
+def run_selfplay(spec: SelfplaySpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
     """Run the job until its games are played or `stopped()`; `emit` gets device, progress, shard and done reports."""
     key = ConfigKey.parse(spec.game)
-    next_net = NextNet(spec, key)
-    names = [next_net.model, *(opponent.model for opponent in spec.opponents)]
+    reloader = NetReloader(spec, key)
+    names = [reloader.model, *(opponent.model for opponent in spec.opponents)]
     models = [load_evaluator(name, key, device=spec.device, deterministic=spec.deterministic) for name in names]
     by_net = models[0].sha256 not in NET_FREE_DIGESTS
-    settings = settings_of(spec, by_net=by_net)
+    settings = selfplay_settings(spec, by_net=by_net)
     left = spec.unfinished if by_net else None  # nets do not continue games of the built-in players
     slots = spec.slots or models[0].batch
     slots = min(slots, spec.games or slots)
-    seats = [seat_of(model, spec) for model in models]
-    ends = DeviceReport(stopped, emit, models, may_compile=spec.may_compile)
-    with game_sample(spec, seats) as watch:
+    seats = [describe_player(model, spec) for model in models]
+    ends = DeviceReporter(stopped, emit, models, may_compile=spec.may_compile)
+    with record_games(spec, seats) as watch:
         evaluators = [model.evaluator for model in models]
         selfplay = Selfplay(key, evaluators, settings, slots=slots, seed=spec.seed, watch=watch)
         is_free = by_net and not spec.slots and not spec.deterministic  # to choose how many games it plays
-        in_play = games_in_play(spec, models[0], settings, slots) if is_free else None
+        in_play = make_concurrency_tuner(spec, models[0], settings, slots) if is_free else None
         if in_play is not None:
             selfplay.playing_max = in_play.count
         writer = ShardWriter(spec, key, models, settings, selfplay, emit)
@@ -71,55 +71,60 @@ def run_selfplay(spec: SelfplaySpec, emit: Emit, stopped: Callable[[], bool]) ->
             players = [model.sha256 for model in models]
             with suppress(RulesError):  # then they are lost
                 selfplay.resume(take_unfinished(left, key, players, datetime.now(UTC).timestamp()))
-        reported, pause = monotonic(), SelfplayPause()
-        ticks = selfplay.play(numbers_of(spec))
-        for games in pause.between(ticks) if models[0].on_gpu else ticks:
+        reported, pause = monotonic(), SelfplayPauser()
+        ticks = selfplay.play(game_numbers(spec))
+        for games in pause.pause_between(ticks) if models[0].on_gpu else ticks:
             writer.add(games)
             if monotonic() - reported >= REPORT_EVERY_S:
                 reported = monotonic()
                 if in_play is not None:
-                    selfplay.playing_max = in_play.update(pause.running_time(), selfplay.search.counters.evaluated)
-                emit(report("progress", selfplay, writer) | {"paused": pause.is_active, "slots": selfplay.playing_max})
-                writer.pack()
-                if (model := next_net.take(models[0])) is not None:
+                    selfplay.playing_max = in_play.update(pause.unpaused_time_s(), selfplay.search.counters.evaluated)
+                emit(
+                    build_report("progress", selfplay, writer)
+                    | {"paused": pause.is_paused, "slots": selfplay.playing_max}
+                )
+                writer.pack_spool()
+                if (model := reloader.reload_if_changed(models[0])) is not None:
                     writer.flush()  # under the names of those who have played
                     if model.evaluator is not models[0].evaluator:
-                        ends = DeviceReport(stopped, emit, [model, *models[1:]], may_compile=spec.may_compile)
-                    models[0], seats[0] = model, seat_of(model, spec)
+                        ends = DeviceReporter(stopped, emit, [model, *models[1:]], may_compile=spec.may_compile)
+                    models[0], seats[0] = model, describe_player(model, spec)
                     selfplay.change([it.evaluator for it in models])
                     emit({"event": "net", "model": model.sha256})
-            if stopped() if pause.is_active else ends():  # `ends` may compile and time the net
+            if stopped() if pause.is_paused else ends():  # `ends` may compile and time the net
                 break
     writer.flush()
-    writer.pack(force=True)
+    writer.pack_spool(force=True)
     if left is not None:
-        _save_unfinished(left, selfplay, writer)
-    emit(report("done", selfplay, writer))
+        _save_unfinished_games(left, selfplay, writer)
+    emit(build_report("done", selfplay, writer))
 
 
-def _save_unfinished(folder: Path, selfplay: Selfplay, writer: "ShardWriter") -> None:
+def _save_unfinished_games(folder: Path, selfplay: Selfplay, writer: "ShardWriter") -> None:
     try:
         write_unfinished(folder, selfplay.unfinished(), writer.shard_header())
     except (StorageError, InvariantError) as error:  # no space, or too many
         logger.warning("the unfinished games are lost: %s", error)
 
 
-def seat_of(player: NamedEvaluator, spec: SelfplaySpec) -> SeatInfo:
+def describe_player(player: NamedEvaluator, spec: SelfplaySpec) -> SeatInfo:
     """How recorded games name a player."""
     return SeatInfo(
         name=player.name, sha256=player.sha256, version=player.version, sims=spec.sims, search=spec.search_version
     )
 
 
-def games_in_play(spec: SelfplaySpec, player: NamedEvaluator, settings: SelfplaySettings, slots: int) -> GamesInPlay:
+def make_concurrency_tuner(
+    spec: SelfplaySpec, player: NamedEvaluator, settings: SelfplaySettings, slots: int
+) -> GamesInPlay:
     """What decides how many games the job plays at the same time."""
     each = positions_per_game(ConfigKey.parse(spec.game), settings)
     return GamesInPlay(slots, each, on_gpu=player.on_gpu, memory_bytes_max=spec.memory_bytes_max)
 
 
-def settings_of(spec: SelfplaySpec, *, by_net: bool) -> SelfplaySettings:
+def selfplay_settings(spec: SelfplaySpec, *, by_net: bool) -> SelfplaySettings:
     """The selfplay settings from a spec; `by_net`: a net judges the positions."""
-    cheap, share = spec.searches
+    cheap, share = spec.playout_cap
     search = net_search_settings(spec.search_version, spec.sims, spec.target_weight) if by_net else SearchSettings()
     return SelfplaySettings(
         sims=spec.sims,
@@ -132,13 +137,13 @@ def settings_of(spec: SelfplaySpec, *, by_net: bool) -> SelfplaySettings:
     )
 
 
-def numbers_of(spec: SelfplaySpec) -> Iterator[int]:
+def game_numbers(spec: SelfplaySpec) -> Iterator[int]:
     """The numbers of the job's games."""
     numbers = itertools.count(spec.first, spec.stride)
     return itertools.islice(numbers, spec.games) if spec.games else numbers
 
 
-def report(event: str, selfplay: Selfplay, writer: "ShardWriter") -> dict[str, object]:
+def build_report(event: str, selfplay: Selfplay, writer: "ShardWriter") -> dict[str, object]:
     """A report of the work so far, in totals since the start."""
     tally = {name: value for name, value in asdict(selfplay.tally).items() if not name.startswith("batch")}
     return {
@@ -165,7 +170,7 @@ class ShardWriter:
         players: list[NamedEvaluator],
         settings: SelfplaySettings,
         selfplay: Selfplay,
-        emit: Emit,
+        emit: EmitReport,
     ) -> None:
         """`players` are the players; before they change, call `flush`."""
         self._spec = spec
@@ -184,7 +189,7 @@ class ShardWriter:
         """Add finished games; writes a shard when it is due."""
         self._pending += games
         while len(self._pending) >= GAMES_PER_SHARD:
-            self._write(self._pending[:GAMES_PER_SHARD])
+            self._write_shard(self._pending[:GAMES_PER_SHARD])
             self._pending = self._pending[GAMES_PER_SHARD:]
         if self._pending and not self._spec.deterministic and monotonic() - self._written_at >= self._age_s:
             self.flush()
@@ -192,10 +197,10 @@ class ShardWriter:
     def flush(self) -> None:
         """Write the pending games."""
         if self._pending:
-            self._write(self._pending)
+            self._write_shard(self._pending)
             self._pending = []
 
-    def pack(self, *, force: bool = False) -> None:
+    def pack_spool(self, *, force: bool = False) -> None:
         """Pack the spool, if there is one and it is due."""
         if self._spec.spool is not None:
             now, interval_s = datetime.now(UTC).timestamp(), self._spec.pack_seconds or PACK_S
@@ -215,7 +220,7 @@ class ShardWriter:
             evaluations=self._selfplay.search.counters.evaluated - self._evaluations,
         )
 
-    def _write(self, games: list[PlayedGame]) -> None:
+    def _write_shard(self, games: list[PlayedGame]) -> None:
         header, spool = self.shard_header(), self._spec.spool
         with nullcontext() if spool is None else lock_spool(spool):
             path = write_shard(spool or self._spec.out, games, header)

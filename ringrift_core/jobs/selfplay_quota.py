@@ -30,10 +30,10 @@ class SelfplayQuota:
             return
         self._steps += 1
         if self._steps >= WINDOW_STEPS and (elapsed_s := now - self._window_at) >= WINDOW_S:
-            self._adjust(elapsed_s)
+            self._adjust_quota(elapsed_s)
             self._window_at, self._steps = now, 0
 
-    def _adjust(self, elapsed_s: float) -> None:
+    def _adjust_quota(self, elapsed_s: float) -> None:
         step_s = elapsed_s / self._steps
         if not self.processes or step_s < min(self._alone_s):
             self._alone_s.append(step_s)

@@ -33,45 +33,45 @@ from ringrift_core.storage import read_bounded
 from ringrift_core.typed_text import normalize_keyword
 
 SPEC_BYTES_MAX = 1 << 20
-CHEAP_FROM = 32  # simulations from which on some searches are cheap ones (playout-cap randomisation)
-CAPPED_SHARE = 0.3  # share of full searches in that case
-CHEAP_PART = 4  # a full search has this many times the simulations of a cheap one
+PLAYOUT_CAP_SIMS_MIN = 32  # simulations from which on some searches are cheap ones (playout-cap randomisation)
+FULL_SEARCH_SHARE = 0.3  # share of full searches in that case
+CHEAP_SIMS_DIVISOR = 4  # a full search has this many times the simulations of a cheap one
 
 
-def known_game(value: str) -> str:
+def validate_game_name(value: str) -> str:
     """The value, if it is a config key; otherwise a RulesError, which pydantic passes on unchanged."""
     ConfigKey.parse(value)
     return value
 
 
-GameName = Annotated[str, AfterValidator(known_game)]
+GameName = Annotated[str, AfterValidator(validate_game_name)]
 Seed = Annotated[int, Field(ge=0, lt=1 << 63)]
-InAnyCase = BeforeValidator(lambda word: normalize_keyword(word) if isinstance(word, str) else word)
-Device = Annotated[Literal["auto", "cpu", "cuda"], InAnyCase]
+CaseInsensitive = BeforeValidator(lambda word: normalize_keyword(word) if isinstance(word, str) else word)
+Device = Annotated[Literal["auto", "cpu", "cuda"], CaseInsensitive]
 Rate = Annotated[float, Field(gt=0, lt=1)]
 
 
-class Spec(BaseModel):
+class BaseSpec(BaseModel):
     """Base of all specs and their parts: immutable, and unknown fields are errors."""
 
     model_config = ConfigDict(frozen=True, extra="forbid")
 
 
-class OpponentSpec(Spec):
+class OpponentSpec(BaseSpec):
     """An opponent for a share of the selfplay games."""
 
     model: str
     share: Annotated[float, Field(gt=0, le=1)]
 
 
-class RecordSpec(Spec):
+class RecordingSpec(BaseSpec):
     """Where a job keeps some of its games with what the search saw (docs/formats/recorded-game.md)."""
 
     folder: Path
     bytes_max: Annotated[int, Field(ge=1)]  # for the games of this kind; the oldest are deleted
 
 
-class SelfplaySpec(Spec):
+class SelfplaySpec(BaseSpec):
     """Play games and write them to shards."""
 
     kind: Literal["selfplay"] = "selfplay"
@@ -98,37 +98,37 @@ class SelfplaySpec(Spec):
     pack_seconds: Annotated[float, Field(gt=0, le=60)] | None = None  # between two batches of `spool`; None: a minute
     may_compile: bool = True  # switch to a compiled net on a GPU where that is faster
     unfinished: Path | None = None  # folder in which a stopped job leaves its games to the next one; None: lost
-    record: RecordSpec | None = None  # None: no game is kept with search data
+    record: RecordingSpec | None = None  # None: no game is kept with search data
     device: Device = "auto"
     deterministic: bool = False
 
     @model_validator(mode="after")
-    def _shares_fit(self) -> Self:
+    def _check_opponent_shares(self) -> Self:
         if sum(opponent.share for opponent in self.opponents) > 1:
             raise ValueError("the shares of the opponents add up to more than 1")
         return self
 
     @property
-    def searches(self) -> tuple[int, float]:
+    def playout_cap(self) -> tuple[int, float]:
         """Simulations of a cheap search, and the share of full ones."""
-        return searches_of(self.sims, self.cheap_sims, self.full_share)
+        return resolve_playout_cap(self.sims, self.cheap_sims, self.full_share)
 
 
-def searches_of(sims: int, cheap_sims: int | None, full_share: float | None) -> tuple[int, float]:
+def resolve_playout_cap(sims: int, cheap_sims: int | None, full_share: float | None) -> tuple[int, float]:
     """Simulations of a cheap search, and the share of full ones; None: the default for this many simulations."""
     if full_share is None:
-        full_share = 1.0 if sims < CHEAP_FROM else CAPPED_SHARE
-    return (sims // CHEAP_PART if cheap_sims is None else cheap_sims), full_share
+        full_share = 1.0 if sims < PLAYOUT_CAP_SIMS_MIN else FULL_SEARCH_SHARE
+    return (sims // CHEAP_SIMS_DIVISOR if cheap_sims is None else cheap_sims), full_share
 
 
-class RivalSpec(Spec):
+class RivalSpec(BaseSpec):
     """A larger net that is trained as well."""
 
     size: str
     kept: Path  # the net itself, from one contest that it has lost to the next
 
 
-class GroupSpec(Spec):
+class DdpGroupSpec(BaseSpec):
     """Lets a run use several machines through torch.distributed."""
 
     network: Annotated[str, BeforeValidator(parse_private_network)]  # no port is opened outside it
@@ -138,7 +138,7 @@ class GroupSpec(Spec):
     machines: Annotated[int, Field(ge=2)] = 2  # that are planned for the group which it joins
 
 
-class TrainingSpec(Hyperparameters, Spec):
+class TrainingSpec(Hyperparameters, BaseSpec):
     """Train a net on shards and write a candidate."""
 
     kind: Literal["training"] = "training"
@@ -147,12 +147,12 @@ class TrainingSpec(Hyperparameters, Spec):
     out: Path  # folder of the run; an unfinished run in it is resumed
     registry: Path | None = None  # registry to which the candidate is added; None: it is only in `out`
     parent: Path | None = None  # the checkpoint to start from; None: random weights
-    size: Annotated[str | None, InAnyCase] = None  # of the net, at least the parent's; None: the parent's
+    size: Annotated[str | None, CaseInsensitive] = None  # of the net, at least the parent's; None: the parent's
     net_version: NetVersion | None = None  # at least; None: that of the unfinished run in `out`, else the newest
     rival: RivalSpec | None = None  # a larger net that competes with this one (contest.py)
     rounds: Path | None = None  # folder through which other machines may make some of the steps (rounds.py)
     helps: Path | None = None  # folder through which this job makes steps for another run instead (helper.py)
-    group: GroupSpec | None = None  # None: no DDP across machines
+    group: DdpGroupSpec | None = None  # None: no DDP across machines
     seed: Seed
     steps: Annotated[int, Field(ge=0)] = 0  # 0: two passes over the window, if the rows allow that many
     batch: Annotated[int, Field(ge=2, le=1 << 16)] = 256
@@ -160,18 +160,20 @@ class TrainingSpec(Hyperparameters, Spec):
     rows_made: Annotated[int, Field(ge=0, le=1 << 53)] = 0  # ever, deleted shards included; 0: count those in `data`
     recent_window: bool = False  # draw only from the newest rows; for runs between which selfplay adds games
     save_every: Annotated[int, Field(ge=1)] = 500  # steps between two saved states
-    precision: Annotated[Literal["auto", "fp32", "bf16"], InAnyCase] = "auto"  # auto: the faster one on this machine
+    precision: Annotated[Literal["auto", "fp32", "bf16"], CaseInsensitive] = (
+        "auto"  # auto: the faster one on this machine
+    )
     device: Device = "auto"
     threads: Annotated[int, Field(ge=1, le=256)] = 1  # at most; fewer where that is faster
 
     @model_validator(mode="after")
-    def _has_a_beginning(self) -> Self:
+    def _require_parent_or_size(self) -> Self:
         if self.parent is None and self.size is None:
             raise ValueError("choose either a parent to continue from or a size for a new net")
         return self
 
 
-class Rates(Spec):
+class RequiredWinRates(BaseSpec):
     """Win rates in two-player games that a candidate must exceed; None: the documented ones."""
 
     random: Rate | None = None
@@ -185,7 +187,7 @@ class Rates(Spec):
         return replace(DEFAULT_THRESHOLDS, **rates)
 
 
-class GauntletSpec(Spec):
+class GauntletSpec(BaseSpec):
     """Play a candidate against the champion to qualify, then against the gate's opponents one after the other."""
 
     kind: Literal["gauntlet"]
@@ -200,16 +202,16 @@ class GauntletSpec(Spec):
     games: Annotated[int, Field(ge=1)] | None = None  # least per opponent; None: the gate's own number
     games_max: Annotated[int, Field(ge=1)] | None = None  # most per opponent; None: the gate's own number
     candidate_number: Annotated[int, Field(ge=1)] = 1  # this is the n-th candidate since the champion was promoted
-    rates: Rates = Rates()
+    rates: RequiredWinRates = RequiredWinRates()
     qualify_games: Annotated[int, Field(ge=0)] = 64  # in the match before the gate; 0: no such match
     sims: Annotated[int, Field(ge=0, le=100_000)] = NET_SIMS  # of all nets; the gate promotes only with the default
     search: SearchVersion = 1  # also selects the opening book
-    record: RecordSpec | None = None  # as in selfplay
+    record: RecordingSpec | None = None  # as in selfplay
     device: Device = "auto"
     deterministic: bool = False
 
 
-class PartSpec(Spec):
+class GauntletPartSpec(BaseSpec):
     """Play consecutive chunks of a gauntlet that another process runs."""
 
     kind: Literal["part"]
@@ -220,7 +222,7 @@ class PartSpec(Spec):
     out: Path  # folder for the games
 
 
-class VerificationSpec(Spec):
+class VerificationSpec(BaseSpec):
     """Check a gauntlet that machines of others have played, as a whole or in part."""
 
     kind: Literal["evidence"] = "evidence"
@@ -231,7 +233,7 @@ class VerificationSpec(Spec):
     search_s: Annotated[float, Field(gt=0)] = 120.0  # for recomputing decisions
 
 
-class CanarySpec(Spec):
+class CanarySpec(BaseSpec):
     """Play the net in production against other players (the shadow tournament)."""
 
     kind: Literal["canary"]
@@ -248,7 +250,7 @@ class CanarySpec(Spec):
     deterministic: bool = False
 
 
-class TrialSpec(Spec):
+class TrialSpec(BaseSpec):
     """Play the variants of an experiment against its base, after training their nets if it has runs."""
 
     kind: Literal["trial"]
@@ -261,23 +263,23 @@ class TrialSpec(Spec):
     blocks: Annotated[int, Field(ge=1)]  # for each variant
 
 
-def kind_of(value: object) -> str:
+def get_spec_kind(value: object) -> str:
     """The kind of a job; selfplay when the field is missing."""
     return str(value.get("kind", "selfplay") if isinstance(value, dict) else getattr(value, "kind", ""))
 
 
-AnySpec = SelfplaySpec | TrainingSpec | GauntletSpec | PartSpec | VerificationSpec | CanarySpec | TrialSpec
-Job = Annotated[
+AnySpec = SelfplaySpec | TrainingSpec | GauntletSpec | GauntletPartSpec | VerificationSpec | CanarySpec | TrialSpec
+TaggedSpec = Annotated[
     Annotated[SelfplaySpec, Tag("selfplay")]
     | Annotated[TrainingSpec, Tag("training")]
     | Annotated[GauntletSpec, Tag("gauntlet")]
-    | Annotated[PartSpec, Tag("part")]
+    | Annotated[GauntletPartSpec, Tag("part")]
     | Annotated[VerificationSpec, Tag("evidence")]
     | Annotated[CanarySpec, Tag("canary")]
     | Annotated[TrialSpec, Tag("trial")],
-    Discriminator(kind_of),
+    Discriminator(get_spec_kind),
 ]
-JOBS: TypeAdapter[AnySpec] = TypeAdapter(Job)
+SPEC_ADAPTER: TypeAdapter[AnySpec] = TypeAdapter(TaggedSpec)
 
 
 def read_spec(path: Path) -> AnySpec:
@@ -285,7 +287,7 @@ def read_spec(path: Path) -> AnySpec:
     try:
         return _parse_spec(decode_text(read_bounded(path, SPEC_BYTES_MAX), str(path)))
     except ValidationError as error:
-        raise StorageError(f"{path}: {reasons(error)}") from None
+        raise StorageError(f"{path}: {format_validation_error(error)}") from None
     except ValueError as error:
         raise StorageError(str(error)) from None
 
@@ -293,17 +295,17 @@ def read_spec(path: Path) -> AnySpec:
 def _parse_spec(text: str) -> AnySpec:
     """Parse a spec exactly as nodes write it, or else as people do."""
     try:
-        return JOBS.validate_json(text)
+        return SPEC_ADAPTER.validate_json(text)
     except (ValidationError, RulesError):
         fields = TypeAdapter(dict[str, object]).validate_json(text)
         kind = normalize_keyword(str(fields.get("kind", "selfplay")))
         for model in get_args(AnySpec):
             if kind in get_args(model.model_fields["kind"].annotation):
-                return JOBS.validate_json(json.dumps(coerce_fields(fields, model)))
+                return SPEC_ADAPTER.validate_json(json.dumps(coerce_fields(fields, model)))
         raise
 
 
-def reasons(error: ValidationError) -> str:
+def format_validation_error(error: ValidationError) -> str:
     """The errors that pydantic found, in one line."""
     found = [(".".join(map(str, item["loc"])), item["msg"].removeprefix("Value error, ")) for item in error.errors()]
     return "; ".join(f"{field}: {text}" if field else text for field, text in found)

@@ -25,17 +25,17 @@ import psutil
 
 from config.environment import process_environment
 from ringrift_core.errors import TrainingError
-from ringrift_core.jobs.ddp.interface import LOOPBACK, Interface, require_interface, serve_store
-from ringrift_core.jobs.job_control import Emit, JobControl
-from ringrift_core.jobs.parent import end_with_parent
+from ringrift_core.jobs.ddp.interface import LOOPBACK, NetworkInterface, require_interface, serve_tcp_store
+from ringrift_core.jobs.job_control import EmitReport, JobControl
+from ringrift_core.jobs.parent import exit_with_parent
 from ringrift_core.jobs.spec import AnySpec, TrainingSpec
 
-MODULE = (sys.executable, "-P", "-m")
+PYTHON_M = (sys.executable, "-P", "-m")
 PR_SET_CHILD_SUBREAPER = 36  # prctl(2)
 POLL_S = 0.2  # between checks whether the job should stop
 STOP_S = 60.0  # for all processes to save and end
 END_S = 10.0  # for killed processes to vanish
-ERROR = "error: "  # begins the line with which a process says why it cannot continue
+ERROR_PREFIX = "error: "  # begins the line with which a process says why it cannot continue
 ENDED_EARLY = "(SIGTERM) received by PID"  # what the launcher writes about a process without a handler for it yet
 KILLED = "(SIGKILL) received by PID"
 SHARED_MEMORY = "/dev/shm"  # noqa: S108 - only its size is of interest
@@ -59,28 +59,28 @@ class Rendezvous:
 ONE_MACHINE = Rendezvous()
 
 
-def processes_for(spec: AnySpec, wanted: int = 0) -> int:
+def choose_process_count(spec: AnySpec, wanted: int = 0) -> int:
     """How many processes a job has: for a training run `wanted`, or one on each of as many GPUs as divide its batch."""
-    if not isinstance(spec, TrainingSpec) or is_rank():
+    if not isinstance(spec, TrainingSpec) or is_torchrun_worker():
         return 1
     if wanted or spec.device == "cpu":
         return max(1, wanted)
-    return max(count for count in range(1, max(1, visible_gpus()) + 1) if spec.batch % count == 0)
+    return max(count for count in range(1, max(1, count_visible_gpus()) + 1) if spec.batch % count == 0)
 
 
-def visible_gpus() -> int:
+def count_visible_gpus() -> int:
     """The number of GPUs that this process may use; counts them without using one."""
     import torch  # noqa: PLC0415 - takes seconds to import, and jobs without a net do not need it
 
     return torch.cuda.device_count()
 
 
-def is_rank() -> bool:
+def is_torchrun_worker() -> bool:
     """Whether torchrun started this process; a job that only supervises ranks need not import torch to know."""
     return "TORCHELASTIC_RUN_ID" in process_environment()
 
 
-def arguments_of(spec: Path, processes: int, rendezvous: Rendezvous = ONE_MACHINE) -> Sequence[str]:
+def build_torchrun_command(spec: Path, processes: int, rendezvous: Rendezvous = ONE_MACHINE) -> Sequence[str]:
     """The command that runs a job in several processes; -P: do not import from the current folder."""
     host = f"[{rendezvous.address}]" if ":" in rendezvous.address else rendezvous.address
     options = [
@@ -91,41 +91,51 @@ def arguments_of(spec: Path, processes: int, rendezvous: Rendezvous = ONE_MACHIN
         f"--node-rank={rendezvous.node_rank}",
         f"--nproc-per-node={processes}",
     ]
-    return [*MODULE, "ringrift_core.jobs.torchrun", *options, "--no-python", *MODULE, "ringrift_core.jobs", str(spec)]
+    return [
+        *PYTHON_M,
+        "ringrift_core.jobs.torchrun",
+        *options,
+        "--no-python",
+        *PYTHON_M,
+        "ringrift_core.jobs",
+        str(spec),
+    ]
 
 
-def run_ranks(spec: Path, processes: int, stop: JobControl, emit: Emit | None = None) -> int:
+def run_local_ranks(spec: Path, processes: int, stop: JobControl, emit: EmitReport | None = None) -> int:
     """Run the job of a spec in several processes of this machine; returns the exit code.
 
     TrainingError with the reason that the first of them gave when it could not continue.
     """
-    with Launch(spec, processes, require_interface(LOOPBACK)) as launch:
+    with TorchrunProcess(spec, processes, require_interface(LOOPBACK)) as launch:
         for report in launch.poll_reports():
             if report:
                 (emit or stop.emit)(report)
             if stop.stop_requested:
                 launch.request_stop()
-    return launch.result()
+    return launch.exit_code()
 
 
-class Launch:
+class TorchrunProcess:
     """One start of torchrun on this machine; leaving `with` kills whatever remains of it."""
 
-    def __init__(self, spec: Path, processes: int, interface: Interface, rendezvous: Rendezvous = ONE_MACHINE) -> None:
+    def __init__(
+        self, spec: Path, processes: int, interface: NetworkInterface, rendezvous: Rendezvous = ONE_MACHINE
+    ) -> None:
         """Node 0 serves the store on a free port of `interface`."""
         if rendezvous.node_rank == 0:
             descriptor, port = interface.listen()
             rendezvous = replace(rendezvous, address=interface.address, port=port, listen_fd=descriptor)
         descriptors = () if rendezvous.listen_fd is None else (rendezvous.listen_fd,)
-        adopt_orphans()
+        become_subreaper()
         try:
             self._launcher = subprocess.Popen(  # noqa: S603 - our own module
-                arguments_of(spec, processes, rendezvous),
+                build_torchrun_command(spec, processes, rendezvous),
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE,
                 text=True,
                 errors="replace",
-                env=interface.confine(rank_environment()),
+                env=interface.confine_environment(rank_environment()),
                 pass_fds=descriptors,
                 process_group=0,  # a signal for the job's group is passed on once, to those that can save
             )
@@ -134,19 +144,19 @@ class Launch:
                 os.close(descriptor)
         assert self._launcher.stdout is not None and self._launcher.stderr is not None  # noqa: PT018
         self.port = rendezvous.port
-        self._reports, self._errors = ReportLines(self._launcher.stdout), ErrorLines(self._launcher.stderr)
+        self._reports, self._errors = StdoutReportReader(self._launcher.stdout), StderrForwarder(self._launcher.stderr)
         self._stop_at: float | None = None
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
-        end_descendants()
+        kill_descendants()
         self._launcher.wait()
         self._errors.join(END_S)
 
     @property
-    def reason(self) -> str:
+    def failure_reason(self) -> str:
         """Why a rank could not continue; "" if none has given a reason."""
         return self._errors.reason
 
@@ -163,17 +173,17 @@ class Launch:
     def poll_reports(self) -> Iterator[Report]:
         """Yield the ranks' reports until torchrun has ended, and an empty one whenever POLL_S passes without any."""
         while self._launcher.poll() is None:
-            yield self._reports.take()
+            yield self._reports.next_report()
             if self._stop_at is not None and monotonic() > self._stop_at:
                 raise TrainingError(
                     f"the processes of this training run were still running {STOP_S:.0f} s after they were asked "
                     "to stop"
                 )
-        end_descendants()  # they hold the pipes open
+        kill_descendants()  # they hold the pipes open
         self._reports.join(END_S)
         self._errors.join(END_S)
         while not self._reports.queue.empty():
-            yield self._reports.take()
+            yield self._reports.next_report()
 
     def request_stop(self) -> None:
         """Have the ranks save and end; further calls do nothing."""
@@ -184,14 +194,14 @@ class Launch:
                 for process in launcher.children() or [launcher]:  # the launcher would report its own end as a failure
                     process.terminate()
 
-    def result(self) -> int:
+    def exit_code(self) -> int:
         """The job's exit code once torchrun has ended; TrainingError if a rank gave a reason."""
-        if self.reason:
-            raise TrainingError(self.reason)
+        if self.failure_reason:
+            raise TrainingError(self.failure_reason)
         return int(self._launcher.returncode != 0 and not self.was_interrupted)
 
 
-class ReportLines(Thread):
+class StdoutReportReader(Thread):
     """Queues the reports of the ranks; what a library prints goes to standard error."""
 
     def __init__(self, pipe: IO[str]) -> None:
@@ -210,7 +220,7 @@ class ReportLines(Thread):
                         continue
                 sys.stderr.write(line)
 
-    def take(self) -> Report:
+    def next_report(self) -> Report:
         """The next report; an empty one after POLL_S."""
         try:
             return self.queue.get(timeout=POLL_S)
@@ -218,7 +228,7 @@ class ReportLines(Thread):
             return {}
 
 
-class ErrorLines(Thread):
+class StderrForwarder(Thread):
     """Passes on what the processes write to standard error, up to the line that gives a reason."""
 
     def __init__(self, pipe: IO[str]) -> None:
@@ -234,8 +244,8 @@ class ErrorLines(Thread):
             for line in self._pipe:
                 self.ended_early |= ENDED_EARLY in line
                 self.killed |= KILLED in line
-                if line.startswith(ERROR) and not self.reason:
-                    self.reason = line.removeprefix(ERROR).strip()
+                if line.startswith(ERROR_PREFIX) and not self.reason:
+                    self.reason = line.removeprefix(ERROR_PREFIX).strip()
                 elif not self.reason:  # after it comes the launcher's own report
                     sys.stderr.write(line)
                     sys.stderr.flush()
@@ -253,13 +263,13 @@ def rank_environment() -> dict[str, str]:
     return {**({"NCCL_SHM_DISABLE": "1"} if small else {}), **process_environment()}
 
 
-def adopt_orphans() -> None:
-    """Become the parent of descendants whose own parent ends, so that `end_descendants` finds them. Linux only."""
+def become_subreaper() -> None:
+    """Become the parent of descendants whose own parent ends, so that `kill_descendants` finds them. Linux only."""
     with suppress(OSError, AttributeError):
         ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
 
-def end_descendants() -> None:
+def kill_descendants() -> None:
     """SIGKILL all processes that this one has started, directly or not."""
     until = monotonic() + END_S
     while (found := psutil.Process().children(recursive=True)) and monotonic() < until:
@@ -273,12 +283,12 @@ def main() -> None:
     """Run PyTorch's launcher with the arguments of this process."""
     from torch.distributed.run import main as launch  # noqa: PLC0415
 
-    end_with_parent(sys.exit)
+    exit_with_parent(sys.exit)
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
     parser.add_argument("--listen-fd", type=int)
     own, arguments = parser.parse_known_args()
     # While this store exists, torchrun shares its socket instead of binding all addresses.
-    _store = None if own.listen_fd is None else serve_store(own.listen_fd)
+    _store = None if own.listen_fd is None else serve_tcp_store(own.listen_fd)
     launch(arguments)
 
 

@@ -23,11 +23,11 @@ import torch.distributed as dist
 from ringrift_core.errors import DivergedError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.ddp.speed import SpeedReporter
-from ringrift_core.jobs.gpu_priority import GpuLease, quiet_gpu
-from ringrift_core.jobs.job_control import Emit
-from ringrift_core.jobs.ranks import StopVote, broadcast_file, device_of, ranks
-from ringrift_core.jobs.rounds import Rounds
+from ringrift_core.jobs.ddp.speed import StepRateReporter
+from ringrift_core.jobs.gpu_priority import GpuPriorityLease, pause_other_gpu_jobs
+from ringrift_core.jobs.job_control import EmitReport
+from ringrift_core.jobs.ranks import StopAllReduce, broadcast_file, join_process_group, rank_device
+from ringrift_core.jobs.rounds import DilocoCoordinator
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.checkpoint import Checkpoint, load_checkpoint, save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointMetadata
@@ -69,45 +69,47 @@ from ringrift_core.training.window import Past, ShardStore, Window, commit_windo
 LOG_EVERY = 50  # steps
 VALIDATION_BATCH = 1024
 REPORT_EVERY_S = 1.0
-LEAST_S = 1e-3  # between two clock readings that a rate is computed from
+ELAPSED_MIN_S = 1e-3  # between two clock readings that a rate is computed from
 
 
-def run_training(spec: TrainingSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
+def run_training(spec: TrainingSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
     """Run the job to its end or until `stopped()`; `emit` gets window, progress, saved and done reports."""
-    with ranks(spec) as rank:
-        train(spec, rank, emit, stopped)
+    with join_process_group(spec) as rank:
+        train_on_rank(spec, rank, emit, stopped)
 
 
-def train(spec: TrainingSpec, rank: Rank, emit: Emit, stopped: Callable[[], bool], given: Window | None = None) -> None:
+def train_on_rank(
+    spec: TrainingSpec, rank: Rank, emit: EmitReport, stopped: Callable[[], bool], given: Window | None = None
+) -> None:
     """Do this rank's part of a run; if a window is `given`, a new run learns from it instead of the newest games."""
-    run = Run(spec, rank, emit, given)
+    run = TrainingSession(spec, rank, emit, given)
     with locked(spec.out) if rank.writes else nullcontext():
-        run.begin()
-        run.go(stopped)
+        run.prepare()
+        run.train_to_end(stopped)
 
 
-class Run:
+class TrainingSession:
     """One training run; the constructor commits its window, or reads the one committed before."""
 
-    def __init__(self, spec: TrainingSpec, rank: Rank, emit: Emit, given: Window | None = None) -> None:
+    def __init__(self, spec: TrainingSpec, rank: Rank, emit: EmitReport, given: Window | None = None) -> None:
         self._spec, self._rank, self._emit = spec, rank, emit
         self._key = ConfigKey.parse(spec.game)
-        self._device = device_of(spec)
+        self._device = rank_device(spec)
         self._store = ShardStore(spec.data)
         self._parent = None if spec.parent is None else load_checkpoint(spec.parent, self._key)
-        self._net = self._first_net()
-        self._window = self._committed(given)
+        self._net = self._build_initial_net()
+        self._window = self._load_or_create_window(given)
 
-    def begin(self) -> None:
+    def prepare(self) -> None:
         """Prepare the run, and load the last saved state if its folder has one."""
         spec, rank = self._spec, self._rank
-        self._identity = self._claimed()
-        self._steps = self._steps_on(self._window)
+        self._identity = self._claim_run_folder()
+        self._steps = self._plan_steps(self._window)
         settings = TrainerSettings(steps=self._steps, ema=spec.ema, **spec.hyperparameters)
-        self._stream = self._stream_of(self._window)
-        self._assembler = BatchBuilder(self._key, self._device, self._net.arch.version)
+        self._stream = self._make_stream(self._window)
+        self._builder = BatchBuilder(self._key, self._device, self._net.arch.version)
         self._cores = max(1, spec.threads // rank.on_machine.of)
-        tuned = self._tuned()
+        tuned = self._autotune()
         alone_on_cores = rank.of == 1 and self._device.type == "cpu"
         self._threads = ThreadTuner(tuned.threads, self._cores if alone_on_cores else 1)
         self.trainer = Trainer(
@@ -122,67 +124,67 @@ class Run:
         if rank.local is not None:
             broadcast_file(spec.out / STATE, rank)
         if exists(spec.out / STATE):
-            self._resume()
+            self._load_state()
 
-    def check(self) -> None:
+    def check_resumable(self) -> None:
         """StorageError when this run cannot continue from the state in its folder; needs no shards."""
-        self._identity = self._claimed()
-        self._steps = self._steps_on(self._window)
-        self._stream = self._stream_of(self._window)
+        self._identity = self._claim_run_folder()
+        self._steps = self._plan_steps(self._window)
+        self._stream = self._make_stream(self._window)
         self.trainer = Trainer(self._net, TrainerSettings(steps=self._steps), self._device)
-        self._resume()
+        self._load_state()
         if self.trainer.step_number > self._steps or not self.trainer.is_finite():
             raise StorageError(f"{self._spec.out / STATE}: not a resumable training state")
 
-    def _tuned(self) -> RunSettings:
+    def _autotune(self) -> RunSettings:
         """The fastest precision and number of threads here; one rank per machine measures while the others wait."""
         spec, rank = self._spec, self._rank.on_machine
         if not rank.writes:
-            self._wait()
-        sample = sample_of(self._stream_of(self._window), self._assembler)
-        steps = StepTimer(self._net, self._device, spec.batch // rank.of, sample, quiet_gpu)
+            self._barrier()
+        sample = sample_of(self._make_stream(self._window), self._builder)
+        steps = StepTimer(self._net, self._device, spec.batch // rank.of, sample, pause_other_gpu_jobs)
         threads = self._cores if self._device.type == "cpu" else 1  # with a GPU, cores are for loaders
         tuned = fastest_steps(steps, TuningChoices(spec.precision, threads), spec.out / TUNED)
         if rank.writes:
-            self._wait()
+            self._barrier()
         return tuned
 
-    def go(self, stopped: Callable[[], bool]) -> None:
+    def train_to_end(self, stopped: Callable[[], bool]) -> None:
         """Make the remaining steps, then write the candidate."""
         out = self._spec.out
         if self.trainer.step_number >= self._steps and (out / CANDIDATE).exists():
             made = load_checkpoint(out / CANDIDATE, self._key)
-            self._done(made.head, made.net.arch.name, made.sha256)
+            self._publish_candidate(made.head, made.net.arch.name, made.sha256)
             return
         journal = Journal(out, self.trainer.step_number) if self._rank.writes else None
         try:
-            with self.feed() as batches:
-                done = self._learn(batches, journal, stopped)
+            with self.open_batches() as batches:
+                done = self._run_steps(batches, journal, stopped)
             if done:
-                self._finish(journal)
+                self._save_candidate(journal)
         finally:
             if journal is not None:
                 journal.close()
 
     @contextmanager
-    def feed(self) -> Iterator[Iterator[Batch]]:
+    def open_batches(self) -> Iterator[Iterator[Batch]]:
         """This rank's batches from the stream's cursor on; other jobs yield the GPU while batches are being taken."""
         loaders = loaders_for(self._device, self._cores)
-        lease = GpuLease()
-        with feed(self._stream, self._assembler, self._rank, self.trainer.step_number, loaders) as batches:
-            yield lease.renewing(batches, shared=self._rank.of == 1)  # a rank's speed depends on other GPUs too
+        lease = GpuPriorityLease()
+        with feed(self._stream, self._builder, self._rank, self.trainer.step_number, loaders) as batches:
+            yield lease.renew_per_batch(batches, shared=self._rank.of == 1)  # a rank's speed depends on other GPUs too
             lease.release()
 
-    def _learn(self, batches: Iterator[Batch], journal: Journal | None, stopped: Callable[[], bool]) -> bool:
+    def _run_steps(self, batches: Iterator[Batch], journal: Journal | None, stopped: Callable[[], bool]) -> bool:
         """Make steps; True when all are made, False when the run was stopped before."""
-        trainer, vote = self.trainer, StopVote(self._rank)
+        trainer, vote = self.trainer, StopAllReduce(self._rank)
         reported, since = monotonic(), trainer.step_number
         logged, logged_step = reported, since
         pending: list[Losses] = []
         self.report("device", device=trainer.computed_on)
         shared, every = self._spec.rounds, self._spec.save_every
-        rounds = None if shared is None else Rounds(shared, trainer, self._rank, self.report)
-        speed = None if self._spec.group is None else SpeedReporter(self.report)
+        rounds = None if shared is None else DilocoCoordinator(shared, trainer, self._rank, self.report)
+        speed = None if self._spec.group is None else StepRateReporter(self.report)
         while (before := trainer.step_number) < self._steps:
             pending.append(trainer.step(*next(batches)))
             self._threads.after_step()
@@ -194,13 +196,15 @@ class Run:
             stopping = vote(stopped())
             saving = stopping or step // every > before // every or step == self._steps
             if saving or step // LOG_EVERY > before // LOG_EVERY:
-                means = self._means(pending)
+                means = self._mean_losses(pending)
                 pending = []
                 if journal is not None:
                     numbers = {
                         "learning_rate": trainer.learning_rate,
                         "epoch": self._stream.cursor.epoch,
-                        "rows_per_s": (step - logged_step) * self._spec.batch / max(monotonic() - logged, LEAST_S),
+                        "rows_per_s": (step - logged_step)
+                        * self._spec.batch
+                        / max(monotonic() - logged, ELAPSED_MIN_S),
                     }
                     journal.write(step, "train", means | numbers, datetime.now(UTC).timestamp())
                 logged, logged_step = monotonic(), step
@@ -209,28 +213,30 @@ class Run:
                     self.report("progress", **means, samples_per_s=round(rate, 1))
                     reported, since = monotonic(), step
             if saving:
-                self._save()
+                self._save_state()
             if stopping:
                 self.report("stopped")
                 return False
-        vote.close()
+        vote.wait_for_result()
         return True
 
-    def _finish(self, journal: Journal | None) -> None:
+    def _save_candidate(self, journal: Journal | None) -> None:
         if not self._rank.writes:
             return
         if weights_of(self._spec.game, self._net.arch.name) >= ROUNDED_WEIGHTS_MIN:
             round_to_bfloat16(self.trainer.average)
-        validation = self._validate()
-        self._refuse_infinite(validation)
+        validation = self._validation_losses()
+        self._raise_if_diverged(validation)
         assert journal is not None
         if validation:
             journal.write(self._steps, "validation", validation)
         path = self._spec.out / CANDIDATE
         metadata = self._candidate_metadata(validation)
-        self._done(metadata, self.trainer.average.arch.name, save_checkpoint(path, self.trainer.average, metadata))
+        self._publish_candidate(
+            metadata, self.trainer.average.arch.name, save_checkpoint(path, self.trainer.average, metadata)
+        )
 
-    def _done(self, metadata: CheckpointMetadata, arch: str, sha256: str) -> None:
+    def _publish_candidate(self, metadata: CheckpointMetadata, arch: str, sha256: str) -> None:
         """Register the finished candidate if the spec names a registry, then report it."""
         if not self._rank.writes:
             return
@@ -250,7 +256,7 @@ class Run:
             validation=metadata.train.get("validation"),
         )
 
-    def _validate(self) -> dict[str, float]:
+    def _validation_losses(self) -> dict[str, float]:
         """The losses of the averaged weights on games that are never trained on, without symmetries."""
         samples = self._stream.validation()
         if not len(samples):
@@ -258,22 +264,22 @@ class Run:
         identity = np.zeros(len(samples), np.int64)
         means = dict.fromkeys((field.name for field in fields(Losses)), 0.0)
         for which in np.array_split(np.arange(len(samples)), -(-len(samples) // VALIDATION_BATCH)):
-            losses = self.trainer.validation_losses(*self._assembler.assemble(samples.take(which), identity[which]))
-            for name, value in parts(losses).items():
+            losses = self.trainer.validation_losses(*self._builder.assemble(samples.take(which), identity[which]))
+            for name, value in losses_to_dict(losses).items():
                 means[name] += float(value) * len(which) / len(samples)
         return means
 
-    def _means(self, pending: list[Losses]) -> dict[str, float]:
+    def _mean_losses(self, pending: list[Losses]) -> dict[str, float]:
         """The mean losses of some steps over all ranks; TrainingError, before any saving, when one is not finite."""
-        sums = torch.stack([torch.stack(tuple(parts(losses).values())) for losses in pending]).mean(0)
+        sums = torch.stack([torch.stack(tuple(losses_to_dict(losses).values())) for losses in pending]).mean(0)
         if self._rank.of > 1:
             dist.all_reduce(sums)
             sums /= self._rank.of
-        means = dict(zip(parts(pending[0]), sums.tolist(), strict=True))
-        self._refuse_infinite(means)
+        means = dict(zip(losses_to_dict(pending[0]), sums.tolist(), strict=True))
+        self._raise_if_diverged(means)
         return means
 
-    def _refuse_infinite(self, losses: dict[str, float]) -> None:
+    def _raise_if_diverged(self, losses: dict[str, float]) -> None:
         """TrainingError when a loss or a weight is not finite."""
         if all(map(isfinite, losses.values())) and self.trainer.is_finite():
             return
@@ -288,19 +294,19 @@ class Run:
 
     # ---- files ----
 
-    def _committed(self, given: Window | None) -> Window:
+    def _load_or_create_window(self, given: Window | None) -> Window:
         """The window in the run's folder, or a new one, which is written only if it has enough rows to train on."""
         path = self._spec.out / WINDOW
         if self._rank.writes and not exists(self._spec.out / RUN):
             hours, choice = self._spec.max_age_hours, ShardChoice.of(self._spec)
             age_max = timedelta(hours=hours) if hours > 0 else None
-            past, cores = past_of(self._parent), self._spec.threads
+            past, cores = parent_data_totals(self._parent), self._spec.threads
             window = given or commit_window(self._store, self._key, datetime.now(UTC), age_max, choice, past, cores)
-            self._steps_on(window)
-            next(self._stream_of(window).batches())
+            self._plan_steps(window)
+            next(self._make_stream(window).batches())
             make_folder(self._spec.out)
             write_atomic(path, window.to_json())
-        self._wait()
+        self._barrier()
         window = read_window(path)
         if window.config_key != str(self._key) or window.rules_digest != Game.RULES_DIGEST:
             raise StorageError(
@@ -317,12 +323,12 @@ class Run:
         )
         return window
 
-    def _steps_on(self, window: Window) -> int:
+    def _plan_steps(self, window: Window) -> int:
         """How many steps the run makes; RulesError when the rows do not allow them."""
         return steps_of_run(
             rows_total=self._samples_generated(window),
             window=window.sample_count,
-            samples_before=samples_before(self._parent),
+            samples_before=samples_trained(self._parent),
             batch=self._spec.batch,
             passes=self._spec.passes,
             wanted=self._spec.steps,
@@ -332,10 +338,10 @@ class Run:
         """How many rows were ever made, deleted ones included."""
         return max(self._spec.rows_made, window.rows_total)
 
-    def _stream_of(self, window: Window) -> SampleStream:
+    def _make_stream(self, window: Window) -> SampleStream:
         return SampleStream(self._store, window, self._spec.batch, self._spec.seed, self._spec.root_share)
 
-    def _claimed(self) -> str:
+    def _claim_run_folder(self) -> str:
         """Write `run.json`, or compare it with this run; returns its digest. StorageError when it is another run."""
         settings = self._spec.model_dump(mode="json", exclude={*CHANGEABLE_FIELDS, "net_version"})
         if self._net.arch.version > 1:  # earlier releases can continue a run without this field
@@ -351,7 +357,7 @@ class Run:
         if self._rank.writes and not path.exists():
             write_atomic(path, content)
             fsync_folder(path.parent)
-        self._wait()
+        self._barrier()
         begun = read_bounded(path, RUN_BYTES_MAX)
         if fixed_settings(begun) != fixed_settings(content):
             raise StorageError(
@@ -362,14 +368,14 @@ class Run:
             remove_temporary_files(path.parent)
         return hashlib.sha256(begun).hexdigest()
 
-    def _save(self) -> None:
+    def _save_state(self) -> None:
         if self._rank.writes:
             state = TrainState(self._identity, self._stream.cursor, self.trainer.state())
             write_state(self._spec.out / STATE, state)
             note_saved(self._spec.out, self.trainer.step_number)
             self.report("saved")
 
-    def _resume(self) -> None:
+    def _load_state(self) -> None:
         path = self._spec.out / STATE
         state = read_state(path)
         if self._rank.writes and state.run != self._identity:
@@ -384,7 +390,7 @@ class Run:
         self._stream.cursor = state.cursor
         self.report("resumed")
 
-    def _first_net(self) -> Net:
+    def _build_initial_net(self) -> Net:
         """The parent's net, in the spec's size and version, or a new one; the same on all ranks and after a stop."""
         size, parent = self._spec.size, self._parent
         version = self._spec.net_version or default_net_version(self._spec.out)
@@ -399,7 +405,7 @@ class Run:
         """The candidate's metadata: its parent, data and training settings."""
         spec, window, parent = self._spec, self._window, self._parent
         samples = self._steps * spec.batch
-        before = samples_here(samples_before(parent), self._samples_generated(window), spec.passes)
+        before = samples_here(samples_trained(parent), self._samples_generated(window), spec.passes)
         return CheckpointMetadata(
             version=1 if parent is None else parent.head.version + 1,
             trained_at=datetime.now(UTC).isoformat(timespec="seconds"),
@@ -423,7 +429,7 @@ class Run:
             },
         )
 
-    def _wait(self) -> None:
+    def _barrier(self) -> None:
         """Wait until every rank has reached this call."""
         if self._rank.of > 1:
             dist.barrier()
@@ -431,27 +437,27 @@ class Run:
     def report(self, event: str, **values: object) -> None:
         """Emit a report with the step of the run, on the first rank of each machine only."""
         if self._rank.on_machine.writes:
-            standing = {} if event == "window" else {"step": self.trainer.step_number, "steps": self._steps}
-            self._emit({"event": event, **standing, **values})
+            position = {} if event == "window" else {"step": self.trainer.step_number, "steps": self._steps}
+            self._emit({"event": event, **position, **values})
 
 
-def samples_before(parent: Checkpoint | None) -> int:
+def samples_trained(parent: Checkpoint | None) -> int:
     """The number of samples on which a net and its ancestors were trained."""
-    return 0 if parent is None else count_in(parent.head.train, "samples_total")
+    return 0 if parent is None else get_count_field(parent.head.train, "samples_total")
 
 
-def past_of(parent: Checkpoint | None) -> Past:
+def parent_data_totals(parent: Checkpoint | None) -> Past:
     """What had been made when a net was trained."""
     data = {} if parent is None else parent.head.data
-    return Past(count_in(data, "rows_total"), count_in(data, "evaluations"))
+    return Past(get_count_field(data, "rows_total"), get_count_field(data, "evaluations"))
 
 
-def count_in(fields: Mapping[str, object], name: str) -> int:
+def get_count_field(fields: Mapping[str, object], name: str) -> int:
     """A number that the file of a net states; 0 where it states none."""
     value = fields.get(name)
     return max(0, value) if type(value) is int else 0
 
 
-def parts(losses: Losses) -> dict[str, torch.Tensor]:
+def losses_to_dict(losses: Losses) -> dict[str, torch.Tensor]:
     """The losses by name."""
     return {field.name: getattr(losses, field.name) for field in fields(Losses)}

@@ -13,10 +13,10 @@ from ringrift_core.errors import DivergedError, TrainingError
 from ringrift_core.evaluation.match import play_match
 from ringrift_core.evaluation.openings import Opening, OpeningBook, random_openings
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.canary import openings_of
-from ringrift_core.jobs.device_report import DeviceReport
-from ringrift_core.jobs.gpu_priority import GpuLease
-from ringrift_core.jobs.job_control import Emit, Stopped, stop_check
+from ringrift_core.jobs.canary import draw_fresh_openings
+from ringrift_core.jobs.device_report import DeviceReporter
+from ringrift_core.jobs.gpu_priority import GpuPriorityLease
+from ringrift_core.jobs.job_control import EmitReport, JobStopped, make_stop_check
 from ringrift_core.jobs.spec import TrialSpec
 from ringrift_core.players.roster import create_player
 from ringrift_core.training.run_folder import WINDOW
@@ -25,7 +25,7 @@ from ringrift_core.training.window import read_window
 CHUNK_BLOCKS = 256  # between two progress reports; enough to fill the batches of a GPU
 
 
-def run_trial(spec: TrialSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
+def run_trial(spec: TrialSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
     """Run the job to its end or until `stopped()`. After a restart its runs resume, and its matches start over."""
     try:
         diverged = _train_arms(spec, emit, stopped) if spec.runs else []
@@ -35,7 +35,7 @@ def run_trial(spec: TrialSpec, emit: Emit, stopped: Callable[[], bool]) -> None:
             forfeit if arm in diverged else _play_variant(spec, arm, openings, emit, stopped)
             for arm in range(1, len(spec.players))
         ]
-    except Stopped:
+    except JobStopped:
         emit({"event": "stopped"})
         return
     emit({"event": "done", "counts": counts, "diverged": diverged})
@@ -45,32 +45,32 @@ def choose_openings(spec: TrialSpec) -> tuple[Opening, ...]:
     """Openings that no other trial of the experiment plays; random ones if the book is too small for all trials."""
     book = OpeningBook.of(spec.game)
     if spec.trials * spec.blocks <= len(book.openings):
-        return openings_of(book, spec.blocks, spec.number, [spec.seed])
+        return draw_fresh_openings(book, spec.blocks, spec.number, [spec.seed])
     return random_openings(spec.game, spec.blocks, spec.seed + spec.number)
 
 
-def _train_arms(spec: TrialSpec, emit: Emit, stopped: Callable[[], bool]) -> list[int]:
+def _train_arms(spec: TrialSpec, emit: EmitReport, stopped: Callable[[], bool]) -> list[int]:
     """Train a net for each arm; returns the variants that diverged."""
-    from ringrift_core.jobs.ranks import ranks  # noqa: PLC0415 - torch takes seconds to import
-    from ringrift_core.jobs.training import train  # noqa: PLC0415
+    from ringrift_core.jobs.ranks import join_process_group  # noqa: PLC0415 - torch takes seconds to import
+    from ringrift_core.jobs.training import train_on_rank  # noqa: PLC0415
 
     def relay(stage: int, arm: int, report: dict[str, object]) -> None:
         match report:
             case {"event": "stopped"}:
-                raise Stopped
+                raise JobStopped
             case {"event": "device" | "window"}:
                 emit(report)
             case {"event": "progress", "step": int(step), "steps": int(steps)}:
                 name = f"variant {arm}" if arm else "the base"
-                emit(_progress(spec, stage + step / steps, f"training {name}, step {step} of {steps}"))
+                emit(_progress_report(spec, stage + step / steps, f"training {name}, step {step} of {steps}"))
 
     diverged, window = [], None
     # The longest run chooses the window: the node has fetched the shards for that one.
     longest_first = sorted(enumerate(spec.runs), key=lambda arm: -arm[1].steps * arm[1].batch)
     for stage, (arm, run) in enumerate(longest_first):
         try:
-            with ranks(run) as rank:
-                train(run, rank, partial(relay, stage, arm), stopped, window)
+            with join_process_group(run) as rank:
+                train_on_rank(run, rank, partial(relay, stage, arm), stopped, window)
         except DivergedError as error:
             if not arm:
                 raise TrainingError(f"the base cannot be trained: {error}") from error
@@ -80,7 +80,7 @@ def _train_arms(spec: TrialSpec, emit: Emit, stopped: Callable[[], bool]) -> lis
 
 
 def _play_variant(
-    spec: TrialSpec, arm: int, openings: Sequence[Opening], emit: Emit, stopped: Callable[[], bool]
+    spec: TrialSpec, arm: int, openings: Sequence[Opening], emit: EmitReport, stopped: Callable[[], bool]
 ) -> list[int]:
     """Play a variant against copies of the base; returns its block counts."""
     key = ConfigKey.parse(spec.game)
@@ -89,7 +89,10 @@ def _play_variant(
         for side in (arm, 0)
     )
     # Compiling only one of two nets would decide a match at equal time.
-    check, lease = stop_check(DeviceReport(stopped, emit, [variant_net, base_net], may_compile=False)), GpuLease()
+    check, lease = (
+        make_stop_check(DeviceReporter(stopped, emit, [variant_net, base_net], may_compile=False)),
+        GpuPriorityLease(),
+    )
 
     def beat() -> None:
         check()
@@ -98,10 +101,10 @@ def _play_variant(
     players, counts = [variant, *[base] * (key.players - 1)], np.zeros(key.players + 1, np.int64)
     for first in range(0, spec.blocks, CHUNK_BLOCKS):
         text = f"playing variant {arm}, {first * key.players} of {spec.blocks * key.players} games finished"
-        emit(_progress(spec, len(spec.runs) + arm - 1 + first / spec.blocks, text))
+        emit(_progress_report(spec, len(spec.runs) + arm - 1 + first / spec.blocks, text))
         counts += play_match(key, players, openings[first : first + CHUNK_BLOCKS], beat).blocks()
     return [int(count) for count in counts]
 
 
-def _progress(spec: TrialSpec, stages_done: float, text: str) -> dict[str, object]:
+def _progress_report(spec: TrialSpec, stages_done: float, text: str) -> dict[str, object]:
     return {"event": "progress", "stage": text, "share": stages_done / (len(spec.runs) + len(spec.players) - 1)}

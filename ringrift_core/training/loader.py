@@ -17,7 +17,7 @@ import numba
 
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.parent import end_with_parent
+from ringrift_core.jobs.parent import exit_with_parent
 from ringrift_core.training.batch_encoder import BatchEncoder, sample_offsets
 from ringrift_core.training.batch_file import BatchFile
 from ringrift_core.training.loader_order import LoaderSpec
@@ -96,7 +96,7 @@ def receive(pipe: int) -> int:
 
 def main() -> int:
     """Prepare batches; returns the exit code: 2 with a line on standard error when a shard cannot be used."""
-    end_with_parent(sys.exit)
+    exit_with_parent(sys.exit)
     numba.set_num_threads(1)
     file, *ring = map(int, sys.argv[1:])
     reports = os.dup(1)

@@ -10,8 +10,8 @@ from benchmarks.scaling_law import ScalingLaw
 from managers.jobs.gpu_ledger import FULL_PERCENT, SELFPLAY_MIN
 from managers.state.tasks import SelfplayTask, Task, TrainingTask
 from ringrift_core.evaluation.equal_time import SHORT_GAMES, SHORT_SIMS
-from ringrift_core.jobs.contest import GAMES
-from ringrift_core.jobs.spec import searches_of
+from ringrift_core.jobs.contest import MATCH_GAMES_MAX
+from ringrift_core.jobs.spec import resolve_playout_cap
 from ringrift_core.nn.net_size import cost_of
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.selfplay.games_in_play import GAME_S, LEAST
@@ -85,7 +85,7 @@ class Learners(AnyMachines):
 
     def rows_per_game(self, task: SelfplayTask) -> float:
         """Only full searches are learned from."""
-        return 60 * searches_of(task.sims, task.cheap_sims, task.full_share)[1]
+        return 60 * resolve_playout_cap(task.sims, task.cheap_sims, task.full_share)[1]
 
     def job_s(self, task: Task, rng: np.random.Generator) -> float:
         if not isinstance(task, TrainingTask):
@@ -99,7 +99,7 @@ class Learners(AnyMachines):
         """At equal time both sides cost as much as the larger net; a match ends after half its games on average."""
         smaller_s, larger_s = self._lone_position_s(smaller), self._lone_position_s(larger)
         return JUDGED_PER_SIM * (
-            GAMES / 2 * NET_SIMS * larger_s + SHORT_GAMES * SHORT_SIMS * (smaller_s + larger_s) / 2
+            MATCH_GAMES_MAX / 2 * NET_SIMS * larger_s + SHORT_GAMES * SHORT_SIMS * (smaller_s + larger_s) / 2
         )
 
     def _lone_position_s(self, size: str) -> float:
@@ -160,7 +160,7 @@ def _processes(model: str, size: str) -> int:
 
 def mean_sims(task: SelfplayTask) -> float:
     """The simulations of an average search."""
-    cheap, full = searches_of(task.sims, task.cheap_sims, task.full_share)
+    cheap, full = resolve_playout_cap(task.sims, task.cheap_sims, task.full_share)
     return full * task.sims + (1 - full) * cheap
 
 

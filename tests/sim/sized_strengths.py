@@ -14,7 +14,7 @@ from managers.state.tasks import TrainingTask
 from ringrift_core.evaluation.equal_time import required_win_rate
 from ringrift_core.evaluation.odds import elo_to_win_rate
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.contest import GAMES
+from ringrift_core.jobs.contest import MATCH_GAMES_MAX
 from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
 from ringrift_core.players.names import EXPERT_ELOS
 from tests.sim.hidden_strengths import Strengths
@@ -45,8 +45,10 @@ class SizedStrengths(Strengths):
         """Whether the larger of two sizes wins enough games at equal time."""
         (smaller, larger), players = elo, ConfigKey.parse(task.game).players
         handicap = DOUBLED_ELO * log2(self._position_s(larger) / self._position_s(smaller))
-        wins = self._rng(task.seed, 3).binomial(GAMES, elo_to_win_rate(elo[larger] - elo[smaller] - handicap, players))
-        return wins / GAMES >= required_win_rate(players, GAMES)
+        wins = self._rng(task.seed, 3).binomial(
+            MATCH_GAMES_MAX, elo_to_win_rate(elo[larger] - elo[smaller] - handicap, players)
+        )
+        return wins / MATCH_GAMES_MAX >= required_win_rate(players, MATCH_GAMES_MAX)
 
     def train_rival(self, task: TrainingTask, node: str) -> None:
         """A run beside the loop has ended."""

@@ -17,7 +17,7 @@ from time import monotonic
 import psutil
 
 from ringrift_core.commands.net import create_net_file
-from ringrift_core.jobs.ddp.protocol import ENDPOINT
+from ringrift_core.jobs.ddp.protocol import ENDPOINT_FILE
 from ringrift_core.training.run_folder import WINDOW
 from tests import ddp_runs
 from tests.soak.ddp_nodes import LIMIT_S, main
@@ -52,7 +52,7 @@ class Group:
         for name, count in processes.items():
             (self.folder / name / "run").mkdir(parents=True)
             shutil.copy(next(self.specs["a"].out.rglob(WINDOW)), self.folder / name / "run")
-            (self.folder / name / ENDPOINT).write_text(json.dumps(pace))
+            (self.folder / name / ENDPOINT_FILE).write_text(json.dumps(pace))
             self.start(name, count, steps=self.specs["a"].steps)
         self.expect_training(self.machines)
 

@@ -23,9 +23,9 @@ from ringrift_core.commands.paths import find_input_files
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.unrated import read_unrated
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.contest import is_net
+from ringrift_core.jobs.contest import is_net_of_size
 from ringrift_core.jobs.evidence import run_verification
-from ringrift_core.jobs.latest_ratings import latest_ratings
+from ringrift_core.jobs.latest_ratings import rate_recent_matches
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.registry.history import read_history
 from ringrift_core.selfplay.reading import ShardReadRequest
@@ -151,7 +151,7 @@ def test_an_unreadable_list_of_withdrawn_guests_is_not_replaced(folder):
 
 def test_a_contest_does_not_start_over_when_its_net_is_unreadable(tmp_path):
     with unreadable(write(tmp_path / "rival.pth")), pytest.raises(StorageError):
-        is_net(tmp_path / "rival.pth", "nano")
+        is_net_of_size(tmp_path / "rival.pth", "nano")
 
 
 def test_a_check_does_not_pass_by_skipping_an_unreadable_folder(tmp_path):
@@ -181,7 +181,7 @@ def test_a_gauntlet_that_cannot_be_read_is_not_refuted(folder):
 
 def test_ratings_that_cannot_be_read_are_logged(tmp_path, caplog):
     with unreadable(tmp_path):
-        assert latest_ratings(tmp_path, KEY) == []
+        assert rate_recent_matches(tmp_path, KEY) == []
     assert "Permission denied" in caplog.text
 
 

@@ -22,7 +22,7 @@ from config.net_sizes import NET_VERSION
 from p2p.doctor.gpu.measured import NetBenchmark, NetBenchmarkSpec
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.parent import end_with_parent
+from ringrift_core.jobs.parent import exit_with_parent
 from ringrift_core.nn import card_net, cards
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointMetadata
@@ -49,7 +49,7 @@ WEIGHT = 0.02  # standard deviation of weights that are zero in a new net: zeros
 
 def main() -> int:
     """Write the report."""
-    end_with_parent(lambda: sys.exit(1))
+    exit_with_parent(lambda: sys.exit(1))
     spec = NetBenchmarkSpec.model_validate_json(Path(sys.argv[1]).read_text(encoding="utf-8"))
     found = {"sha256": write_random_net(spec)} if spec.only_make else {"net": benchmark_net(spec).model_dump()}
     print(json.dumps({"event": "done", **found}), flush=True)  # noqa: T201 - the protocol of a job

@@ -9,11 +9,11 @@ from config.networks import is_in_network
 from ringrift_core.errors import StorageError, TrainingError
 from ringrift_core.jobs.ddp.interface import require_interface
 from ringrift_core.jobs.ddp.membership import LOST_S, HostConnection
-from ringrift_core.jobs.ddp.protocol import ENDPOINT, PEER_LOST, Generation, GroupEndpoint, HelperStatus
+from ringrift_core.jobs.ddp.protocol import ENDPOINT_FILE, PEER_LOST, GroupEndpoint, GroupGeneration, HelperHeartbeat
 from ringrift_core.jobs.ddp.speed import SPEED_EVENT
 from ringrift_core.jobs.job_control import JobControl
-from ringrift_core.jobs.spec import SPEC_BYTES_MAX, GroupSpec, TrainingSpec
-from ringrift_core.jobs.torchrun import POLL_S, Launch, Rendezvous, Report, run_ranks
+from ringrift_core.jobs.spec import SPEC_BYTES_MAX, DdpGroupSpec, TrainingSpec
+from ringrift_core.jobs.torchrun import POLL_S, Rendezvous, Report, TorchrunProcess, run_local_ranks
 from ringrift_core.storage import read_bounded
 
 CONNECT_S = 60.0  # the store looks up host names, which takes long where DNS does not respond
@@ -21,22 +21,24 @@ DIAGNOSIS_S = 3.0  # after the end of a generation, for torchrun to report wheth
 ORPHAN_S = 300.0  # without a host. The leader cancels the job long before, which does not count against this machine
 
 
-class GroupHelper:
+class DdpHelper:
     """Supervises the ranks of one helper job."""
 
-    def __init__(self, path: Path, spec: TrainingSpec, group: GroupSpec, processes: int, control: JobControl) -> None:
+    def __init__(
+        self, path: Path, spec: TrainingSpec, group: DdpGroupSpec, processes: int, control: JobControl
+    ) -> None:
         """`path` is the file of the spec; TrainingError if either machine is outside the trusted network."""
         self._path, self._spec, self._group, self._processes, self._control = path, spec, group, processes, control
-        self._endpoint = read_endpoint(group)
+        self._endpoint = read_host_endpoint(group)
         self._on_gpu = False
         require_interface(group.network)
 
     def run(self) -> int:
         """Return the exit code. A trial step comes first, so a machine that cannot train never interrupts the run."""
         spec, group, control = self._spec, self._group, self._control
-        if (code := run_ranks(self._path, self._processes, control, self._on_trial_report)) or control():
+        if (code := run_local_ranks(self._path, self._processes, control, self._on_trial_report)) or control():
             return code
-        status = HelperStatus(
+        status = HelperHeartbeat(
             job=group.helper or "",
             size=spec.size or "",
             processes=self._processes,
@@ -45,7 +47,7 @@ class GroupHelper:
         )
         host = HostConnection(self._endpoint, spec.seed, status)
         try:
-            self._follow(host)
+            self._follow_generations(host)
         finally:
             host.leave()
         control.emit({"event": "stopped"})
@@ -56,7 +58,7 @@ class GroupHelper:
             self._on_gpu = report["device"] != "cpu"
         self._control.emit(report)
 
-    def _follow(self, host: HostConnection) -> None:
+    def _follow_generations(self, host: HostConnection) -> None:
         while not self._control():
             generation = host.generation
             if host.silent_s > (CONNECT_S if generation is None else ORPHAN_S):
@@ -64,40 +66,40 @@ class GroupHelper:
                     f"the machine of the run is not responding at {self._endpoint.address}, port "
                     f"{self._endpoint.port}; allow TCP on all ports within {self._group.network}"
                 )
-            if generation is None or generation.number == host.followed:
+            if generation is None or generation.number == host.seen_generation:
                 sleep(POLL_S)
                 continue
-            if host.followed < 0:
+            if host.seen_generation < 0:
                 self._control.emit({"event": "ready"})
-            host.followed = generation.number
+            host.seen_generation = generation.number
             if host.key in generation.helpers:
-                self._train(host, generation)
+                self._train_generation(host, generation)
 
-    def _train(self, host: HostConnection, generation: Generation) -> None:
+    def _train_generation(self, host: HostConnection, generation: GroupGeneration) -> None:
         """Run the ranks of one generation; TrainingError if this machine makes it fail."""
         rendezvous = Rendezvous(
             self._endpoint.address, generation.port, 1 + len(generation.helpers), 1 + generation.helpers.index(host.key)
         )
         current_at = monotonic()
-        with Launch(self._path, self._processes, require_interface(self._group.network), rendezvous) as launch:
+        with TorchrunProcess(self._path, self._processes, require_interface(self._group.network), rendezvous) as launch:
             for report in launch.poll_reports():
                 if report and report["event"] not in {SPEED_EVENT, "stopped"}:
                     self._control.emit(report)
                 if host.generation == generation:
                     current_at = monotonic()
-                if launch.reason or monotonic() - current_at > DIAGNOSIS_S or host.silent_s > LOST_S:
+                if launch.failure_reason or monotonic() - current_at > DIAGNOSIS_S or host.silent_s > LOST_S:
                     break
                 if self._control():
                     launch.request_stop()
         if launch.was_killed:
             raise TrainingError("a training process was killed by SIGKILL; the system does this when memory runs out")
-        if launch.reason and not launch.reason.startswith(PEER_LOST):
-            raise TrainingError(launch.reason)
+        if launch.failure_reason and not launch.failure_reason.startswith(PEER_LOST):
+            raise TrainingError(launch.failure_reason)
 
 
-def read_endpoint(group: GroupSpec) -> GroupEndpoint:
+def read_host_endpoint(group: DdpGroupSpec) -> GroupEndpoint:
     """The host's endpoint, as the node has stored it; TrainingError if it is outside the trusted network."""
-    path = group.folder / ENDPOINT
+    path = group.folder / ENDPOINT_FILE
     try:
         endpoint = GroupEndpoint.model_validate_json(read_bounded(path, SPEC_BYTES_MAX))
     except ValidationError:

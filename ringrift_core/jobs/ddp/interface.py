@@ -18,11 +18,11 @@ if TYPE_CHECKING:
 
 LOOPBACK = "127.0.0.0/8"
 # Prefixes of variables that would open other ports or choose another interface; PET_ sets torchrun's options.
-OVERRIDES = ("PET_", "NCCL_COMM_ID", "TORCHELASTIC_HEALTH_CHECK_PORT", "TORCH_DISABLE_SHARE_RDZV_TCP_STORE")
+BLOCKED_ENV_PREFIXES = ("PET_", "NCCL_COMM_ID", "TORCHELASTIC_HEALTH_CHECK_PORT", "TORCH_DISABLE_SHARE_RDZV_TCP_STORE")
 
 
 @dataclass(frozen=True, slots=True)
-class Interface:
+class NetworkInterface:
     """A network interface and the address that gloo and NCCL bind on it."""
 
     name: str
@@ -42,9 +42,9 @@ class Interface:
         port = listener.getsockname()[1]
         return listener.detach(), port
 
-    def confine(self, environment: Mapping[str, str]) -> dict[str, str]:
+    def confine_environment(self, environment: Mapping[str, str]) -> dict[str, str]:
         """An environment in which gloo and NCCL use only this interface."""
-        return {name: value for name, value in environment.items() if not name.startswith(OVERRIDES)} | {
+        return {name: value for name, value in environment.items() if not name.startswith(BLOCKED_ENV_PREFIXES)} | {
             "GLOO_SOCKET_IFNAME": self.name,
             "NCCL_SOCKET_IFNAME": f"={self.name}",  # without "=", eth1 also matches eth10
             "NCCL_SOCKET_FAMILY": "AF_INET6" if self.family == socket.AF_INET6 else "AF_INET",
@@ -53,7 +53,7 @@ class Interface:
         }
 
 
-def find_interface(network: str) -> Interface | None:
+def find_interface(network: str) -> NetworkInterface | None:
     """This machine's interface in a network; None if it has none.
 
     gloo and NCCL bind the first address of an interface, and NCCL reads the alias eth0:1 as eth0. So it is a
@@ -66,21 +66,21 @@ def find_interface(network: str) -> Interface | None:
         for address in addresses:
             if is_in_network(address, network):
                 if address == addresses[0] and ":" not in name:
-                    return Interface(name, address)
+                    return NetworkInterface(name, address)
                 secondary = f"{address} is a secondary address of {name.partition(':')[0]}"
     if secondary:
         raise TrainingError(f"{secondary}, so torch.distributed would listen outside {network}")
     return None
 
 
-def require_interface(network: str) -> Interface:
+def require_interface(network: str) -> NetworkInterface:
     """This machine's interface in a network; TrainingError if it has no usable one."""
     if (interface := find_interface(network)) is None:
         raise TrainingError(f"torch.distributed needs an address in {network}, but this machine has none")
     return interface
 
 
-def serve_store(descriptor: int) -> "TCPStore":
+def serve_tcp_store(descriptor: int) -> "TCPStore":
     """Serve a store on a listening socket; other servers of this process that name its port share the socket."""
     from torch.distributed import TCPStore  # type: ignore[attr-defined]  # noqa: PLC0415 - nodes import no torch
 

@@ -12,10 +12,10 @@ from time import monotonic
 from pydantic import ValidationError
 from torch.distributed import DistError, PrefixStore, TCPStore  # type: ignore[attr-defined]
 
-from ringrift_core.jobs.ddp.interface import Interface, serve_store
-from ringrift_core.jobs.ddp.protocol import Generation, GroupEndpoint, HelperStatus
+from ringrift_core.jobs.ddp.interface import NetworkInterface, serve_tcp_store
+from ringrift_core.jobs.ddp.protocol import GroupEndpoint, GroupGeneration, HelperHeartbeat
 
-BEAT_S = 0.25
+HEARTBEAT_S = 0.25
 LOST_S = 20.0  # without a heartbeat
 LEAVE_S = 2.0  # for the last heartbeat
 REGISTRATIONS_MAX = 256  # in one job
@@ -25,28 +25,28 @@ REGISTRATIONS, GENERATION = "registrations", "generation"  # keys; that of a hea
 class GroupMembership:
     """The host's view of its helpers."""
 
-    def __init__(self, interface: Interface, seed: int) -> None:
+    def __init__(self, interface: NetworkInterface, seed: int) -> None:
         """The run's `seed` keeps out helpers of an earlier run that had the same port."""
         descriptor, port = interface.listen()
         self.endpoint = GroupEndpoint(address=interface.address, port=port)
-        self.helpers: dict[str, HelperStatus] = {}  # by registration; a requeued job registers again
-        self.generation = Generation()
-        self._store = PrefixStore(str(seed), serve_store(descriptor))
+        self.helpers: dict[str, HelperHeartbeat] = {}  # by registration; a requeued job registers again
+        self.generation = GroupGeneration()
+        self._store = PrefixStore(str(seed), serve_tcp_store(descriptor))
         self._heard_at: dict[str, float] = {}
         self._removed: set[str] = set()
-        self.publish()
+        self.publish_generation()
 
-    def publish(self, helpers: tuple[str, ...] = (), port: int = 1) -> None:
+    def publish_generation(self, helpers: tuple[str, ...] = (), port: int = 1) -> None:
         """Begin the next generation; helpers end the ranks of the previous one."""
-        self.generation = Generation(number=self.generation.number + 1, helpers=helpers, port=port)
+        self.generation = GroupGeneration(number=self.generation.number + 1, helpers=helpers, port=port)
         self._store.set(GENERATION, self.generation.model_dump_json())
 
-    def refresh(self) -> None:
+    def read_heartbeats(self) -> None:
         """Read the heartbeats; a helper with invalid ones counts as silent."""
         for key in map(str, range(1, min(self._store.add(REGISTRATIONS, 0), REGISTRATIONS_MAX) + 1)):
             with suppress(ValidationError):
                 if key not in self._removed and self._store.check([key]):
-                    status = HelperStatus.model_validate_json(self._store.get(key))
+                    status = HelperHeartbeat.model_validate_json(self._store.get(key))
                     if status != self.helpers.get(key):
                         self.helpers[key], self._heard_at[key] = status, monotonic()
 
@@ -63,11 +63,11 @@ class GroupMembership:
 class HostConnection(Thread):
     """Sends a helper's heartbeats and reads the generation; a thread, because calls block on a cut link."""
 
-    def __init__(self, endpoint: GroupEndpoint, seed: int, status: HelperStatus) -> None:
+    def __init__(self, endpoint: GroupEndpoint, seed: int, status: HelperHeartbeat) -> None:
         super().__init__(daemon=True)
-        self.generation: Generation | None = None  # None until the host has responded
+        self.generation: GroupGeneration | None = None  # None until the host has responded
         self.key = ""  # of its registration
-        self.followed = status.generation
+        self.seen_generation = status.generation
         self._endpoint, self._seed, self._status = endpoint, seed, status
         self._heard_at = monotonic()
         self._leaving = Event()
@@ -85,10 +85,13 @@ class HostConnection(Thread):
             store = PrefixStore(str(self._seed), client)
             self.key = str(store.add(REGISTRATIONS, 1))
             for beat in count():
-                has_left = self._leaving.wait(BEAT_S)
-                changes = {"beat": beat, "generation": self.followed, "has_left": has_left}
+                has_left = self._leaving.wait(HEARTBEAT_S)
+                changes = {"beat": beat, "generation": self.seen_generation, "has_left": has_left}
                 store.set(self.key, self._status.model_copy(update=changes).model_dump_json())
-                self.generation, self._heard_at = Generation.model_validate_json(store.get(GENERATION)), monotonic()
+                self.generation, self._heard_at = (
+                    GroupGeneration.model_validate_json(store.get(GENERATION)),
+                    monotonic(),
+                )
                 if has_left:
                     return
 

@@ -4,7 +4,7 @@ from typing import Annotated, Literal
 
 from pydantic import BaseModel, ConfigDict, Field
 
-ENDPOINT = "endpoint.json"  # in the folder of a helper job
+ENDPOINT_FILE = "endpoint.json"  # in the folder of a helper job
 PEER_LOST = "the connection to another machine failed"  # begins the error of a rank that is not at fault
 
 Port = Annotated[int, Field(ge=1, le=65_535)]
@@ -25,7 +25,7 @@ class GroupEndpoint(GroupRecord):
     port: Port
 
 
-class Generation(GroupRecord):
+class GroupGeneration(GroupRecord):
     """The helpers that should be running ranks now; each change of the group has a higher number."""
 
     number: int = 0
@@ -33,7 +33,7 @@ class Generation(GroupRecord):
     port: Port = 1  # of torchrun's store on the host
 
 
-class HelperStatus(GroupRecord):
+class HelperHeartbeat(GroupRecord):
     """The heartbeat of a helper."""
 
     job: Name

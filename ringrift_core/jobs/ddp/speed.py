@@ -8,7 +8,7 @@ SPEED_EVENT = "speed"
 REPORT_EVERY_S = 1.0
 
 
-class SpeedReporter:
+class StepRateReporter:
     """Reports the steps of a rank about every second; the first step is slow, and is not timed."""
 
     def __init__(self, report: Callable[..., None]) -> None:
@@ -31,7 +31,7 @@ class SpeedReporter:
 
 
 @dataclass(slots=True)
-class Speed:
+class StepRate:
     """The sum of some speed reports."""
 
     steps: int = 0

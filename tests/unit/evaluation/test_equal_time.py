@@ -11,7 +11,7 @@ from config.environment import GPU_LEASES
 from ringrift_core.evaluation import equal_time
 from ringrift_core.evaluation.equal_time import equal_time_sims, is_weaker, play_equal_time
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.gpu_priority import QUIET, GpuLease
+from ringrift_core.jobs.gpu_priority import QUIET, GpuPriorityLease
 from ringrift_core.nn import card_net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.player import RandomPlayer
@@ -121,7 +121,7 @@ def test_costs_on_a_gpu_are_those_of_full_batches_without_the_wait_for_it(monkey
 def test_other_jobs_pause_while_a_gpu_is_timed(monkeypatch, tmp_path):
     monkeypatch.setenv(GPU_LEASES, str(tmp_path))
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "GPU-0")
-    lease, held = GpuLease(QUIET), set()
+    lease, held = GpuPriorityLease(QUIET), set()
     sims_on_gpu(monkeypatch, "hex8_2p", [0.0], lambda: held.add(lease.is_held()))
     assert (held, lease.is_held()) == ({True}, False)
 

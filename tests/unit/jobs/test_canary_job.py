@@ -13,7 +13,7 @@ from ringrift_core.evaluation.check import check_match
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.evaluation.stored_match import read_match, read_rated_matches
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.canary import openings_of, run_canary
+from ringrift_core.jobs.canary import draw_fresh_openings, run_canary
 from ringrift_core.jobs.spec import CanarySpec
 from ringrift_core.players.names import BUILT_IN_PLAYERS, HEURISTIC_V1_DIGEST
 from ringrift_core.registry.canary import Baseline, CanaryBlock, Observations
@@ -87,12 +87,12 @@ def test_a_canary_has_other_openings_than_the_one_before(tmp_path):
 
 def test_the_whole_book_is_used_before_an_opening_comes_again():
     book = OpeningBook.of("hex8_2p")
-    numbers = [it.number for number in range(128) for it in openings_of(book, 8, number, [1])]
+    numbers = [it.number for number in range(128) for it in draw_fresh_openings(book, 8, number, [1])]
     assert sorted(numbers) == list(range(1024))
-    assert len(openings_of(book, 8, 128, [1])) == 8
-    assert len(openings_of(book, 1000, 3, [1])) == 1000
+    assert len(draw_fresh_openings(book, 8, 128, [1])) == 8
+    assert len(draw_fresh_openings(book, 1000, 3, [1])) == 1000
     with pytest.raises(RulesError, match="has 1024 openings"):
-        openings_of(book, 1025, 0, [1])
+        draw_fresh_openings(book, 1025, 0, [1])
 
 
 def test_the_same_canary_plays_the_same_games(tmp_path):

@@ -4,7 +4,7 @@ import pytest
 import torch
 
 from ringrift_core.jobs import device_report
-from ringrift_core.jobs.device_report import COMPILE_AFTER_S, COMPILE_EVERY_S, DeviceReport
+from ringrift_core.jobs.device_report import COMPILE_AFTER_S, COMPILE_EVERY_S, DeviceReporter
 from ringrift_core.nn import compiling, stored_choice
 from ringrift_core.nn.fastest import RunSettings
 from ringrift_core.nn.net_evaluator import NetEvaluator
@@ -22,7 +22,7 @@ class Job:
         monkeypatch.setattr(device_report, "monotonic", lambda: self.now)
         self.evaluator: NetEvaluator = make_evaluator(random_net("hex8_2p"), device, deterministic=deterministic)
         judge = NamedEvaluator("net", "0" * 64, self.evaluator, 64)
-        self.stopped = DeviceReport(lambda: self.ends, self.reports.append, [None, judge])
+        self.stopped = DeviceReporter(lambda: self.ends, self.reports.append, [None, judge])
 
     def work(self, seconds: float) -> bool:
         self.evaluator.evaluate(random_positions(self.evaluator.net, 4))

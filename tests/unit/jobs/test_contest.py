@@ -9,8 +9,8 @@ import pytest
 from config.environment import GPU_LEASES
 from ringrift_core.evaluation.equal_time import EqualTimeResult
 from ringrift_core.jobs import contest
-from ringrift_core.jobs.gpu_priority import GpuLease
-from ringrift_core.jobs.job_control import Stopped
+from ringrift_core.jobs.gpu_priority import GpuPriorityLease
+from ringrift_core.jobs.job_control import JobStopped
 from ringrift_core.jobs.spec import RivalSpec, TrainingSpec
 from ringrift_core.nn.checkpoint import load_checkpoint
 from tests.training_shards import games, shard, spec, train
@@ -78,7 +78,7 @@ def test_a_kept_net_stays_once_its_training_has_begun(compete, tmp_path):
 
 def test_a_contest_can_be_stopped_while_the_kept_net_is_tested(compete, tmp_path):
     def interrupted() -> bool:
-        raise Stopped
+        raise JobStopped
 
     compete(1, share=0.1)
     assert compete(2, share=0.1, stopped=lambda: True, behind=interrupted)[-1]["event"] == "stopped"
@@ -129,5 +129,5 @@ def test_the_matches_keep_the_priority_of_the_run(monkeypatch, tmp_path):
     monkeypatch.setenv(GPU_LEASES, str(tmp_path))
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "GPU-0")
     monkeypatch.setattr("ringrift_core.jobs.gpu_priority.LEASE_MIN_S", 30.0)
-    contest._priority_beat(lambda: False)()
-    assert GpuLease().is_held()
+    contest._lease_renewing_callback(lambda: False)()
+    assert GpuPriorityLease().is_held()

@@ -6,7 +6,7 @@ from itertools import count
 import pytest
 
 from ringrift_core.jobs.ddp import host, membership
-from ringrift_core.jobs.ddp.protocol import HelperStatus
+from ringrift_core.jobs.ddp.protocol import HelperHeartbeat
 from ringrift_core.jobs.job_control import JobControl
 from tests.training_shards import spec
 
@@ -25,11 +25,11 @@ class World:
         for module in (host, membership):
             monkeypatch.setattr(module, "monotonic", lambda: self.now)
         monkeypatch.setattr(host, "sleep", lambda _: self.tick())
-        monkeypatch.setattr(host, "Launch", self.launch)
+        monkeypatch.setattr(host, "TorchrunProcess", self.launch)
         run = spec(folder, folder, group={"network": "127.0.0.0/8", "folder": folder, "only_if_faster": True})
         control = JobControl(lambda: 0.0)
         control.emit = self.reports.append
-        self.host = host.GroupHost(folder, run, run.group, 1, control)
+        self.host = host.DdpHost(folder, run, run.group, 1, control)
         self.host._membership._store.add(membership.REGISTRATIONS, 2)
 
     def run(self):
@@ -46,7 +46,7 @@ class World:
         group = self.host._membership
         for key in self.alive if self.now >= self.ready_at else ():
             fields = {"size": "nano", "processes": 1, "on_gpu": False, "generation": group.generation.number}
-            status = HelperStatus(job=key, machines=3, beat=self.now, **fields | self.status.get(key, {}))
+            status = HelperHeartbeat(job=key, machines=3, beat=self.now, **fields | self.status.get(key, {}))
             group._store.set(key, status.model_dump_json())
 
     def launch(self, _path, _processes, _interface, rendezvous=None):

@@ -8,9 +8,9 @@ import psutil
 import pytest
 
 from ringrift_core.errors import TrainingError
-from ringrift_core.jobs.ddp.helper import read_endpoint
-from ringrift_core.jobs.ddp.interface import Interface, find_interface
-from ringrift_core.jobs.spec import GroupSpec
+from ringrift_core.jobs.ddp.helper import read_host_endpoint
+from ringrift_core.jobs.ddp.interface import NetworkInterface, find_interface
+from ringrift_core.jobs.spec import DdpGroupSpec
 
 INTERFACES = {
     "eth0": ["203.0.113.7", "10.1.0.5", "fd00:1::5"],
@@ -29,8 +29,8 @@ def interfaces(monkeypatch):
 
 
 def test_the_first_address_of_an_interface_is_used():
-    assert find_interface("10.0.0.0/8") == Interface("eth1", "10.3.0.5")
-    assert find_interface("fd00:2::/64") == Interface("wg0", "fd00:2::5")
+    assert find_interface("10.0.0.0/8") == NetworkInterface("eth1", "10.3.0.5")
+    assert find_interface("fd00:2::/64") == NetworkInterface("wg0", "fd00:2::5")
     assert find_interface("192.168.0.0/16") is None
 
 
@@ -42,11 +42,11 @@ def test_an_interface_whose_first_address_is_untrusted_is_refused(network):
 
 def test_the_environment_cannot_choose_another_interface():
     names = ("GLOO_SOCKET_IFNAME", "NCCL_SOCKET_IFNAME", "NCCL_COMM_ID", "PET_STANDALONE", "NCCL_DEBUG")
-    confined = Interface("eth1", "10.3.0.5").confine(dict.fromkeys(names, "own"))
+    confined = NetworkInterface("eth1", "10.3.0.5").confine_environment(dict.fromkeys(names, "own"))
     assert [*map(confined.get, names)] == ["eth1", "=eth1", None, None, "own"]
 
 
 def test_a_helper_refuses_an_endpoint_outside_the_network(tmp_path):
     (tmp_path / "endpoint.json").write_text(json.dumps({"address": "127.0.0.1", "port": 4000}))
     with pytest.raises(TrainingError, match="refusing"):
-        read_endpoint(GroupSpec(network="10.3.0.0/24", folder=tmp_path))
+        read_host_endpoint(DdpGroupSpec(network="10.3.0.0/24", folder=tmp_path))

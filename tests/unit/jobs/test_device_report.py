@@ -9,10 +9,10 @@ import pytest
 from ringrift_core.errors import RulesError
 from ringrift_core.jobs.canary import run_canary
 from ringrift_core.jobs.gauntlet import run_gauntlet
-from ringrift_core.jobs.part import run_part
-from ringrift_core.jobs.ranks import take_own_gpu
+from ringrift_core.jobs.part import run_gauntlet_part
+from ringrift_core.jobs.ranks import select_rank_gpu
 from ringrift_core.jobs.selfplay import run_selfplay
-from ringrift_core.jobs.spec import CanarySpec, GauntletSpec, PartSpec, SelfplaySpec
+from ringrift_core.jobs.spec import CanarySpec, GauntletPartSpec, GauntletSpec, SelfplaySpec
 from ringrift_core.nn.checkpoint import save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointMetadata
 from tests.unit.nn.positions import random_net
@@ -30,7 +30,7 @@ def jobs(net: Path, out: Path) -> dict[str, tuple[Callable[..., None], Any]]:
     return {
         "selfplay": (run_selfplay, SelfplaySpec(**easy, model=str(net), out=out, games=2, sims=2)),
         "gauntlet": (run_gauntlet, whole),
-        "part": (run_part, PartSpec(kind="part", gauntlet=whole, row=0, first=0, last=4, out=out)),
+        "part": (run_gauntlet_part, GauntletPartSpec(kind="part", gauntlet=whole, row=0, first=0, last=4, out=out)),
         "canary": (run_canary, CanarySpec(**easy, kind="canary", model=net, opponents=("random",), out=out, games=2)),
     }
 
@@ -48,4 +48,4 @@ def test_a_job_reports_once_where_its_net_has_computed(tmp_path: Path, kind: str
 
 def test_a_rank_without_a_gpu_of_its_own_is_refused():
     with pytest.raises(RulesError, match="process 2 of this machine has no GPU of its own: PyTorch sees 1"):
-        take_own_gpu(1, 1)
+        select_rank_gpu(1, 1)

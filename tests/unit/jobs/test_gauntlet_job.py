@@ -23,7 +23,7 @@ from ringrift_core.evaluation.stored_match import StoredMatch, read_match, read_
 from ringrift_core.evaluation.thresholds import GateThresholds
 from ringrift_core.jobs import gauntlet as job
 from ringrift_core.jobs.gauntlet import run_gauntlet
-from ringrift_core.jobs.spec import GauntletSpec, Rates, read_spec
+from ringrift_core.jobs.spec import GauntletSpec, RequiredWinRates, read_spec
 from ringrift_core.play.game_file import read_game
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
 
@@ -334,8 +334,8 @@ def test_a_spec_is_read_as_it_was_written(tmp_path):
 
 
 def test_rates_that_are_not_wished_for_are_those_of_the_documents():
-    assert Rates().thresholds == GateThresholds()
-    assert Rates(heuristic=0.7).thresholds == GateThresholds(heuristic=0.7)
+    assert RequiredWinRates().thresholds == GateThresholds()
+    assert RequiredWinRates(heuristic=0.7).thresholds == GateThresholds(heuristic=0.7)
 
 
 def test_the_first_game_of_each_chunk_is_kept_with_what_the_search_saw(tmp_path: Path):

@@ -8,7 +8,13 @@ import pytest
 
 from config.environment import BACKGROUND_JOB, GPU_LEASES
 from ringrift_core.jobs import gpu_priority
-from ringrift_core.jobs.gpu_priority import LEASE_MAX_S, GpuLease, MatchThrottle, SelfplayPause, quiet_gpu
+from ringrift_core.jobs.gpu_priority import (
+    LEASE_MAX_S,
+    GpuPriorityLease,
+    MatchThrottle,
+    SelfplayPauser,
+    pause_other_gpu_jobs,
+)
 from ringrift_core.jobs.selfplay_quota import SelfplayQuota
 
 
@@ -33,29 +39,29 @@ def clock(monkeypatch, tmp_path):
 
 
 def test_selfplay_pauses_while_a_run_makes_steps_and_resumes_when_it_ends(clock):
-    lease, pause = GpuLease(), SelfplayPause()
-    ticks = pause.between(repeat(["game"]))
+    lease, pause = GpuPriorityLease(), SelfplayPauser()
+    ticks = pause.pause_between(repeat(["game"]))
     assert next(ticks) == next(ticks) == ["game"]
-    assert not any(next(ticks) for _ in lease.renewing(range(500)))
+    assert not any(next(ticks) for _ in lease.renew_per_batch(range(500)))
     lease.release()
-    assert (next(ticks), pause.is_active, round(clock.now - pause.running_time())) == (["game"], False, 10)
+    assert (next(ticks), pause.is_paused, round(clock.now - pause.unpaused_time_s())) == (["game"], False, 10)
 
 
 def test_the_lease_covers_slow_steps_and_lapses_when_the_run_hangs_or_the_clock_is_set_back(clock):
-    lease = GpuLease()
-    for _ in lease.renewing(range(3)):
+    lease = GpuPriorityLease()
+    for _ in lease.renew_per_batch(range(3)):
         clock.sleep(10)
-    assert GpuLease().is_held()
+    assert GpuPriorityLease().is_held()
     clock.sleep(LEASE_MAX_S)
-    assert not GpuLease().is_held()
+    assert not GpuPriorityLease().is_held()
     clock.now -= 3600
-    assert not GpuLease().is_held()
+    assert not GpuPriorityLease().is_held()
 
 
 def test_a_background_job_neither_takes_nor_ends_the_lease(monkeypatch):
-    run = GpuLease()
+    run = GpuPriorityLease()
     monkeypatch.setenv(BACKGROUND_JOB, "1")
-    background = GpuLease()
+    background = GpuPriorityLease()
     background.renew()
     assert not run.is_held()
     run.renew()
@@ -64,19 +70,19 @@ def test_a_background_job_neither_takes_nor_ends_the_lease(monkeypatch):
 
 
 def test_a_rank_leases_only_its_own_gpu(monkeypatch):
-    first = GpuLease()
+    first = GpuPriorityLease()
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "MIG-GPU-b/1/0")
-    second = GpuLease()
+    second = GpuPriorityLease()
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "GPU-a,MIG-GPU-b/1/0")
     monkeypatch.setenv("LOCAL_RANK", "1")
-    GpuLease().renew()
+    GpuPriorityLease().renew()
     assert (first.is_held(), second.is_held()) == (False, True)
 
 
 @pytest.mark.parametrize(("training", "share"), [(False, 1.0), (True, 0.2)])
 def test_matches_compute_for_a_fifth_of_the_time_beside_a_run(clock, training, share):
     started = clock.now
-    with closing(MatchThrottle(lambda: bool(training and GpuLease().renew()))) as throttle:
+    with closing(MatchThrottle(lambda: bool(training and GpuPriorityLease().renew()))) as throttle:
         for _ in range(50):
             assert not throttle()
             clock.sleep(0.5)
@@ -87,7 +93,7 @@ def test_a_match_rests_after_the_work_during_which_a_run_began(clock):
     with closing(MatchThrottle(lambda: False)) as throttle:
         throttle()
         clock.sleep(0.5)
-        GpuLease().hold(LEASE_MAX_S)
+        GpuPriorityLease().hold_for(LEASE_MAX_S)
         began = clock.now
         throttle()
     assert clock.now - began == pytest.approx(2, abs=0.1)
@@ -98,30 +104,30 @@ def stop_after(polls):
 
 
 def test_matches_take_turns_beside_a_run_and_can_stop_while_they_wait():
-    GpuLease().hold(LEASE_MAX_S)
+    GpuPriorityLease().hold_for(LEASE_MAX_S)
     with closing(MatchThrottle(stop_after(9))) as first:
         assert not first()
         assert MatchThrottle(stop_after(9))()
 
 
 def test_a_measurement_pauses_selfplay_and_matches():
-    with quiet_gpu():
-        assert list(islice(SelfplayPause().between(repeat(["game"])), 3)) == [["game"], [], []]
+    with pause_other_gpu_jobs():
+        assert list(islice(SelfplayPauser().pause_between(repeat(["game"])), 3)) == [["game"], [], []]
         assert MatchThrottle(stop_after(9))()
     assert not MatchThrottle(stop_after(9))()
 
 
 def test_a_lease_that_cannot_be_written_is_logged_once(monkeypatch, tmp_path, caplog, clock):
     monkeypatch.setenv(GPU_LEASES, str(tmp_path / "missing"))
-    for _ in GpuLease().renewing(range(3)):
+    for _ in GpuPriorityLease().renew_per_batch(range(3)):
         clock.sleep(1)
     assert caplog.text.count("will not yield") == 1
 
 
 def test_only_the_processes_within_the_quota_continue(clock):
-    players = [SelfplayPause().between(repeat(["game"])) for _ in range(3)]
+    players = [SelfplayPauser().pause_between(repeat(["game"])) for _ in range(3)]
     assert all(next(player) for player in players)
-    for _ in GpuLease().renewing(range(55), shared=True):
+    for _ in GpuPriorityLease().renew_per_batch(range(55), shared=True):
         clock.sleep(0.03)
     assert [bool(next(player)) for player in players] == [True, True, False]
 

@@ -7,7 +7,7 @@ import pytest
 import torch
 
 from ringrift_core.errors import RingriftError
-from ringrift_core.jobs.moved_training import take_over
+from ringrift_core.jobs.moved_training import restore_run_archive
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.training.run_copy import RunCopy, pack_run
 from ringrift_core.training.run_folder import saved_step
@@ -34,7 +34,7 @@ def test_a_moved_run_ends_with_the_weights_that_it_would_have_had(tmp_path: Path
     moved = spec(data, tmp_path / "there" / "run")
     older = spec(data, moved.out)
     train(older, stop_at=1)
-    take_over(moved, copy_of(stopped.out))
+    restore_run_archive(moved, copy_of(stopped.out))
     assert saved_step(moved.out) == 3
     reports = train(moved)
     assert events(reports)[:2] == ["window", "resumed"]
@@ -71,5 +71,5 @@ def test_a_run_from_which_the_job_cannot_continue_changes_nothing(
     asked.out.mkdir(parents=True)
     (asked.out / "kept").touch()
     with pytest.raises(RingriftError):
-        take_over(asked, copy_of(stopped.out))
+        restore_run_archive(asked, copy_of(stopped.out))
     assert [it.name for it in asked.out.parent.rglob("*")] == ["run", "kept"]

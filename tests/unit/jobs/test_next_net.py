@@ -13,7 +13,7 @@ from ringrift_core.commands.net import create_net_file
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import next_net
 from ringrift_core.jobs import selfplay as job
-from ringrift_core.jobs.next_net import successor
+from ringrift_core.jobs.next_net import load_next_net
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn import stored_choice, tuning
@@ -116,7 +116,7 @@ def test_a_net_that_cannot_be_loaded_is_logged_once_and_tried_again(
 ):
     monkeypatch.setattr(next_net, "RETRY_S", 0.0)
     tried = []
-    monkeypatch.setattr(next_net, "successor", lambda *them: tried.append(them) or successor(*them))
+    monkeypatch.setattr(next_net, "load_next_net", lambda *them: tried.append(them) or load_next_net(*them))
     reports = play(nets, {4: next_one}, slots=GAMES)
     assert len(tried) > 10
     assert len(caplog.messages) == 1
@@ -147,7 +147,7 @@ def test_a_net_of_the_same_size_takes_over_what_was_measured(nets: Nets, monkeyp
     positions = random_positions(judge.evaluator.net, 40)
     for name, measured in (("b", []), ("c", ["micro"])):
         fresh = load_evaluator(str(nets.folder / f"{name}.pth"), KEY, deterministic=True)
-        judge = successor(judge, str(nets.folder / f"{name}.pth"), KEY, "cpu")
+        judge = load_next_net(judge, str(nets.folder / f"{name}.pth"), KEY, "cpu")
         assert asked == measured
         assert (judge.name, judge.sha256, judge.version) == (fresh.name, fresh.sha256, fresh.version)
         found, expected = (it.evaluator.evaluate(positions) for it in (judge, fresh))
@@ -159,7 +159,7 @@ def test_a_net_takes_the_place_of_a_compiled_one_on_a_gpu(nets: Nets, monkeypatc
     monkeypatch.setattr(stored_choice, "cache_dir", lambda: nets.folder)
     judge = load_evaluator(str(nets.folder / "a.pth"), KEY, device="cuda")
     judge.evaluator.compile()
-    found = successor(judge, str(nets.folder / "b.pth"), KEY, "cuda")
+    found = load_next_net(judge, str(nets.folder / "b.pth"), KEY, "cuda")
     found.evaluator.evaluate(random_positions(found.evaluator.net, 4))
     assert (found.sha256, found.batch, found.computed_on) == (nets.digest("b"), judge.batch, "GPU-timed")
     assert found.evaluator is judge.evaluator, "which other parts of the job may hold"
@@ -177,7 +177,7 @@ def test_memory_does_not_grow_with_the_changes(nets: Nets):
     nets_before = nets_alive()
     judge = load_evaluator(str(nets.folder / "a.pth"), KEY, deterministic=True)
     for number in range(20):
-        judge = successor(judge, str(nets.folder / f"{'ba'[number % 2]}.pth"), KEY, "cpu")
+        judge = load_next_net(judge, str(nets.folder / f"{'ba'[number % 2]}.pth"), KEY, "cpu")
         living.append(nets_alive() - nets_before)
     assert living == [living[0]] * 20
 

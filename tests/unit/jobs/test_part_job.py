@@ -13,8 +13,8 @@ from ringrift_core.evaluation.gauntlet_result import read_gauntlet
 from ringrift_core.evaluation.part_offer import OfferedPart, PartOffer, write_offer
 from ringrift_core.evaluation.stored_match import read_match
 from ringrift_core.jobs import gauntlet as job
-from ringrift_core.jobs.part import run_part
-from ringrift_core.jobs.spec import PartSpec
+from ringrift_core.jobs.part import run_gauntlet_part
+from ringrift_core.jobs.spec import GauntletPartSpec
 from ringrift_core.players.roster import NamedEvaluator
 from tests.unit.jobs.test_gauntlet_job import games_of, outcome, play, spec
 
@@ -25,21 +25,21 @@ def small_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(module, "CHUNK_GAMES", 8)
 
 
-def part(folder: Path, row: int, first: int, last: int, **changes: Any) -> PartSpec:
+def part(folder: Path, row: int, first: int, last: int, **changes: Any) -> GauntletPartSpec:
     """A chunk of the gauntlet of `spec`, played elsewhere."""
     whole = spec(folder / "elsewhere", **changes)
-    return PartSpec(kind="part", gauntlet=whole, row=row, first=first, last=last, out=folder / "parts")
+    return GauntletPartSpec(kind="part", gauntlet=whole, row=row, first=first, last=last, out=folder / "parts")
 
 
-def played(asked: PartSpec) -> dict[str, Any]:
+def played(asked: GauntletPartSpec) -> dict[str, Any]:
     reports: list[dict[str, Any]] = []
-    run_part(asked, reports.append, lambda: False)
+    run_gauntlet_part(asked, reports.append, lambda: False)
     json.dumps(reports, allow_nan=False)
     (done,) = reports
     return done
 
 
-def offered(folder: Path, *parts: PartSpec) -> Path:
+def offered(folder: Path, *parts: GauntletPartSpec) -> Path:
     """The offer of some parts that were played."""
     found = []
     for asked in parts:
@@ -100,7 +100,7 @@ def test_what_is_no_chunk_of_the_gauntlet_is_refused(tmp_path: Path, row: int, f
 
 def test_a_part_that_is_stopped_leaves_nothing(tmp_path: Path):
     reports: list[dict[str, Any]] = []
-    run_part(part(tmp_path, 0, 2, 6), reports.append, lambda: True)
+    run_gauntlet_part(part(tmp_path, 0, 2, 6), reports.append, lambda: True)
     assert reports == [{"event": "stopped"}]
     assert list((tmp_path / "parts").iterdir()) == []
 

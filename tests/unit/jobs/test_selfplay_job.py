@@ -13,7 +13,7 @@ from ringrift_core.commands.net import create_net_file
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.rules import layout as at
 from ringrift_core.jobs import selfplay as job
-from ringrift_core.jobs.selfplay import run_selfplay, settings_of
+from ringrift_core.jobs.selfplay import run_selfplay, selfplay_settings
 from ringrift_core.jobs.spec import SelfplaySpec, read_spec
 from ringrift_core.play.game_file import read_game
 from ringrift_core.selfplay.check import check_folder
@@ -61,12 +61,14 @@ def test_nets_search_with_other_settings_than_the_heuristic_and_the_shard_has_th
         play(spec(tmp_path / str(sims) / Path(model).stem, model=model, sims=sims, games=2))
         found = only_shard(tmp_path / str(sims) / Path(model).stem).manifest.header.search["search"]
         assert (found["considered"], found["value_weight"]) == search
-    considered = [settings_of(spec(tmp_path, sims=sims), by_net=True).search.considered for sims in (1, 16, 64)]
+    considered = [selfplay_settings(spec(tmp_path, sims=sims), by_net=True).search.considered for sims in (1, 16, 64)]
     assert considered == [2, 8, 16]
 
 
 def test_a_released_spec_that_looks_for_wins_plays_like_any_other(tmp_path: Path):
-    assert settings_of(spec(tmp_path, find_wins=True), by_net=True) == settings_of(spec(tmp_path), by_net=True)
+    assert selfplay_settings(spec(tmp_path, find_wins=True), by_net=True) == selfplay_settings(
+        spec(tmp_path), by_net=True
+    )
 
 
 def test_openings_are_random_and_everything_else_is_searched(tmp_path: Path):

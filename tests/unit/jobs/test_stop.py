@@ -14,7 +14,7 @@ import pytest
 from ringrift_core.jobs import __main__ as entry
 from ringrift_core.jobs import job_control as stop
 from ringrift_core.jobs import parent
-from ringrift_core.jobs.job_control import JobControl, Stopped, stop_check
+from ringrift_core.jobs.job_control import JobControl, JobStopped, make_stop_check
 
 
 class Clock:
@@ -62,10 +62,10 @@ def test_work_that_hangs_says_nothing(capsys):
 
 def test_a_signal_stops_a_match():
     stopped = JobControl(Clock())
-    beat = stop_check(stopped)
+    beat = make_stop_check(stopped)
     beat()
     stopped.request_stop()
-    with pytest.raises(Stopped):
+    with pytest.raises(JobStopped):
         beat()
 
 
@@ -73,7 +73,7 @@ def test_a_job_without_a_reader_stops(monkeypatch):
     clock = Clock()
     stopped = JobControl(clock)
     gone = [False]
-    monkeypatch.setattr(stop, "reader_gone", lambda: gone[0])
+    monkeypatch.setattr(stop, "is_stdout_closed", lambda: gone[0])
     clock.now = 1.0
     assert not stopped()
     gone[0] = True
@@ -84,7 +84,7 @@ def test_a_job_without_a_reader_stops(monkeypatch):
 
 READER = """
 import os, time
-from ringrift_core.jobs.job_control import reader_gone
+from ringrift_core.jobs.job_control import is_stdout_closed
 print(reader_gone(), flush=True)
 while not reader_gone(): time.sleep(0.01)
 os._exit(7)
@@ -112,7 +112,7 @@ sys.stdin.read()
 """
 CHILD = """
 import os, signal, sys, time
-from ringrift_core.jobs.parent import end_with_parent
+from ringrift_core.jobs.parent import exit_with_parent
 signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
 assert end_with_parent(lambda: None)
 sys.stdout = sys.stderr
@@ -140,7 +140,7 @@ def test_a_parent_that_ends_while_the_kernel_is_asked_is_noticed(monkeypatch):
     monkeypatch.setattr(os, "getppid", lambda: next(parents))
     monkeypatch.setattr(ctypes, "CDLL", lambda *_, **__: type("Library", (), {"prctl": lambda *_: 0})())
     asked = []
-    assert parent.end_with_parent(lambda: asked.append(True))
+    assert parent.exit_with_parent(lambda: asked.append(True))
     assert asked == [True]
 
 
@@ -187,7 +187,7 @@ def main_with(error: Exception, folder: Path, monkeypatch: pytest.MonkeyPatch) -
     path.write_text(json.dumps({"game": "hex8_2p", "model": "random", "out": str(folder), "seed": 1}))
     monkeypatch.setattr(entry, "run_selfplay", failing)
     monkeypatch.setattr(signal, "signal", lambda *_: None)
-    monkeypatch.setattr(entry, "end_with_parent", lambda _: True)
+    monkeypatch.setattr(entry, "exit_with_parent", lambda _: True)
     monkeypatch.setattr(os, "nice", lambda _: 0)
     monkeypatch.setattr(sys, "argv", ["jobs", str(path)])
     return entry.main()

@@ -10,13 +10,13 @@ import pytest
 
 from ringrift_core.jobs import torchrun
 from ringrift_core.jobs.spec import SelfplaySpec
-from ringrift_core.jobs.torchrun import arguments_of, processes_for, rank_environment
+from ringrift_core.jobs.torchrun import build_torchrun_command, choose_process_count, rank_environment
 from tests.training_shards import spec
 
 VOTER = """
 import sys
 import torch.distributed as dist
-from ringrift_core.jobs.ranks import StopVote
+from ringrift_core.jobs.ranks import StopAllReduce
 from ringrift_core.training.rank import Rank
 
 number = int(sys.argv[1])
@@ -33,23 +33,25 @@ dist.destroy_process_group()
 def test_a_training_has_a_process_on_each_of_as_many_gpus_as_divide_its_batch(
     tmp_path, monkeypatch, gpus, batch, processes
 ):
-    monkeypatch.setattr(torchrun, "visible_gpus", lambda: gpus)
+    monkeypatch.setattr(torchrun, "count_visible_gpus", lambda: gpus)
     for device in ("auto", "cuda"):
-        assert processes_for(spec(tmp_path, tmp_path, batch=batch, device=device)) == processes
-    assert processes_for(spec(tmp_path, tmp_path, batch=batch, device="cpu")) == 1
+        assert choose_process_count(spec(tmp_path, tmp_path, batch=batch, device=device)) == processes
+    assert choose_process_count(spec(tmp_path, tmp_path, batch=batch, device="cpu")) == 1
 
 
 def test_only_a_training_has_several_processes_and_its_ranks_start_no_more(tmp_path, monkeypatch):
-    monkeypatch.setattr(torchrun, "visible_gpus", lambda: 4)
+    monkeypatch.setattr(torchrun, "count_visible_gpus", lambda: 4)
     training = spec(tmp_path, tmp_path, device="auto")
-    assert processes_for(training, 2) == processes_for(training.model_copy(update={"device": "cpu"}), 2) == 2
-    assert processes_for(SelfplaySpec(game="hex8_2p", model="random", out=tmp_path, seed=1), 2) == 1
+    assert (
+        choose_process_count(training, 2) == choose_process_count(training.model_copy(update={"device": "cpu"}), 2) == 2
+    )
+    assert choose_process_count(SelfplaySpec(game="hex8_2p", model="random", out=tmp_path, seed=1), 2) == 1
     monkeypatch.setenv("TORCHELASTIC_RUN_ID", "1")
-    assert processes_for(training) == processes_for(training, 2) == 1
+    assert choose_process_count(training) == choose_process_count(training, 2) == 1
 
 
 def test_ranks_import_nothing_from_the_folder_they_are_started_in():
-    arguments = arguments_of(Path("job.json"), 3)
+    arguments = build_torchrun_command(Path("job.json"), 3)
     assert "--nproc-per-node=3" in arguments
     assert arguments[:2] == [sys.executable, "-P"]
     assert arguments[-6:] == ["--no-python", sys.executable, "-P", "-m", "ringrift_core.jobs", "job.json"]

@@ -742,11 +742,11 @@ def test_a_spec_comes_back_from_its_file(tmp_path):
 def test_samples_of_ancestors_are_a_number_or_none(tmp_path):
     create_net_file(tmp_path / "net.pth", KEY, "nano", 1)
     plain = load_checkpoint(tmp_path / "net.pth")
-    assert job.samples_before(None) == job.samples_before(plain) == 0
+    assert job.samples_trained(None) == job.samples_trained(plain) == 0
     for recorded, expected in ((7, 7), ("7", 0), (-7, 0), (True, 0), (None, 0)):
         head = replace(plain.head, train={"samples_total": recorded})
         save_checkpoint(tmp_path / "again.pth", plain.net, head)
-        assert job.samples_before(load_checkpoint(tmp_path / "again.pth")) == expected
+        assert job.samples_trained(load_checkpoint(tmp_path / "again.pth")) == expected
 
 
 def test_a_run_begun_in_version_1_stays_so_and_the_next_run_converts_its_net(tmp_path: Path, data: Path):

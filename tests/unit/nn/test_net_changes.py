@@ -9,7 +9,7 @@ from torch._dynamo.utils import counters
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.next_net import successor
+from ringrift_core.jobs.next_net import load_next_net
 from ringrift_core.nn import card_net, compiled_trunk, compiling, tuning
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.conversion import convert_net
@@ -69,7 +69,7 @@ def test_new_weights_keep_the_stream_and_the_compiled_trunk_until_it_is_released
 
 def test_a_change_of_size_releases_the_old_net_first(gpu):
     old = NamedEvaluator("old", "", make_evaluator(Net(KEY, "micro", version=2), GPU), 32)
-    new = successor(old, EXPERT_V1, KEY, "cuda")
+    new = load_next_net(old, EXPERT_V1, KEY, "cuda")
     assert (gpu.nets_at_release, [net.arch for net in gpu.nets]) == ([0], [new.evaluator.net.arch])
 
 
@@ -79,7 +79,7 @@ def test_the_old_net_keeps_playing_if_the_next_one_does_not_fit(monkeypatch):
     with monkeypatch.context() as full:
         full.setattr(card_net, "GpuNet", Mock(side_effect=torch.OutOfMemoryError))
         with pytest.raises(StorageError, match="too little free memory"):
-            successor(old, EXPERT_V1, KEY, "cuda")
+            load_next_net(old, EXPERT_V1, KEY, "cuda")
     assert_same(old.evaluator, make_evaluator(net, GPU))
 
 

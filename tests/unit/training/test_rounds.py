@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 import torch
 
-from ringrift_core.jobs.helper import run_helper
-from ringrift_core.jobs.rounds import STEPS_LEAST
+from ringrift_core.jobs.helper import run_diloco_helper
+from ringrift_core.jobs.rounds import ROUND_STEPS_MIN
 from ringrift_core.jobs.training import run_training
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.net_size import weights_of
@@ -118,7 +118,7 @@ def test_a_bad_change_is_rejected_and_leaves_no_trace(data, tmp_path, alone, giv
 @pytest.mark.parametrize(("seconds", "steps"), [(600, 3), (0, 1)])
 def test_a_helper_returns_its_change_to_the_given_weights_in_time(data, tmp_path, alone, seconds, steps):
     write_weights(tmp_path / START, HEAD.model_copy(update={"seconds": seconds}), alone)
-    run_helper(spec(data, tmp_path / "run", seed=9), tmp_path, lambda _: None, (tmp_path / CHANGE).exists)
+    run_diloco_helper(spec(data, tmp_path / "run", seed=9), tmp_path, lambda _: None, (tmp_path / CHANGE).exists)
     head, change = read_weights(tmp_path / CHANGE, COUNT)
     assert (head.step, head.steps) == (HEAD.step, steps)
     assert 0 < change.abs().max() < steps * HEAD.learning_rate
@@ -149,7 +149,7 @@ def test_a_run_and_a_helper_may_each_have_several_processes(data, tmp_path):
         (folder / START).rename(tmp_path / START)
         report(helper, "ready")
         close(folder, b=tmp_path / CHANGE)
-        assert 0 < report(run, "helped")["helper_steps"] <= STEPS_LEAST
+        assert 0 < report(run, "helped")["helper_steps"] <= ROUND_STEPS_MIN
         assert report(run, "done")["step"] == 150
         helper.terminate()
         assert (run.wait(), helper.wait()) == (0, 0)

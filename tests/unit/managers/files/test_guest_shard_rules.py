@@ -8,7 +8,7 @@ from managers.files.guest_shard_rules import COUNT_LAG_S, JOB_LAG_S, RequestedSe
 from managers.jobs.job_spec import build_job_spec
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Cancel
-from ringrift_core.jobs.selfplay import settings_of
+from ringrift_core.jobs.selfplay import selfplay_settings
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 from ringrift_core.selfplay.manifest import ShardPlayer
 from ringrift_core.training.window_size import replay_window_size
@@ -51,7 +51,7 @@ def test_a_shard_must_have_the_search_that_the_settings_give_its_job():
     assert "search_version" not in scheduler.build_task(unfinalized, GAME).model_dump_json()
     job = cluster.queued(scheduler.build_task(cluster.state, GAME))
     spec = build_job_spec(cluster.state.jobs.active[job], NodeFolder(Path("data")), cores=1, seed=1)
-    record = settings_of(spec, by_net=True).to_record()
+    record = selfplay_settings(spec, by_net=True).to_record()
 
     def mismatch(**changes):
         head = SimpleNamespace(config_key=GAME, players=[ShardPlayer("", digest(1))], search=record | changes,

@@ -20,11 +20,11 @@ from managers.state.tasks import (
 from ringrift_core.jobs import spec as specs
 from ringrift_core.jobs.gauntlet import RELOCATABLE_FIELDS
 from ringrift_core.jobs.spec import (
-    JOBS,
+    SPEC_ADAPTER,
     CanarySpec,
+    GauntletPartSpec,
     GauntletSpec,
-    PartSpec,
-    Rates,
+    RequiredWinRates,
     SelfplaySpec,
     TrainingSpec,
 )
@@ -60,7 +60,7 @@ TASKS: tuple[Task, ...] = (
 @pytest.mark.parametrize("task", TASKS, ids=lambda task: task.kind)
 def test_what_is_written_is_what_the_child_process_reads(task):
     made = spec(task)
-    assert JOBS.validate_json(made.model_dump_json()) == made
+    assert SPEC_ADAPTER.validate_json(made.model_dump_json()) == made
 
 
 def test_a_selfplay_job_has_its_paths_and_its_whole_task():
@@ -134,7 +134,7 @@ def test_a_gauntlet_has_its_opponents_and_the_rates_of_its_form():
     assert (made.candidate, made.champion, made.anchors) == (FOLDER.net(A), FOLDER.net(B), (FOLDER.net(C),))
     assert (made.out, made.work) == (FOLDER.results(GAME), FOLDER.job("gauntlet-1"))
     assert (made.games, made.games_max, made.candidate_number, made.qualify_games) == (50, 100, 3, 32)
-    assert made.rates == Rates(random=0.8, heuristic=0.7, champion=0.6)
+    assert made.rates == RequiredWinRates(random=0.8, heuristic=0.7, champion=0.6)
 
 
 def test_a_canary_names_its_opponents():
@@ -146,7 +146,7 @@ def test_a_canary_names_its_opponents():
 
 def test_a_part_is_of_the_same_gauntlet_wherever_it_is_played():
     made, whole = spec(TASKS[-1]), spec(TASKS[3])
-    assert isinstance(made, PartSpec)
+    assert isinstance(made, GauntletPartSpec)
     assert isinstance(whole, GauntletSpec)
     places = RELOCATABLE_FIELDS - {"device"}
     assert made.gauntlet.model_dump(exclude=places) == whole.model_dump(exclude=places)
