@@ -41,7 +41,7 @@ class NullEvaluator:
 
     def __init__(self, key: ConfigKey, spent: Spent) -> None:
         # by its name in this module, where older versions have it, too
-        self._encoder: Any = vars(net_evaluator)["Encoder"](Board.of(key.board_type))
+        self._encoder: Any = vars(net_evaluator)["PositionEncoder"](Board.of(key.board_type))
         rng = np.random.default_rng(1)
         self._logits = rng.normal(0, 1.5, ANSWERS).astype(np.float32)
         self._win = rng.dirichlet([3.0] * key.players, SEATED).astype(np.float32)
@@ -51,7 +51,7 @@ class NullEvaluator:
     def evaluate(self, positions: Positions) -> Evaluation:
         """Answer some positions."""
         arrays = timed(self._spent, "encode", lambda: self._encoder.encode(positions))
-        timed(self._spent, "pack", lambda: device_link.pack(arrays, pinned=False))
+        timed(self._spent, "pack", lambda: device_link.pack_arrays(arrays, pinned=False))
         self._first = (self._first + SHIFT) % (SEATED // 2)
         first = self._first
         return Evaluation(

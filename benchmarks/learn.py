@@ -44,7 +44,7 @@ from p2p.net.node_client import NodeNotRunningError, fetch_blocking
 from ringrift_core.commands.bench_engine import cpu_name
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.checkpoint_head import comment_of
+from ringrift_core.nn.checkpoint_head import parse_zip_comment
 from ringrift_core.players.names import EXPERT_V1, expert_net
 from ringrift_core.registry.model_files import ModelFiles, digest_of
 
@@ -111,7 +111,7 @@ class LearningRun:
     def judged(self, sha256: str | None = None) -> int:
         """How many positions nets had judged in the selfplay that a net, by default the latest, has learned from."""
         net = sha256 or net_at(self.moments, math.inf)
-        head = comment_of(Path(self.net(net)).read_bytes()) if net else None
+        head = parse_zip_comment(Path(self.net(net)).read_bytes()) if net else None
         return head["data"].get("evaluations", 0) if head else 0
 
 

@@ -26,7 +26,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import layout as at
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.export import export_net
-from ringrift_core.nn.net_evaluator import split
+from ringrift_core.nn.net_evaluator import split_positions
 from ringrift_core.nn.tuning import make_evaluator
 from ringrift_core.players.names import expert_net
 from ringrift_core.players.player import positions_of, random_ids
@@ -78,7 +78,7 @@ def compare(net: Path, exported: Path, count: int) -> dict[str, float]:
     """The largest differences and the positions per second of CPU time; both sides include the encoding."""
     checkpoint = load_checkpoint(net)
     evaluator, session = make_evaluator(checkpoint.net, torch.device("cpu"), deterministic=True), session_of(exported)
-    parts = split(played_positions(checkpoint.net.key, count), BATCH)
+    parts = split_positions(played_positions(checkpoint.net.key, count), BATCH)
     evaluator.evaluate(parts[0])
     found = dict.fromkeys(("logits", "chances", "lines_and_regions"), 0.0)
     ours_s = theirs_s = 0.0

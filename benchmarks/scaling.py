@@ -24,7 +24,7 @@ from ringrift_core.commands.bench_engine import cpu_name
 from ringrift_core.evaluation.intervals import Z
 from ringrift_core.evaluation.odds import win_rate_to_elo
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.checkpoint_head import comment_of
+from ringrift_core.nn.checkpoint_head import parse_zip_comment
 from ringrift_core.players.names import EXPERT_V1, expert_net
 
 OPPONENT = f"{EXPERT_V1}:8"  # cheap, and in the middle of the nets that a few core-hours make
@@ -40,7 +40,7 @@ def find_marks(run: LearningRun) -> dict[str, float]:
 
 def rate_net(run: LearningRun, path: Path, core_minutes: float | None, games: int) -> RatedNet:
     """Play a net against OPPONENT; the run stores the match."""
-    header = comment_of(path.read_bytes())
+    header = parse_zip_comment(path.read_bytes())
     assert header is not None, "training writes a header into each net"
     match = played(run, f"{path}:{SIMS}", OPPONENT, games)
     elo, low, high = (win_rate_to_elo(match[name]) for name in ("share", "low", "high"))

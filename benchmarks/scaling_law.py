@@ -14,7 +14,7 @@ import numpy.typing as npt
 from scipy.optimize import least_squares
 
 from ringrift_core.evaluation.odds import ELO_SCALE
-from ringrift_core.nn.net_size import cost_of
+from ringrift_core.nn.net_size import inference_cost
 
 GAME = "hex8_2p"
 UNIT_SIZE, UNIT_SAMPLES = "nano", 1e6
@@ -43,7 +43,7 @@ class ScalingLaw:
 
     def ceiling(self, size: str) -> float:
         """The Elo that a size approaches with endless training."""
-        return self.size_elo + self.size_slope * log2(cost_of(GAME, size) / cost_of(GAME, UNIT_SIZE))
+        return self.size_elo + self.size_slope * log2(inference_cost(GAME, size) / inference_cost(GAME, UNIT_SIZE))
 
     def elo(self, size: str, samples: float) -> float:
         """The Elo of a net that has had this size from the start."""

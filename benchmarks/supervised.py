@@ -22,8 +22,8 @@ from config.net_sizes import NET_VERSION
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointMetadata
-from ringrift_core.nn.conversion import convert_net
-from ringrift_core.nn.cpu_learner import CpuLearner
+from ringrift_core.nn.conversion import upgrade_net_version
+from ringrift_core.nn.cpu_learner import CpuTrainingNet
 from ringrift_core.nn.net import Net
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.training.batches import BatchBuilder
@@ -70,7 +70,7 @@ def train(key: ConfigKey, variant: Variant, rows: TrainingSamples) -> Trainer:
     torch.manual_seed(variant.seed)
     net = Net(key, variant.size, variant.version)
     if variant.parent is not None:
-        net = convert_net(load_checkpoint(variant.parent, key).net, variant.version)
+        net = upgrade_net_version(load_checkpoint(variant.parent, key).net, variant.version)
     rng, builder = np.random.default_rng(variant.seed), BatchBuilder(key, CPU, net.arch.version)
     trainer = Trainer(net, TrainerSettings(steps=SCHEDULE_STEPS, learning_rate=variant.learning_rate), CPU)
     rows = rows.take(np.arange(len(rows))[: variant.samples])
@@ -88,7 +88,7 @@ def train(key: ConfigKey, variant: Variant, rows: TrainingSamples) -> Trainer:
 @torch.no_grad()
 def validate(net: Net, rows: TrainingSamples) -> dict[str, float]:
     """The policy and value losses, and the share of value units that are never positive."""
-    builder, forward = BatchBuilder(net.key, CPU, net.arch.version), CpuLearner(net)
+    builder, forward = BatchBuilder(net.key, CPU, net.arch.version), CpuTrainingNet(net)
     means, peaks = [], []
     with net.win.register_forward_pre_hook(lambda _, inputs: peaks.append(inputs[0].amax(0))):
         for chosen in np.array_split(np.arange(len(rows)), -(-len(rows) // VALIDATION_BATCH)):

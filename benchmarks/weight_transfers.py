@@ -18,7 +18,7 @@ import torch
 from benchmarks.shared_runs import BATCH, CPU, shared, trained
 from ringrift_core.errors import StorageError
 from ringrift_core.nn.checkpoint import load_checkpoint
-from ringrift_core.nn.growth import grown
+from ringrift_core.nn.growth import grow_net
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.rounding import round_to_bfloat16
 from ringrift_core.training.batches import Batch, BatchBuilder
@@ -87,7 +87,7 @@ def main() -> None:
     torch.set_num_threads(1)
     numba.set_num_threads(1)
     net, store = load_checkpoint(args.net).net, ShardStore((args.shards,))
-    net = grown(net, args.size) if args.size else net
+    net = grow_net(net, args.size) if args.size else net
     stream = SampleStream(store, commit_window(store, net.key, datetime.now(UTC), None), BATCH, args.seed, 0.05)
     if args.machines > 1:
         with feed(replace(stream), BatchBuilder(net.key, CPU), Rank(), 0, loaders=0) as batches:

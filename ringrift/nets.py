@@ -14,8 +14,8 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.state import state_length
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointMetadata
-from ringrift_core.nn.encoder import Encoder
-from ringrift_core.nn.net import Inputs, Net
+from ringrift_core.nn.encoder import PositionEncoder
+from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.players.names import EXPERT, expert_net
 from ringrift_core.search.evaluator import Positions
 from ringrift_core.selfplay.samples import Samples
@@ -51,16 +51,16 @@ def save_net(net: Net, path: str | Path) -> str:
     return save_checkpoint(Path(path).expanduser(), net, header)
 
 
-def encode(net: Net, positions: Samples | GameBatch) -> Inputs:
+def encode(net: Net, positions: Samples | GameBatch) -> NetInputs:
     """The argument for `net(...)`, on the net's device; RulesError for positions of another game."""
     board, states = Board.of(net.key.board_type), positions.states.copy()  # kernels take writable arrays only
     if states.shape[1] != state_length(board, net.key.players):
         raise InvalidArgumentError(f"this net plays {net.key}, but the positions are from another game")
     legal = positions.legal if isinstance(positions, Samples) else positions.legal()
-    arrays = Encoder(board, net.arch.version).encode(
+    arrays = PositionEncoder(board, net.arch.version).encode(
         Positions(board, net.key.players, states, np.arange(len(states)), legal)
     )
-    return Inputs.of(arrays, next(net.parameters()).device)
+    return NetInputs.of(arrays, next(net.parameters()).device)
 
 
 def evaluate(net: Net, position: Game) -> Prediction:

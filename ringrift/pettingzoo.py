@@ -10,7 +10,7 @@ from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.encoder import Encoder
+from ringrift_core.nn.encoder import PositionEncoder
 from ringrift_core.search.evaluator import Positions
 
 try:
@@ -48,7 +48,7 @@ class RingRiftEnv(AECEnv[str, Observation, int | None], EzPickle):
         self.render_mode = render_mode
         self.game = Game.start(ConfigKey.parse_typed(game))
         board = self.game.board
-        self._encoder = Encoder(board, version=1)  # the raw fields only
+        self._encoder = PositionEncoder(board, version=1)  # the raw fields only
         self._x, self._y = (np.array(board.cells) - np.min(board.cells)).T
         self._shape = (int(self._x.max()) + 1, int(self._y.max()) + 1, len(PLANES))
         self.possible_agents = [f"player_{number}" for number in range(self.game.variant.players)]

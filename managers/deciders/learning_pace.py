@@ -22,7 +22,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus, JobTable
 from managers.state.tasks import NET_FREE_EVALUATORS, TrainingOutcome, TrainingTask
 from ringrift_core.jobs.spec import resolve_playout_cap
-from ringrift_core.nn.net_size import cost_of
+from ringrift_core.nn.net_size import inference_cost
 from ringrift_core.training.window_size import replay_window_size
 
 PASSES = 2.0  # how often each new row is drawn
@@ -108,7 +108,7 @@ class LearningPace:
             return RunSize(training.steps, BATCH_MIN if training.batch_size == "auto" else training.batch_size)
         speed = self.learning_speeds(state).get(game)
         if speed is not None and speed.on_gpu and not has_gpu:
-            net_cost = cost_of(game, learner.nets[learner.player or ""].arch)
+            net_cost = inference_cost(game, learner.nets[learner.player or ""].arch)
             speed = replace(speed, samples_per_s=min(speed.samples_per_s, CPU_COST_PER_S / net_cost), batch=BATCH_MIN)
         run_s = RUN_S if cost > 1 else max(RUN_S, self._run_interval_s(state, game))
         most = STEPS_MAX * BATCH_MIN if speed is None else run_s * speed.samples_per_s
@@ -279,7 +279,7 @@ def _measure_speeds(state: ClusterState, settings: Settings) -> Iterator[tuple[s
             batch=run.batch,
             gpu_headroom=_gpu_headroom(state, settings, job, run),
             rows_per_s=rows / between_s if between_s > 0 else 0.0,
-            cost_growth=1.0 if player is None else max(1.0, _trained_net_cost(job) / cost_of(game, player.arch)),
+            cost_growth=1.0 if player is None else max(1.0, _trained_net_cost(job) / inference_cost(game, player.arch)),
             since=earlier.queued_at,
             latest_at=latest.queued_at,
             on_gpu=run.sized_for == "gpu",
@@ -305,7 +305,7 @@ def _measure_speedup(job: Job, task: TrainingTask) -> float:
 def _trained_net_cost(job: Job) -> float:
     """The cost of the net that a run has made."""
     assert isinstance(job.outcome, TrainingOutcome)
-    return cost_of(job.game, job.outcome.arch)
+    return inference_cost(job.game, job.outcome.arch)
 
 
 def _samples_per_s(job: Job, task: TrainingTask) -> float:

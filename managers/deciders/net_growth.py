@@ -21,7 +21,7 @@ from managers.state.learners import Learner, NetRecord
 from managers.state.schema import require_schema
 from managers.state.tasks import RivalTask, is_size_contest
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.nn.net_size import cost_of, weights_of
+from ringrift_core.nn.net_size import count_parameters, inference_cost
 
 FIRST_SIZE = "nano"
 STALLED_SAMPLES = 1 << 23  # without a gain before a contest; two cores need about two hours for this many
@@ -84,7 +84,7 @@ def _stall_samples(game: str, size: str) -> int:
 
 
 def _relative_weights(game: str, size: str) -> float:
-    return weights_of(game, size) / weights_of(game, FIRST_SIZE)
+    return count_parameters(game, size) / count_parameters(game, FIRST_SIZE)
 
 
 def _has_doubled_samples(learner: Learner, net: NetRecord) -> bool:
@@ -148,4 +148,4 @@ def relative_step_cost(game: str, net: NetRecord, size: str | None, rival_size: 
 
 
 def _sample_cost(game: str, size: str) -> float:
-    return cost_of(game, size) + SAMPLE_OVERHEAD * cost_of(game, FIRST_SIZE)
+    return inference_cost(game, size) + SAMPLE_OVERHEAD * inference_cost(game, FIRST_SIZE)

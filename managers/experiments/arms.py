@@ -21,7 +21,7 @@ from managers.state.net_labels import find_named_net
 from managers.state.tasks import NET_FREE_EVALUATORS, TrainingTask, TrialPlayer
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RulesError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.arch import Arch
+from ringrift_core.nn.arch import NetArch
 from ringrift_core.players.levels import PREFIX, level_of
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERTS, NET_SIMS, parse_player, player_name
 from ringrift_core.typed_text import normalize_keyword
@@ -185,7 +185,7 @@ def _build_run(
         current = learner.nets.get(learner.player or "")
         size = training.size if training.size != "auto" else current.arch if current else FIRST_SIZE
     elif "training.size" in values and training.size != parent.arch:
-        size, old, new = training.size, Arch.parse(parent.arch), Arch.parse(training.size)
+        size, old, new = training.size, NetArch.parse(parent.arch), NetArch.parse(training.size)
         if new.blocks < old.blocks or new.channels < old.channels:
             raise InvalidArgumentError(
                 f"a {parent.arch} parent cannot shrink to {size}; choose a smaller parent, or the parent "

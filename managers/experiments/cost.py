@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from managers.deciders.learning_pace import CPU_COST_PER_S, LearningSpeed
 from managers.report.first_guess import NET_GAME, scale_to_board
 from managers.state.tasks import TrainingTask
-from ringrift_core.nn.net_size import cost_of
+from ringrift_core.nn.net_size import inference_cost
 
 CPU_START_S, GPU_START_S = 5.0, 30.0  # to start a process, or a run in it
 DECISIONS = (63.0, NET_GAME[1])  # searched per game, and the power of the number of cells with which they grow
@@ -34,7 +34,11 @@ class TrialCostModel:
         """Seconds per decision with a net, or none; `effort` is simulations if it is an int, else seconds."""
         if not isinstance(effort, int):
             return effort
-        net_s = 0.0 if size is None else cost_of(self.game, size) / (GPU_PLAY_PER_S if self.on_gpu else CPU_PLAY_PER_S)
+        net_s = (
+            0.0
+            if size is None
+            else inference_cost(self.game, size) / (GPU_PLAY_PER_S if self.on_gpu else CPU_PLAY_PER_S)
+        )
         return (1 + effort) * (SEARCH_S + net_s)
 
     def block_s(self, decisions_s: Sequence[float], players: int) -> float:
@@ -44,9 +48,11 @@ class TrialCostModel:
 
     def training_s(self, run: TrainingTask, size: str) -> float:
         """Seconds for one training run."""
-        cost = cost_of(self.game, size)
+        cost = inference_cost(self.game, size)
         if self.speed is not None and self.speed.on_gpu == self.on_gpu:
-            samples_per_s = self.speed.samples_per_s / self.speed.speedup * cost_of(self.game, self.loop_size) / cost
+            samples_per_s = (
+                self.speed.samples_per_s / self.speed.speedup * inference_cost(self.game, self.loop_size) / cost
+            )
         else:
             samples_per_s = min(GPU_SAMPLES_PER_S_MAX, (GPU_TRAIN_PER_S if self.on_gpu else CPU_COST_PER_S) / cost)
         return self.startup_s + run.steps * run.batch / samples_per_s

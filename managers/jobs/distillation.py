@@ -20,7 +20,7 @@ from managers.state.proposer import Clock
 from managers.state.tasks import TrainingOutcome
 from ringrift_core.errors import RingriftError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.net_size import cost_of
+from ringrift_core.nn.net_size import inference_cost
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import copy_atomic
 
@@ -115,6 +115,6 @@ class DistillationService:
 
 def _is_larger_net(game: str, arch: str, size: str) -> bool:
     try:
-        return cost_of(game, arch) > cost_of(game, size)
+        return inference_cost(game, arch) > inference_cost(game, size)
     except RulesError:  # a size of a later release
         return False

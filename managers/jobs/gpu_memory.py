@@ -5,8 +5,8 @@ from managers.state.tasks import TrainingTask
 from ringrift_core.errors import RulesError
 from ringrift_core.game import geometry
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.arch import Arch
-from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
+from ringrift_core.nn.arch import NetArch
+from ringrift_core.nn.net_size import WEIGHT_BYTES, count_parameters
 
 GIB = 1 << 30
 PROCESS_BYTES = GIB  # of a process that only evaluates positions; its CUDA context takes half
@@ -25,11 +25,11 @@ def estimate_training_bytes(task: TrainingTask, parent_size: str | None, gpus: i
     """Memory on each GPU with which a run need not split its batches, on a node with this many GPUs."""
     size = task.rival_size or task.size or parent_size or ""
     try:
-        arch = Arch.parse(size)
+        arch = NetArch.parse(size)
     except RulesError:
         return TRAINING_BYTES_MIN
     cells = len(geometry.list_cells(geometry.SHAPES[ConfigKey.parse(task.game).board_type]))
     samples = task.batch // max(1, min(gpus, usable_devices(task)))
     activations = ACTIVATION_BYTES * samples * cells * arch.channels * (arch.blocks + OUTER_BLOCKS)
-    weights = WEIGHT_COPIES * WEIGHT_BYTES * weights_of(task.game, size)
+    weights = WEIGHT_COPIES * WEIGHT_BYTES * count_parameters(task.game, size)
     return max(TRAINING_BYTES_MIN, PROCESS_BYTES + weights + activations)

@@ -31,7 +31,7 @@ from p2p.node.promotion import (
 from ringrift_core.commands.progress import progress_display
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError, RulesError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.checkpoint_head import comment_of, describe
+from ringrift_core.nn.checkpoint_head import parse_description, parse_zip_comment
 from ringrift_core.players.names import EXPERT, player_name
 from ringrift_core.registry.model_files import SIZE_MAX
 from ringrift_core.storage import read_bounded
@@ -133,9 +133,9 @@ def choose_rollback_game(
 def read_net_config_key(path: Path, default: ConfigKey) -> ConfigKey:
     """The game of the net in a file; `default` if it cannot be read, which the promotion then reports."""
     with suppress(RingriftError):
-        header = comment_of(read_bounded(path, SIZE_MAX))
+        header = parse_zip_comment(read_bounded(path, SIZE_MAX))
         if header is not None:
-            return describe(path, header).key
+            return parse_description(path, header).key
         from ringrift_core.nn.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
 
         return load_checkpoint(path).net.key

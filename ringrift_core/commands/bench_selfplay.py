@@ -18,8 +18,8 @@ import torch
 from config.net_sizes import NET_VERSION
 from ringrift_core.commands.bench_engine import cpu_name, ratio_to_baseline
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.net import Inputs, Net
-from ringrift_core.nn.net_evaluator import NetEvaluator, Traffic
+from ringrift_core.nn.net import Net, NetInputs
+from ringrift_core.nn.net_evaluator import EvaluationCounters, NetEvaluator
 from ringrift_core.nn.tuning import choose_device, make_evaluator
 from ringrift_core.search.evaluator import Evaluation, Positions
 from ringrift_core.selfplay.played_game import PlayedGame
@@ -93,9 +93,9 @@ def measure_selfplay(key: ConfigKey, arch: str, sims: int, seconds: float, runs:
     playing = selfplay.play(itertools.count())
     while len(recorder.batches) < RECORDED_BATCHES:
         next(playing)
-    inputs = [Inputs.of(evaluator.encode(positions), evaluator.device) for positions in recorder.batches]
+    inputs = [NetInputs.of(evaluator.encode(positions), evaluator.device) for positions in recorder.batches]
     sizes = [len(positions) for positions in recorder.batches]
-    evaluator.traffic = Traffic()
+    evaluator.traffic = EvaluationCounters()
     before = _read_counters(selfplay)
     rates: list[float] = []
     bare = torch.inference_mode()(deepcopy(net).to(evaluator.device, evaluator.float_type).freeze())

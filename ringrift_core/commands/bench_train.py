@@ -27,8 +27,8 @@ from ringrift_core.commands.bench_ways import measure_run_settings, tuning_repor
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import SelfplaySpec
-from ringrift_core.nn.instructions import instruction_sets
-from ringrift_core.nn.net import Inputs, Net
+from ringrift_core.nn.instructions import detect_cpu_instruction_sets
+from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.nn.tuning import choose_device
 from ringrift_core.training.batches import BatchBuilder, Targets
 from ringrift_core.training.losses import losses_of
@@ -61,7 +61,7 @@ class BatchFeed:
     stream: SampleStream
     assembler: BatchBuilder
 
-    def batches(self) -> Iterator[tuple[Inputs, Targets]]:
+    def batches(self) -> Iterator[tuple[NetInputs, Targets]]:
         """Yield batches without end."""
         rng = np.random.default_rng(1)
         for samples in self.stream.batches():
@@ -89,7 +89,7 @@ def bench_train(
             | bench_run_settings(Net(key, arch, NET_VERSION), device, feed, runs)
             for arch in map(normalize_keyword, archs)
         ]
-    machine = {"cpu": cpu_name(), "instructions": instruction_sets()}
+    machine = {"cpu": cpu_name(), "instructions": detect_cpu_instruction_sets()}
     return {"game": game, "steps": steps, "runs": runs, "results": results, **machine}
 
 
@@ -130,7 +130,7 @@ class BareTrainingLoop:
         self._net = net.train()
         self._optimiser = torch.optim.AdamW(net.parameters(), lr=SETTINGS.learning_rate)
 
-    def samples_per_s(self, batches: list[tuple[Inputs, Targets]], steps: int, batch: int) -> float:
+    def samples_per_s(self, batches: list[tuple[NetInputs, Targets]], steps: int, batch: int) -> float:
         """Samples per second over some steps."""
         started = perf_counter()
         for inputs, targets in itertools.islice(itertools.cycle(batches), steps):

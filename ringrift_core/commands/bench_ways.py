@@ -12,15 +12,15 @@ from time import perf_counter
 
 import torch
 
-from ringrift_core.nn.fastest import GPU_PRECISIONS, PRECISIONS, SLOW, RunSettings
-from ringrift_core.nn.net import Inputs, Net
+from ringrift_core.nn.fastest import GPU_PRECISIONS, PRECISIONS, SLOWDOWN_MAX, RunSettings
+from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.training.batches import Targets
 from ringrift_core.training.trainer import Trainer
 from ringrift_core.training.tuning import SETTINGS
 
 TURN_S = 1.0
 
-Batches = list[tuple[Inputs, Targets]]
+Batches = list[tuple[NetInputs, Targets]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ def measure_run_settings(
     for mode in modes:
         measure_samples_per_s(trainers[mode], mode[1], batches[:1], 0.0)  # the first step also sets things up
     first = {mode: measure_samples_per_s(trainers[mode], mode[1], batches) for mode in modes}
-    quick = [mode for mode in modes if SLOW * first[mode] >= max(first.values())]
+    quick = [mode for mode in modes if SLOWDOWN_MAX * first[mode] >= max(first.values())]
     turns: dict[tuple[str, int], list[float]] = {mode: [] for mode in modes}
     for mode in quick * runs:
         turns[mode].append(measure_samples_per_s(trainers[mode], mode[1], batches))

@@ -9,14 +9,14 @@ import torch
 
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.adaptation import adapted
+from ringrift_core.nn.adaptation import adapt_net
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointMetadata
-from ringrift_core.nn.conversion import convert_net
+from ringrift_core.nn.conversion import upgrade_net_version
 from ringrift_core.nn.export import export_net
-from ringrift_core.nn.growth import grown
+from ringrift_core.nn.growth import grow_net
 from ringrift_core.nn.net import Net
-from ringrift_core.nn.net_size import weights_of
+from ringrift_core.nn.net_size import count_parameters
 from ringrift_core.nn.output_check import require_finite_outputs
 from ringrift_core.players.names import expert_net
 from ringrift_core.typed_text import normalize_keyword
@@ -42,8 +42,8 @@ def create_net_file(
             f"{start} has net version {source.net.arch.version} and cannot be converted to an older one"
         )
     else:
-        net = convert_net(adapted(source.net, key), version or 1)
-        net = grown(net, normalize_keyword(size)) if size else net
+        net = upgrade_net_version(adapt_net(source.net, key), version or 1)
+        net = grow_net(net, normalize_keyword(size)) if size else net
     metadata = CheckpointMetadata(
         version=0,
         trained_at=datetime.now(UTC).isoformat(timespec="seconds"),
@@ -52,7 +52,7 @@ def create_net_file(
     )
     digest = save_checkpoint(path, net, metadata)
     made = "random weights" if source is None else f"the weights of a net for {source.net.key}"
-    count = weights_of(str(key), net.arch.name, net.arch.version)
+    count = count_parameters(str(key), net.arch.name, net.arch.version)
     return f"wrote {path}: {net.arch.name} net for {key} with {made}, {count} parameters, sha256 {digest}"
 
 
@@ -62,7 +62,7 @@ def show_net(path: Path, *, as_json: bool) -> str:
     summary = {
         "config_key": str(checkpoint.net.key),
         "arch": checkpoint.net.arch.name,
-        "weights": weights_of(str(checkpoint.net.key), checkpoint.net.arch.name, checkpoint.net.arch.version),
+        "weights": count_parameters(str(checkpoint.net.key), checkpoint.net.arch.name, checkpoint.net.arch.version),
         "net_version": checkpoint.net.arch.version,
         "sha256": checkpoint.sha256,
         **asdict(checkpoint.head),

@@ -16,7 +16,7 @@ def worker_gpus(device: str) -> tuple[str, ...]:
         return ()
     from ringrift_core.nn import cards  # noqa: PLC0415 - torch takes seconds to import
 
-    names = visible_gpu_names(visible_gpus(), cards.count())
+    names = visible_gpu_names(visible_gpus(), cards.gpu_count())
     return (names[int(device.partition(":")[2])],) if CUDA_DEVICE.fullmatch(device) else names
 
 

@@ -22,9 +22,9 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.gpu_priority import pause_other_gpu_jobs
-from ringrift_core.nn.net_evaluator import NetEvaluator, split
-from ringrift_core.nn.net_size import cost_of
-from ringrift_core.nn.tuning import checked_dtype, random_positions
+from ringrift_core.nn.net_evaluator import NetEvaluator, split_positions
+from ringrift_core.nn.net_size import inference_cost
+from ringrift_core.nn.tuning import choose_safe_dtype, random_positions
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.players.roster import NamedEvaluator
 from ringrift_core.players.search_player import SearchPlayer
@@ -122,7 +122,7 @@ def _precision_variants(net: NamedEvaluator, rival: NamedEvaluator) -> Iterator[
     own, other = net.evaluator, rival.evaluator
     if not isinstance(own, NetEvaluator) or not isinstance(other, NetEvaluator) or own.dtype == other.dtype:
         return
-    if checked_dtype(own.net, own.device, other.dtype) == other.dtype:
+    if choose_safe_dtype(own.net, own.device, other.dtype) == other.dtype:
         yield replace(net, evaluator=replace(own, dtype=other.dtype))
 
 
@@ -189,7 +189,7 @@ def _time_gpu_batches(evaluators: Sequence[NetEvaluator], beat: Callable[[], Non
     if min(costs) > 0:
         return costs
     logger.warning("the GPU's speed varies too much to time the nets; comparing their operation counts instead")
-    return [cost_of(str(evaluator.net.key), evaluator.net.arch.name) for evaluator in evaluators]
+    return [inference_cost(str(evaluator.net.key), evaluator.net.arch.name) for evaluator in evaluators]
 
 
 def _full_and_double_batch(evaluator: NetEvaluator) -> tuple[int, list[Callable[[], object]]]:
@@ -197,5 +197,5 @@ def _full_and_double_batch(evaluator: NetEvaluator) -> tuple[int, list[Callable[
     unsplit = copy(evaluator)  # shares the net on the GPU
     unsplit.batch = 2 * evaluator.batch
     double = random_positions(evaluator.net, unsplit.batch)
-    full = split(double, len(double) // 2)[0]
+    full = split_positions(double, len(double) // 2)[0]
     return len(double) - len(full), [partial(unsplit.evaluate, positions) for positions in (full, double)]

@@ -31,11 +31,11 @@ from ringrift_core.jobs.rounds import DilocoCoordinator
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.checkpoint import Checkpoint, load_checkpoint, save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointMetadata
-from ringrift_core.nn.conversion import convert_net
+from ringrift_core.nn.conversion import upgrade_net_version
 from ringrift_core.nn.fastest import RunSettings
-from ringrift_core.nn.growth import grown
+from ringrift_core.nn.growth import grow_net
 from ringrift_core.nn.net import Net
-from ringrift_core.nn.net_size import ROUNDED_WEIGHTS_MIN, weights_of
+from ringrift_core.nn.net_size import ROUNDED_WEIGHTS_MIN, count_parameters
 from ringrift_core.nn.output_check import require_finite_outputs
 from ringrift_core.nn.rounding import round_to_bfloat16
 from ringrift_core.registry import ModelRegistry
@@ -223,7 +223,7 @@ class TrainingSession:
     def _save_candidate(self, journal: Journal | None) -> None:
         if not self._rank.writes:
             return
-        if weights_of(self._spec.game, self._net.arch.name) >= ROUNDED_WEIGHTS_MIN:
+        if count_parameters(self._spec.game, self._net.arch.name) >= ROUNDED_WEIGHTS_MIN:
             round_to_bfloat16(self.trainer.average)
         validation = self._validation_losses()
         self._raise_if_diverged(validation)
@@ -398,8 +398,8 @@ class TrainingSession:
             torch.manual_seed(self._spec.seed)
             if parent is None:
                 return Net(self._key, size or "", version)
-            net = convert_net(parent.net, version)
-            return net if size is None else grown(net, size)
+            net = upgrade_net_version(parent.net, version)
+            return net if size is None else grow_net(net, size)
 
     def _candidate_metadata(self, validation: dict[str, float]) -> CheckpointMetadata:
         """The candidate's metadata: its parent, data and training settings."""

@@ -27,12 +27,12 @@ SEAT_VALUES = (  # features that hold a seat, counted from 1
     "lps_first",
     "mover",
 )
-SEAT = re.compile(rf"((?:{'|'.join(SEAT_VALUES)})=)([1-4])|([a-z_]+_)([0-3])(.*)")  # `marker=2`, `rings_1>=1`
-GLOBALS = (*features.GLOBAL_NAMES, *features.COUNT_FIELDS)
+SEAT_PATTERN = re.compile(rf"((?:{'|'.join(SEAT_VALUES)})=)([1-4])|([a-z_]+_)([0-3])(.*)")  # `marker=2`, `rings_1>=1`
+GLOBAL_FEATURES = (*features.GLOBAL_NAMES, *features.COUNT_FIELDS)
 
 
 @torch.no_grad()
-def adapted(net: Net, key: ConfigKey) -> Net:
+def adapt_net(net: Net, key: ConfigKey) -> Net:
     """A net for another configuration, with the weights of this one.
 
     InvalidArgumentError if the boards differ in shape: a hexagonal one has other directions than a square one.
@@ -43,9 +43,9 @@ def adapted(net: Net, key: ConfigKey) -> Net:
     weights = net.state_dict()
     seats = [min(seat, known - 1) for seat in range(key.players)]
     plane_names = features.CELL_INPUTS[net.arch.version].names
-    planes, globals_ = (torch.tensor(sources(names, known)) for names in (plane_names, GLOBALS))
+    planes, globals_ = (torch.tensor(source_feature_indices(names, known)) for names in (plane_names, GLOBAL_FEATURES))
     hidden = weights["hidden.weight"]
-    channels = hidden.shape[1] - len(GLOBALS)
+    channels = hidden.shape[1] - len(GLOBAL_FEATURES)
     weights |= {
         "stem.cells.weight": weights["stem.cells.weight"][:, planes],
         "stem.globals.weight": weights["stem.globals.weight"][:, globals_],
@@ -61,11 +61,11 @@ def adapted(net: Net, key: ConfigKey) -> Net:
     return new
 
 
-def sources(names: Sequence[str], known: int) -> list[int]:
+def source_feature_indices(names: Sequence[str], known: int) -> list[int]:
     """For each feature the one whose weights it begins with: its own, or that of the last known seat."""
-    return [names.index(SEAT.sub(lambda found: _of_known_seat(found, known), name)) for name in names]
+    return [names.index(SEAT_PATTERN.sub(lambda found: _clamp_seat_in_name(found, known), name)) for name in names]
 
 
-def _of_known_seat(found: re.Match[str], known: int) -> str:
+def _clamp_seat_in_name(found: re.Match[str], known: int) -> str:
     value, number, field, seat, rest = found.groups()
     return f"{value}{min(int(number), known)}" if value else f"{field}{min(int(seat), known - 1)}{rest}"

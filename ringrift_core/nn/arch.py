@@ -11,11 +11,11 @@ RAY_WIDTH = 16  # length of the source and destination vectors, whose product gi
 DISTANCES = 8  # rays of this length or more share one bias
 HIDDEN = 64  # units of the value head in version 1
 FINISH_ROUNDS = (1, 3)  # the finish head predicts who wins within this many rounds; for the mover, 1 is this turn
-LEAK = 0.1  # a unit that is negative in all positions still has a gradient, and can recover
+LEAKY_SLOPE = 0.1  # a unit that is negative in all positions still has a gradient, and can recover
 
 
 @dataclass(frozen=True, slots=True)
-class Arch:
+class NetArch:
     """Size and version of a net."""
 
     name: str
@@ -37,4 +37,4 @@ class Arch:
             raise InvalidArgumentError(str(error)) from None
 
 
-ARCHS = {name: Arch.parse(name) for name in NAMED_SIZES}
+ARCHS = {name: NetArch.parse(name) for name in NAMED_SIZES}

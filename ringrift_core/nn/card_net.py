@@ -21,8 +21,8 @@ import torch
 from torch import Tensor
 
 from ringrift_core.nn.compiled_trunk import CompiledTrunk
-from ringrift_core.nn.device_link import device_name, pack, unpack
-from ringrift_core.nn.net import Inputs, Net
+from ringrift_core.nn.device_link import pack_arrays, tensor_device_name, unpack_tensors
+from ringrift_core.nn.net import Net, NetInputs
 
 NetResult = tuple[npt.NDArray[np.float32], npt.NDArray[np.float32]]
 
@@ -59,17 +59,17 @@ class GpuNet:
         torch.OutOfMemoryError when the batch does not fit into the GPU's memory.
         """
         with torch.inference_mode(), self._module.stream(self._stream):
-            outputs = self._net(self._send(arrays), trunk=self._trunk)
+            outputs = self._net(self._copy_to_gpu(arrays), trunk=self._trunk)
             result = outputs.logits, torch.softmax(outputs.win, 1)
-            self.computed_on = self.computed_on or device_name(result[0])
-            return self._fetch(*result)
+            self.computed_on = self.computed_on or tensor_device_name(result[0])
+            return self._copy_to_host(*result)
 
-    def _send(self, arrays: Mapping[str, npt.NDArray[Any]]) -> Inputs:
+    def _copy_to_gpu(self, arrays: Mapping[str, npt.NDArray[Any]]) -> NetInputs:
         """Copy arrays to the GPU, without waiting for the end of the copy."""
-        block = pack(arrays, pinned=self._pinned).to(self._device, non_blocking=True)
-        return Inputs(**unpack(block, arrays))
+        block = pack_arrays(arrays, pinned=self._pinned).to(self._device, non_blocking=True)
+        return NetInputs(**unpack_tensors(block, arrays))
 
-    def _fetch(self, logits: Tensor, win: Tensor) -> NetResult:
+    def _copy_to_host(self, logits: Tensor, win: Tensor) -> NetResult:
         """Copy results from the GPU and wait until they can be read."""
         found = [torch.empty(it.shape, dtype=it.dtype, pin_memory=self._pinned) for it in (logits, win)]
         for here, there in zip(found, (logits, win), strict=True):

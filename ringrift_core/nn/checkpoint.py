@@ -28,28 +28,28 @@ from ringrift_core.nn.checkpoint_head import (
     FORMATS,
     CheckpointMetadata,
     NetDescription,
-    comment_of,
-    describe,
+    add_zip_comment,
     description_to_dict,
-    find_version,
-    raw_comment,
-    with_comment,
+    find_format_version,
+    parse_description,
+    parse_zip_comment,
+    read_zip_comment,
 )
 from ringrift_core.nn.file_kind import (
     DAMAGE_SIGNATURES,
     EXPORT_FORMATS,
-    WRAPPERS,
-    ZIP,
-    identify_archive,
-    identify_foreign,
+    WRAPPER_PREFIXES,
+    ZIP_MAGIC,
+    identify_file_type,
+    identify_zip_type,
     parse_safetensors_header,
 )
 from ringrift_core.nn.net import Net
-from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
+from ringrift_core.nn.net_size import WEIGHT_BYTES, count_parameters
 from ringrift_core.older_data import CHECKPOINT, describe_original_data, is_original_checkpoint, reject_original_data
 from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write_atomic
 
-SIZE_MAX = 1 << 30
+CHECKPOINT_BYTES_MAX = 1 << 30
 MISSING_BYTES_MAX = 1 << 28  # a small file must not make its reader allocate the largest net
 UNKNOWN_TIME = "1970-01-01T00:00:00+00:00"  # exports do not record when the net was trained
 ALLOCATION_FAILURES = ("can't allocate memory", "bad_alloc")  # in torch's RuntimeError
@@ -67,7 +67,7 @@ class Checkpoint:
 
 
 # what torch raises for a damaged file, or for one with values of unexpected types
-DAMAGE = (
+CORRUPTION_ERRORS = (
     RuntimeError,
     EOFError,
     ValueError,
@@ -98,11 +98,11 @@ def encode_checkpoint(path: Path, net: Net, head: CheckpointMetadata) -> bytes:
     """The content that `save_checkpoint` writes; errors name `path`."""
     content = io.BytesIO()
     stored = description_to_dict(NetDescription(net.key, net.arch.name, head, net.arch.version))
-    describe(path, stored)
-    _refuse_infinite(path, net)
+    parse_description(path, stored)
+    _check_weights_finite(path, net)
     weights = {name: tensor.detach().float().cpu() for name, tensor in net.state_dict().items()}
     torch.save({**stored, "state_dict": weights}, content)
-    return with_comment(content.getvalue(), stored)
+    return add_zip_comment(content.getvalue(), stored)
 
 
 def load_checkpoint(path: Path, key: ConfigKey | None = None) -> Checkpoint:
@@ -111,7 +111,7 @@ def load_checkpoint(path: Path, key: ConfigKey | None = None) -> Checkpoint:
     MemoryError says nothing about the file.
     """
     try:
-        return parse_checkpoint(path, read_bounded(path, SIZE_MAX), key)
+        return parse_checkpoint(path, read_bounded(path, CHECKPOINT_BYTES_MAX), key)
     except StorageError:
         reject_original_data([path])
         raise
@@ -121,48 +121,48 @@ def parse_checkpoint(path: Path, content: bytes, key: ConfigKey | None = None) -
     """The checkpoint in the content of a file; errors as `load_checkpoint`, and they name `path`."""
     if is_original_checkpoint(content):
         raise StorageError(describe_original_data(path, CHECKPOINT))
-    with _allocating(path):
+    with _as_memory_errors(path):
         header = parse_safetensors_header(content)
         stored = (
-            parse_container(path, content, *FORMATS.values())
+            parse_torch_file(path, content, *FORMATS.values())
             if header is None
-            else _parse_export(path, content, *header)
+            else _parse_safetensors(path, content, *header)
         )
-        description = describe(path, stored, key)
+        description = parse_description(path, stored, key)
         if header is None:
-            _refuse_other_comment(path, stored, content)
-        _refuse_weights(path, stored)
-        if WEIGHT_BYTES * weights_of(str(description.key), description.arch) > len(content) + MISSING_BYTES_MAX:
+            _check_zip_comment(path, stored, content)
+        _check_weight_types(path, stored)
+        if WEIGHT_BYTES * count_parameters(str(description.key), description.arch) > len(content) + MISSING_BYTES_MAX:
             raise StorageError(f"{path}: its weights are invalid: too few for a net of size {description.arch}")
         with torch.random.fork_rng(devices=[]):  # the new net draws random weights; the caller's generator is unchanged
             net = Net(description.key, description.arch, description.net_version)
         _load_weights(path, net, stored["state_dict"])
-        _refuse_infinite(path, net)
+        _check_weights_finite(path, net)
     is_standard = header is None and stored["state_dict"].keys() == net.state_dict().keys()
     return Checkpoint(net.eval(), description.head, hashlib.sha256(content).hexdigest(), is_standard)
 
 
-def parse_container(path: Path, content: bytes, *formats: str) -> dict[str, Any]:
+def parse_torch_file(path: Path, content: bytes, *formats: str) -> dict[str, Any]:
     """Read a file of tensors and plain values; StorageError if it is damaged or has none of these formats."""
     name = " or ".join(formats)
-    _check_archive(path, content, name)
+    _check_zip_archive(path, content, name)
     try:
-        with _allocating(path):
+        with _as_memory_errors(path):
             stored = torch.load(io.BytesIO(content), map_location="cpu", weights_only=True)
     except UnpicklingError:
         raise StorageError(
             f"{path}: not loaded: it contains Python objects other than tensors and plain values, such as a whole model"
         ) from None
-    except DAMAGE as error:
+    except CORRUPTION_ERRORS as error:
         reason = str(error).splitlines()[0] if str(error) else type(error).__name__
         raise StorageError(f"{path}: damaged, or not a file in the format {name} ({reason})") from None
     if not isinstance(stored, dict) or stored.get("format") not in formats:
-        raise StorageError(f"{path}: not a file in the format {name}: {_identify_content(stored)}")
+        raise StorageError(f"{path}: not a file in the format {name}: {_describe_wrong_content(stored)}")
     return stored
 
 
 @contextmanager
-def _allocating(path: Path) -> Iterator[None]:
+def _as_memory_errors(path: Path) -> Iterator[None]:
     """Raise every failed allocation as a MemoryError, so that no caller discards a sound file as damaged."""
     try:
         yield
@@ -172,16 +172,16 @@ def _allocating(path: Path) -> Iterator[None]:
         raise
 
 
-def _check_archive(path: Path, content: bytes, name: str) -> None:
-    kind, damage = identify_foreign(content), None
+def _check_zip_archive(path: Path, content: bytes, name: str) -> None:
+    kind, damage = identify_file_type(content), None
     if kind is None:
         try:
             with zipfile.ZipFile(io.BytesIO(content)) as container:
-                kind = identify_archive(container.namelist())
+                kind = identify_zip_type(container.namelist())
                 is_compressed = any(part.compress_type != zipfile.ZIP_STORED for part in container.infolist())
                 damage = "it is compressed" if is_compressed else container.testzip()
-        except (zipfile.BadZipFile, zlib.error, NotImplementedError, *DAMAGE) as error:
-            is_truncated = content.startswith(ZIP) and raw_comment(content) is None
+        except (zipfile.BadZipFile, zlib.error, NotImplementedError, *CORRUPTION_ERRORS) as error:
+            is_truncated = content.startswith(ZIP_MAGIC) and read_zip_comment(content) is None
             damage = (
                 "it is truncated; copy or download it again" if is_truncated else str(error) or type(error).__name__
             )
@@ -193,7 +193,7 @@ def _check_archive(path: Path, content: bytes, name: str) -> None:
         raise StorageError(f"{path}: damaged, or not a file in the format {name} ({damage})")
 
 
-def _identify_content(stored: object) -> str:
+def _describe_wrong_content(stored: object) -> str:
     """What a PyTorch file holds instead of the expected format."""
     if not isinstance(stored, dict):
         return f"it contains a value of type {type(stored).__name__}"
@@ -209,10 +209,12 @@ def _identify_content(stored: object) -> str:
     return "'format' is missing"
 
 
-def _parse_export(path: Path, content: bytes, header: dict[str, Any], offset: int) -> dict[str, Any]:
+def _parse_safetensors(path: Path, content: bytes, header: dict[str, Any], offset: int) -> dict[str, Any]:
     """The fields of a checkpoint from a safetensors file, whose library nodes do not install."""
     metadata = header.pop("__metadata__", None)
-    if not isinstance(metadata, dict) or not (version := find_version(EXPORT_FORMATS, metadata.get("ringrift_format"))):
+    if not isinstance(metadata, dict) or not (
+        version := find_format_version(EXPORT_FORMATS, metadata.get("ringrift_format"))
+    ):
         raise StorageError(f"{path}: this safetensors file lacks the metadata that `ringrift net export` writes")
     data, weights = np.frombuffer(content, np.uint8, offset=offset).copy(), {}
     try:
@@ -222,21 +224,21 @@ def _parse_export(path: Path, content: bytes, header: dict[str, Any], offset: in
             begin, end = entry["data_offsets"]
             weights[name] = torch.from_numpy(data[begin:end].view("<f4").reshape(entry["shape"]))
         head = CheckpointMetadata(int(metadata["version"]), UNKNOWN_TIME, parent=metadata["sha256"])
-    except DAMAGE:
+    except CORRUPTION_ERRORS:
         raise StorageError(f"{path}: this safetensors file is truncated or damaged; copy or export it again") from None
     return {**metadata, **asdict(head), "format": FORMATS[version], "state_dict": weights}
 
 
-def _refuse_other_comment(path: Path, stored: dict[str, Any], content: bytes) -> None:
+def _check_zip_comment(path: Path, stored: dict[str, Any], content: bytes) -> None:
     """Once a node has read the file whole, others believe its comment."""
-    if raw_comment(content) is None:
+    if read_zip_comment(content) is None:
         raise StorageError(f"{path}: damaged: the end of the ZIP archive is missing")
-    comment = comment_of(content)
+    comment = parse_zip_comment(content)
     if comment is not None and comment != json.loads(json.dumps({name: stored[name] for name in FIELDS})):
         raise StorageError(f"{path}: damaged: its ZIP comment describes a different net")
 
 
-def _refuse_weights(path: Path, stored: dict[str, Any]) -> None:
+def _check_weight_types(path: Path, stored: dict[str, Any]) -> None:
     if "state_dict" not in stored:
         raise StorageError(f"{path}: 'state_dict' is missing")
     weights = stored["state_dict"]
@@ -253,9 +255,11 @@ def _refuse_weights(path: Path, stored: dict[str, Any]) -> None:
             raise StorageError(f"{path}: its weights are invalid: {name!r} is not a dense float32 tensor")
 
 
-def _load_weights(path: Path, net: Net, stored: dict[str, torch.Tensor]) -> None:
+def _load_weights(path: Path, net: Net, saved: dict[str, torch.Tensor]) -> None:
     """Copy weights into a net; StorageError names those that do not fit."""
-    weights = {".".join(part for part in name.split(".") if part not in WRAPPERS): stored[name] for name in stored}
+    weights = {
+        ".".join(part for part in name.split(".") if part not in WRAPPER_PREFIXES): saved[name] for name in saved
+    }
     expected = net.state_dict()
     faults = {
         "wrong shape": [
@@ -266,18 +270,18 @@ def _load_weights(path: Path, net: Net, stored: dict[str, torch.Tensor]) -> None
         "missing": [name for name in expected if name not in weights],
         "unexpected": [repr(name[:80]) for name in weights if name not in expected],
     }
-    if len(weights) < len(stored):
+    if len(weights) < len(saved):
         raise StorageError(f"{path}: its weights are invalid: some are stored both with and without a prefix")
-    if summary := "; ".join(f"{fault}: {_abbreviate(names)}" for fault, names in faults.items() if names):
+    if summary := "; ".join(f"{fault}: {_abbreviate_names(names)}" for fault, names in faults.items() if names):
         raise StorageError(f"{path}: its weights are invalid for a {net.key} net of size {net.arch.name}: {summary}")
     net.load_state_dict(weights)
 
 
-def _abbreviate(names: list[str]) -> str:
+def _abbreviate_names(names: list[str]) -> str:
     return ", ".join(names[:NAMES_MAX]) + (f" and {len(names) - NAMES_MAX} more" if len(names) > NAMES_MAX else "")
 
 
-def _refuse_infinite(path: Path, net: Net) -> None:
+def _check_weights_finite(path: Path, net: Net) -> None:
     for name, weight in net.state_dict().items():
         if not bool(torch.isfinite(weight).all()):
             raise StorageError(f"{path}: its weights are invalid: {name!r} contains NaN or infinite numbers")

@@ -15,12 +15,14 @@ from config.net_sizes import SIZE_CHOICES, normalize_size
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.nn.encoder_digest import ENCODERS
+from ringrift_core.nn.encoder_digest import ENCODER_DIGESTS
 
-FORMATS = {version: f"ringrift.checkpoint/{version}" for version in ENCODERS}  # by net version
+FORMATS = {version: f"ringrift.checkpoint/{version}" for version in ENCODER_DIGESTS}  # by net version
 DEPTH_MAX = 8  # levels of nested mappings and lists
-END = b"PK\x05\x06"  # begins the last record of a zip file, which ends with the length of the comment and the comment
-END_BYTES = 22  # of that record without the comment
+ZIP_END = (
+    b"PK\x05\x06"  # begins the last record of a zip file, which ends with the length of the comment and the comment
+)
+ZIP_END_BYTES = 22  # of that record without the comment
 COMMENT_MAX = 0xFFFF  # bytes
 
 
@@ -67,70 +69,70 @@ def description_to_dict(description: NetDescription) -> dict[str, Any]:
         **{name: getattr(description.head, name) for name in METADATA_FIELDS},
         "config_key": str(description.key),
         "arch": description.arch,
-        "encoder": ENCODERS[description.net_version],
+        "encoder": ENCODER_DIGESTS[description.net_version],
         "rules_digest": RULES_DIGEST,
     }
 
 
-def describe(path: Path, fields: Mapping[str, Any], key: ConfigKey | None = None) -> NetDescription:
+def parse_description(path: Path, fields: Mapping[str, Any], key: ConfigKey | None = None) -> NetDescription:
     """Check the fields of a checkpoint; StorageError when they are not a net for these rules, or not for `key`."""
     for name in FIELDS:
         if name not in fields:
             raise StorageError(f"{path}: {name!r} is missing")
     for name, kinds in METADATA_TYPES.items():
-        if type(fields[name]) not in kinds or not _is_plain(fields[name], DEPTH_MAX):
+        if type(fields[name]) not in kinds or not _is_json_value(fields[name], DEPTH_MAX):
             raise StorageError(f"{path}: {name!r} is of the wrong type or contains something other than plain values")
-    version = find_version(FORMATS, fields["format"]) or max(FORMATS)
-    _refuse_foreign(path, fields, key, version)
+    version = find_format_version(FORMATS, fields["format"]) or max(FORMATS)
+    _check_compatible(path, fields, key, version)
     metadata = CheckpointMetadata(**{name: fields[name] for name in METADATA_FIELDS})
     return NetDescription(ConfigKey.parse(fields["config_key"]), normalize_size(fields["arch"]), metadata, version)
 
 
-def find_version(formats: Mapping[int, str], mark: object) -> int | None:
+def find_format_version(formats: Mapping[int, str], mark: object) -> int | None:
     """The net version whose format has this mark, if there is one."""
     return next((version for version, name in formats.items() if name == mark), None)
 
 
-def with_comment(content: bytes, fields: Mapping[str, Any]) -> bytes:
+def add_zip_comment(content: bytes, fields: Mapping[str, Any]) -> bytes:
     """Add the fields to a container that has no comment yet; a container stays as it is when they are too long."""
     comment = json.dumps({name: fields[name] for name in FIELDS}).encode()
-    if len(comment) > COMMENT_MAX or not content.endswith(b"\0\0") or content[-END_BYTES:][:4] != END:
+    if len(comment) > COMMENT_MAX or not content.endswith(b"\0\0") or content[-ZIP_END_BYTES:][:4] != ZIP_END:
         return content
     return content[:-2] + struct.pack("<H", len(comment)) + comment
 
 
-def raw_comment(content: bytes) -> bytes | None:
+def read_zip_comment(content: bytes) -> bytes | None:
     """Return the comment of a container, which may be empty; None when its end is missing."""
-    tail = content[-END_BYTES - COMMENT_MAX :]
-    at = tail.rfind(END)
-    comment = tail[at + END_BYTES :]
-    is_whole = at >= 0 and tail[at + END_BYTES - 2 : at + END_BYTES] == struct.pack("<H", len(comment))
+    tail = content[-ZIP_END_BYTES - COMMENT_MAX :]
+    at = tail.rfind(ZIP_END)
+    comment = tail[at + ZIP_END_BYTES :]
+    is_whole = at >= 0 and tail[at + ZIP_END_BYTES - 2 : at + ZIP_END_BYTES] == struct.pack("<H", len(comment))
     return comment if is_whole else None
 
 
-def comment_of(content: bytes) -> dict[str, Any] | None:
+def parse_zip_comment(content: bytes) -> dict[str, Any] | None:
     """Return the fields in the comment of a container, not checked yet; None when it has none or another comment."""
     try:
-        fields = json.loads(raw_comment(content) or b"")
+        fields = json.loads(read_zip_comment(content) or b"")
     except (ValueError, RecursionError):
         return None
     return fields if isinstance(fields, dict) else None
 
 
-def _is_plain(value: object, depth: int) -> bool:
+def _is_json_value(value: object, depth: int) -> bool:
     """True for values that JSON can hold, nested at most `depth` deep: no infinite numbers, no keys but strings."""
     if isinstance(value, float):
         return math.isfinite(value)
     if isinstance(value, list | tuple):
-        return depth > 0 and all(_is_plain(item, depth - 1) for item in value)
+        return depth > 0 and all(_is_json_value(item, depth - 1) for item in value)
     if isinstance(value, dict):
         texts = all(type(name) is str for name in value)
-        return texts and depth > 0 and all(_is_plain(item, depth - 1) for item in value.values())
+        return texts and depth > 0 and all(_is_json_value(item, depth - 1) for item in value.values())
     return value is None or isinstance(value, str | int)
 
 
-def _refuse_foreign(path: Path, fields: Mapping[str, Any], key: ConfigKey | None, version: int) -> None:
-    expected = {"format": FORMATS[version], "encoder": ENCODERS[version], "rules_digest": RULES_DIGEST}
+def _check_compatible(path: Path, fields: Mapping[str, Any], key: ConfigKey | None, version: int) -> None:
+    expected = {"format": FORMATS[version], "encoder": ENCODER_DIGESTS[version], "rules_digest": RULES_DIGEST}
     if key is not None:
         expected["config_key"] = str(key)
     for name, value in expected.items():

@@ -18,15 +18,20 @@ from torch import Tensor
 from config.environment import cache_dir
 from ringrift_core.errors import StorageError
 from ringrift_core.fallback import ComputeFallback
-from ringrift_core.nn.net import Net, Trunk
+from ringrift_core.nn.net import Net, TrunkFn
 from ringrift_core.storage import make_writable_folder
 
-FEW = 32  # smaller batches run uncompiled: for a single position the compiler would start again
+COMPILED_BATCH_MIN = 32  # smaller batches run uncompiled: for a single position the compiler would start again
 BACKEND: dict[str, Any] = {
     "backend": "inductor",
     "options": {"compile_threads": 1},  # otherwise it starts up to 32 processes, each with its own PyTorch
 }
-FAULTS = (RuntimeError, OSError, ImportError, SubprocessError)  # no C compiler, no Triton, an old GPU, a full disk
+COMPILE_ERRORS = (
+    RuntimeError,
+    OSError,
+    ImportError,
+    SubprocessError,
+)  # no C compiler, no Triton, an old GPU, a full disk
 REMEDY = "compiling needs Triton, a C compiler and Python's headers (Debian, Ubuntu: apt install gcc python3-dev)"
 
 logger = logging.getLogger(__name__)
@@ -36,8 +41,8 @@ class CompiledTrunk:
     """Computes what `Net.trunk` does. The first large batch takes up to minutes, or seconds with a filled cache."""
 
     def __init__(self, net: Net) -> None:
-        self._plain: Trunk = net.trunk
-        self._fused: Trunk | None = self._compile  # None once compiling has failed
+        self._eager: TrunkFn = net.trunk
+        self._fused: TrunkFn | None = self._compile  # None once compiling has failed
 
     @property
     def failed(self) -> bool:
@@ -46,32 +51,32 @@ class CompiledTrunk:
 
     def __call__(self, x: Tensor) -> tuple[Tensor, Tensor]:
         """As `Net.trunk`; where compiling fails, the trunk runs uncompiled from then on."""
-        if self._fused is None or len(x) < FEW:
-            return self._plain(x)
+        if self._fused is None or len(x) < COMPILED_BATCH_MIN:
+            return self._eager(x)
         try:
             return self._fused(x)
         except torch.OutOfMemoryError:
             raise
-        except FAULTS as error:
+        except COMPILE_ERRORS as error:
             logger.warning(
                 "torch.compile failed, so the net runs uncompiled: %s; %s",
-                reason_of(error).rstrip("."),
+                summarize_compile_error(error).rstrip("."),
                 REMEDY,
                 extra=ComputeFallback.COMPILE.log_extra,
             )
             self._fused = None
-        return self._plain(x)
+        return self._eager(x)
 
     def _compile(self, x: Tensor) -> tuple[Tensor, Tensor]:
         """Compile the trunk by computing a first batch."""
-        fused = torch.compile(self._plain, dynamic=True, **BACKEND)
-        with compiler_cache():
+        fused = torch.compile(self._eager, dynamic=True, **BACKEND)
+        with use_compiler_cache():
             found = fused(x)
         self._fused = fused
         return found
 
 
-def compiler_cache() -> AbstractContextManager[None]:
+def use_compiler_cache() -> AbstractContextManager[None]:
     """Context in which the compiler keeps its results in our cache folder, if that can be written to."""
     from torch._inductor.runtime.cache_dir_utils import temporary_cache_dir  # noqa: PLC0415 - takes a second to import
 
@@ -90,7 +95,7 @@ def describe_toolchain() -> str:
     return f"{compiler} {'with' if has_headers else 'without'} Python.h"
 
 
-def reason_of(error: Exception) -> str:
+def summarize_compile_error(error: Exception) -> str:
     """The first line of what went wrong in the compiler, without the layers around it."""
     inner = getattr(error, "inner_exception", error)
     return (str(inner).strip() or type(inner).__name__).splitlines()[0]

@@ -11,14 +11,14 @@ from functools import partial
 from threading import Event, Thread
 
 from ringrift_core.nn.compiled_trunk import describe_toolchain
-from ringrift_core.nn.fastest import RunSettings, measure_speed, speed_factors
+from ringrift_core.nn.fastest import RunSettings, describe_hardware, measure_throughput
 from ringrift_core.nn.net_evaluator import NetEvaluator
-from ringrift_core.nn.stored_choice import cached_choice
+from ringrift_core.nn.stored_choice import load_or_measure
 from ringrift_core.nn.tuning import random_positions
 
 COMPILED_GAIN = 1.05  # a compiled net is used only if it is faster by more than this factor
-BEAT_S = 5.0  # between two signs of work
-BEATS_MAX = 120  # a compiler that hangs for longer is to be noticed
+HEARTBEAT_S = 5.0  # between two signs of work
+HEARTBEATS_MAX = 120  # a compiler that hangs for longer is to be noticed
 
 Beat = Callable[[], object]
 
@@ -30,33 +30,35 @@ def compile_if_faster(evaluator: NetEvaluator, beat: Beat) -> None:
     precision = evaluator.precision
     plain = RunSettings(precision, 1, 0.0)  # for batches of any size
     net, device = evaluator.net, evaluator.device
-    cache_key = f"compiling {net.key} {net.arch.name} in {precision}, {speed_factors(device)}, {describe_toolchain()}"
-    with showing_work(beat):
+    cache_key = (
+        f"compiling {net.key} {net.arch.name} in {precision}, {describe_hardware(device)}, {describe_toolchain()}"
+    )
+    with background_heartbeat(beat):
         # `plain` is stored first: if compiling kills this process, the next ones do without for a while
-        choice = cached_choice(cache_key, device, partial(measure_compiled, evaluator, plain), meanwhile=plain)
+        choice = load_or_measure(cache_key, device, partial(benchmark_compiled, evaluator, plain), meanwhile=plain)
         if choice.compiled:
             evaluator.compile()
             evaluator.evaluate(random_positions(net, evaluator.batch))
 
 
-def measure_compiled(evaluator: NetEvaluator, plain: RunSettings) -> RunSettings:
+def benchmark_compiled(evaluator: NetEvaluator, plain: RunSettings) -> RunSettings:
     """Time the evaluator and a compiled copy of it; `plain` if the compiler fails."""
     positions = random_positions(evaluator.net, evaluator.batch)
     other = NetEvaluator(evaluator.net, evaluator.device, evaluator.dtype, evaluator.batch, compiled=True)
-    fused, loose = (measure_speed(partial(it.evaluate, positions), len(positions)) for it in (other, evaluator))
+    fused, eager = (measure_throughput(partial(it.evaluate, positions), len(positions)) for it in (other, evaluator))
     if other.compile_failed:  # both ran uncompiled, so any difference is noise
         return plain
-    return replace(plain, positions_per_s=max(fused, loose), compiled=fused > COMPILED_GAIN * loose)
+    return replace(plain, positions_per_s=max(fused, eager), compiled=fused > COMPILED_GAIN * eager)
 
 
 @contextmanager
-def showing_work(beat: Beat) -> Iterator[None]:
-    """Call `beat` regularly from another thread during the block, BEATS_MAX times at most."""
+def background_heartbeat(beat: Beat) -> Iterator[None]:
+    """Call `beat` regularly from another thread during the block, HEARTBEATS_MAX times at most."""
     done = Event()
 
     def run() -> None:
-        for _ in range(BEATS_MAX):
-            if done.wait(BEAT_S):
+        for _ in range(HEARTBEATS_MAX):
+            if done.wait(HEARTBEAT_S):
                 return
             beat()
 

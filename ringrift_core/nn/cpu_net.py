@@ -14,23 +14,23 @@ from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
 from ringrift_core.nn.kernel_weights import (
     Array,
-    Matrices,
-    add_blocks,
-    cell_table,
-    kernel_width,
+    PackedMatrices,
+    allocate_scratch,
+    cell_embedding_table,
+    list_neighbour_taps,
+    pack_int8_trunk,
+    pack_neighbour_taps,
+    pack_residual_blocks,
+    pack_trunk,
     pad_channels,
-    rounded_arrays,
-    seen_arrays,
-    seen_by_cells,
+    padded_channels,
     trim_channels,
-    trunk_arrays,
-    work_arrays,
 )
 from ringrift_core.nn.kernels import forward, layers
 from ringrift_core.nn.kernels.products import LANES, OUTPUTS
-from ringrift_core.nn.net import Inputs, Net, Outputs, PolicyHead
+from ringrift_core.nn.net import Net, NetInputs, NetOutputs, PolicyHead
 
-FEW = LANES // 4  # positions; in fp32 they take as long as LANES
+FP32_BATCH_MIN = LANES // 4  # positions; in fp32 they take as long as LANES
 
 
 class CpuNet:
@@ -38,25 +38,27 @@ class CpuNet:
 
     def __init__(self, net: Net, *, int8: bool = False) -> None:
         """With `int8` the convolutions compute with rounded numbers (kernels/rounded.py)."""
-        self.least = 1 if int8 else FEW  # positions of a call; PyTorch is faster for fewer
+        self.batch_min = 1 if int8 else FP32_BATCH_MIN  # positions of a call; PyTorch is faster for fewer
         self._net = net  # for the few numbers that a position has besides its cells
-        board, matrices = Board.of(net.key.board_type), Matrices()
-        blocks, biases = add_blocks(net, matrices)
-        self._policy = policy_arrays(net, board, matrices)
+        board, matrices = Board.of(net.key.board_type), PackedMatrices()
+        blocks, biases = pack_residual_blocks(net, matrices)
+        self._policy = pack_policy_head(net, board, matrices)
         weights = torch.cat(matrices.parts)
-        pairs = seen_by_cells(board)
-        self._trunk = trunk_arrays(net, cell_table(net), weights, blocks, biases, seen_arrays(pairs, net))
-        self._rounded = rounded_arrays(net, pairs, used=int8)
-        self._work = work_arrays(net, len(self._policy.planes_bias))
+        pairs = list_neighbour_taps(board)
+        self._trunk = pack_trunk(
+            net, cell_embedding_table(net), weights, blocks, biases, pack_neighbour_taps(pairs, net)
+        )
+        self._quantized = pack_int8_trunk(net, pairs, used=int8)
+        self._scratch = allocate_scratch(net, len(self._policy.planes_bias))
 
-    def __call__(self, inputs: Inputs) -> Outputs:
+    def __call__(self, inputs: NetInputs) -> NetOutputs:
         """Evaluate positions, without score and ownership."""
         net, count = self._net, len(inputs.counts)
-        vector = net.stem.vector(inputs.globals)
+        vector = net.stem.encode_globals(inputs.globals)
         offsets = np.zeros(count + 1, np.int64)
         np.cumsum(inputs.counts.numpy(), out=offsets[1:])
         logits = np.zeros(len(inputs.ids), np.float32)
-        pooled = np.zeros((count, 2 * kernel_width(net)), np.float32)
+        pooled = np.zeros((count, 2 * padded_channels(net)), np.float32)
         arrays = (
             inputs.cells.flatten(1).numpy(),
             pad_channels(net, net.stem.globals(vector), 1).numpy(),
@@ -65,29 +67,31 @@ class CpuNet:
             logits,
             pooled,
         )
-        forward.run_net(self._trunk, self._rounded, self._policy, self._work, *map(jit.as_kernel_arg, arrays))
+        forward.run_forward_pass(
+            self._trunk, self._quantized, self._policy, self._scratch, *map(jit.as_kernel_arg, arrays)
+        )
         win = net.win(net.summary(trim_channels(net, torch.from_numpy(pooled)), vector))
-        return Outputs(torch.from_numpy(logits), win, None, None)
+        return NetOutputs(torch.from_numpy(logits), win, None, None)
 
 
-def policy_arrays(net: Net, board: Board, matrices: Matrices) -> layers.Policy:
+def pack_policy_head(net: Net, board: Board, matrices: PackedMatrices) -> layers.PolicyArrays:
     """The arrays of a policy head; its matrices go to `matrices`."""
     policy = net.policy
     arrays = {
-        "planes_bias": in_lanes(policy.out.bias),
-        "special_bias": in_lanes(policy.special.bias),
+        "planes_bias": broadcast_bias_to_lanes(policy.out.bias),
+        "special_bias": broadcast_bias_to_lanes(policy.special.bias),
         "reach": policy.reach.numpy(),
         "ids": build_logit_index(policy, board),
     }
-    return layers.Policy(
+    return layers.PolicyArrays(
         planes=matrices.add(pad_channels(net, policy.out.weight, 1)),
         special=matrices.add(pad_channels(net, policy.special.weight, 1)),
         **{name: jit.as_kernel_arg(array) for name, array in arrays.items()},
     )
 
 
-def in_lanes(bias: Tensor) -> Array:
-    """A bias as [output][lane], with as many outputs as the matrix has in `Matrices`."""
+def broadcast_bias_to_lanes(bias: Tensor) -> Array:
+    """A bias as [output][lane], with as many outputs as the matrix has in `PackedMatrices`."""
     array: Array = F.pad(bias, (0, -len(bias) % OUTPUTS)).repeat_interleave(LANES).numpy()
     return array
 

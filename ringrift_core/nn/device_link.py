@@ -13,15 +13,15 @@ CPU = "cpu"
 ALIGNED_BYTES = 64  # each tensor of a block begins at a multiple of it
 
 
-def pack(arrays: Mapping[str, npt.NDArray[Any]], *, pinned: bool) -> Tensor:
+def pack_arrays(arrays: Mapping[str, npt.NDArray[Any]], *, pinned: bool) -> Tensor:
     """Copy all arrays into one block of bytes, so that a single transfer moves them."""
     block = torch.empty(sum(aligned_size_bytes(it) for it in arrays.values()), dtype=torch.uint8, pin_memory=pinned)
-    for name, view in unpack(block, arrays).items():
+    for name, view in unpack_tensors(block, arrays).items():
         view.copy_(torch.from_numpy(arrays[name]))
     return block
 
 
-def unpack(block: Tensor, arrays: Mapping[str, npt.NDArray[Any]]) -> dict[str, Tensor]:
+def unpack_tensors(block: Tensor, arrays: Mapping[str, npt.NDArray[Any]]) -> dict[str, Tensor]:
     """Tensors that share the memory of a block made by `pack`, on any device: one for each of `arrays`."""
     found, first = {}, 0
     for name, array in arrays.items():
@@ -36,6 +36,6 @@ def aligned_size_bytes(array: npt.NDArray[Any]) -> int:
     return -(-array.nbytes // ALIGNED_BYTES) * ALIGNED_BYTES
 
 
-def device_name(tensor: Tensor) -> str:
+def tensor_device_name(tensor: Tensor) -> str:
     """The device of a tensor: "cpu" or the UUID of a GPU."""
-    return CPU if tensor.device.type == CPU else cards.uuid_of(tensor.device)
+    return CPU if tensor.device.type == CPU else cards.gpu_uuid(tensor.device)

@@ -1,4 +1,4 @@
-"""Encoder: converts positions of a search to the arrays that a net takes."""
+"""PositionEncoder: converts positions of a search to the arrays that a net takes."""
 
 from typing import Any
 
@@ -19,7 +19,7 @@ from ringrift_core.search.evaluator import Positions
 MEMBERS_CAPACITY = 4096  # initial room for the cells of lines and regions; it grows when needed
 
 
-class Encoder:
+class PositionEncoder:
     """Converts positions to the arrays that a net takes; reuses its scratch memory between calls."""
 
     def __init__(self, board: Board, version: int = NET_VERSION) -> None:
@@ -34,7 +34,7 @@ class Encoder:
         ]
 
     def encode(self, positions: Positions) -> dict[str, npt.NDArray[Any]]:
-        """The fields of `Inputs` as arrays."""
+        """The fields of `NetInputs` as arrays."""
         rows, ids = positions.rows, positions.legal.ids
         cells = np.empty((len(rows), self._fields * self._board.cell_count), np.int8)
         values = np.empty((len(rows), len(GLOBAL_FIELDS)), np.int16)
@@ -43,7 +43,7 @@ class Encoder:
             arrays: list[npt.NDArray[Any]] = [positions.states, rows, *self._tactics_scratch, cells]
             observe_tactics(self._g, *map(jit.as_kernel_arg, arrays))
         first = self._board.actions.first
-        member_of, member_cell = self._members(positions)
+        member_of, member_cell = self._line_and_region_cells(positions)
         return {
             "cells": cells.reshape(len(rows), self._fields, -1),
             "globals": values,
@@ -54,7 +54,7 @@ class Encoder:
             "member_cell": member_cell.astype(np.int64),
         }
 
-    def _members(self, positions: Positions) -> tuple[npt.NDArray[np.int32], npt.NDArray[np.int32]]:
+    def _line_and_region_cells(self, positions: Positions) -> tuple[npt.NDArray[np.int32], npt.NDArray[np.int32]]:
         while True:
             of, cells = np.empty(self._capacity, np.int32), np.empty(self._capacity, np.int32)
             arrays = (
@@ -66,7 +66,7 @@ class Encoder:
                 of,
                 cells,
             )
-            count = encode.list_members(self._g, *(jit.as_kernel_arg(array) for array in arrays))
+            count = encode.list_action_cells(self._g, *(jit.as_kernel_arg(array) for array in arrays))
             if count <= self._capacity:
                 return of[:count], cells[:count]
             self._capacity = 2 * count

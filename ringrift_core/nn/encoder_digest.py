@@ -4,4 +4,4 @@ It is written down here, so that it is known without computing the planes. tests
 and prints the expected value.
 """
 
-ENCODERS = {1: "planes-d9e228a0d6ea", 2: "planes-3b74c330c539"}  # by net version
+ENCODER_DIGESTS = {1: "planes-d9e228a0d6ea", 2: "planes-3b74c330c539"}  # by net version

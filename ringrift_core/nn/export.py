@@ -8,14 +8,14 @@ from pathlib import Path
 from ringrift_core.errors import StorageError
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.nn.checkpoint import Checkpoint
-from ringrift_core.nn.encoder_digest import ENCODERS
+from ringrift_core.nn.encoder_digest import ENCODER_DIGESTS
 from ringrift_core.nn.file_kind import EXPORT_FORMATS
 from ringrift_core.storage import make_folder, write_atomic
 
 
 def export_net(checkpoint: Checkpoint, path: Path) -> None:
     """Write the net in the format that the suffix of `path` names; StorageError if that is not possible."""
-    writer = {".onnx": _onnx, ".safetensors": _safetensors}.get(path.suffix.lower())
+    writer = {".onnx": _serialize_onnx, ".safetensors": _serialize_safetensors}.get(path.suffix.lower())
     if writer is None:
         raise StorageError(f"{path}: unknown format; use a name that ends in .onnx or .safetensors")
     try:
@@ -28,7 +28,7 @@ def export_net(checkpoint: Checkpoint, path: Path) -> None:
     write_atomic(path, content)
 
 
-def metadata_of(checkpoint: Checkpoint) -> dict[str, str]:
+def export_metadata(checkpoint: Checkpoint) -> dict[str, str]:
     """What both formats say about the net."""
     return {
         "ringrift_format": EXPORT_FORMATS[checkpoint.net.arch.version],
@@ -36,20 +36,20 @@ def metadata_of(checkpoint: Checkpoint) -> dict[str, str]:
         "arch": checkpoint.net.arch.name,
         "version": str(checkpoint.head.version),
         "sha256": checkpoint.sha256,
-        "encoder": ENCODERS[checkpoint.net.arch.version],
+        "encoder": ENCODER_DIGESTS[checkpoint.net.arch.version],
         "rules_digest": RULES_DIGEST,
     }
 
 
-def _onnx(checkpoint: Checkpoint) -> bytes:
-    from ringrift_core.nn.onnx_graph import onnx_model  # noqa: PLC0415 - its library is optional
+def _serialize_onnx(checkpoint: Checkpoint) -> bytes:
+    from ringrift_core.nn.onnx_graph import build_onnx_model  # noqa: PLC0415 - its library is optional
 
-    content: bytes = onnx_model(checkpoint.net, metadata_of(checkpoint)).SerializeToString()
+    content: bytes = build_onnx_model(checkpoint.net, export_metadata(checkpoint)).SerializeToString()
     return content
 
 
-def _safetensors(checkpoint: Checkpoint) -> bytes:
+def _serialize_safetensors(checkpoint: Checkpoint) -> bytes:
     from safetensors.numpy import save  # noqa: PLC0415 - optional
 
     weights = {name: tensor.numpy() for name, tensor in checkpoint.net.state_dict().items()}
-    return save(weights, metadata_of(checkpoint))
+    return save(weights, export_metadata(checkpoint))

@@ -18,11 +18,11 @@ GPU_PRECISIONS = {**PRECISIONS, "fp16": torch.float16}
 PRECISION_NAMES = {dtype: name for name, dtype in (CPU_PRECISIONS | GPU_PRECISIONS).items()}
 NATIVE_BF16_GAIN = 1.5  # over fp32; a GPU that reaches it computes bf16 in hardware
 FP16_GAIN = 1.15  # fp16 can overflow, so it is chosen only if it is faster than the others by this factor
-PASSES = 3  # timed at least, unless they are long
+PASSES_MIN = 3  # timed at least, unless they are long
 SHORT_S = 0.05  # short passes are repeated for at least this time
 LONG_S = 0.5  # after this time no further pass is timed
-SLOW = 2.0  # a way that is more than this many times slower than another one is not tried further
-GAIN = 1.03  # more threads or a larger batch are chosen only if they are faster by more than this factor
+SLOWDOWN_MAX = 2.0  # a way that is more than this many times slower than another one is not tried further
+SPEEDUP_MIN = 1.03  # more threads or a larger batch are chosen only if they are faster by more than this factor
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,10 +40,10 @@ class RunSettings:
         return self == replace(other, positions_per_s=self.positions_per_s)
 
 
-def speed_factors(device: torch.device) -> str:
+def describe_hardware(device: torch.device) -> str:
     """Describe what affects the speed of nets on a device: its model, its instructions, and what computes there."""
     if device.type != CPU:
-        return f"torch {torch.__version__} on {cards.name_of(device)}"
+        return f"torch {torch.__version__} on {cards.gpu_model(device)}"
     features = " ".join(sorted(name for name, there in get_host_cpu_features().items() if there))
     return (
         f"own kernels for {target_cpu()[1]}, torch {torch.__version__} with {torch.backends.cpu.get_cpu_capability()}, "
@@ -62,7 +62,9 @@ def fp16_if_faster(fp32: RunSettings, bf16: RunSettings, measure_fp16: Callable[
     return fp16 if fp16.positions_per_s > FP16_GAIN * max(fp32.positions_per_s, bf16.positions_per_s) else None
 
 
-def measure_speed(once: Callable[[], object], positions: int, warm_up: Callable[[], object] | None = None) -> float:
+def measure_throughput(
+    once: Callable[[], object], positions: int, warm_up: Callable[[], object] | None = None
+) -> float:
     """Positions per second of `once`, which processes `positions`.
 
     The first call, or `warm_up` instead, does not count, however long it takes: on a GPU it loads kernels. Of the
@@ -70,7 +72,7 @@ def measure_speed(once: Callable[[], object], positions: int, warm_up: Callable[
     """
     (warm_up or once)()
     passes: list[float] = []
-    while sum(passes) < (SHORT_S if len(passes) >= PASSES else LONG_S):
+    while sum(passes) < (SHORT_S if len(passes) >= PASSES_MIN else LONG_S):
         started = perf_counter()
         once()
         passes.append(perf_counter() - started)

@@ -38,14 +38,14 @@ LPS_COUNTS = 4
 COUNT_SCALES = {"markers": 16, "stacks": 8}  # typical largest counts on the small boards
 
 
-def planes_of(field: str, value: int) -> dict[str, float]:
+def encode_field_value(field: str, value: int) -> dict[str, float]:
     """Names and values of the planes that one value of a field sets."""
     if field == "height":
-        return {f"height>={step}": 1.0 for step in HEIGHT_STEPS if value >= step} | {"height": _ramp(value)}
+        return {f"height>={step}": 1.0 for step in HEIGHT_STEPS if value >= step} | {"height": _log_scale(value)}
     if field == "cap":
-        return {f"cap>={step}": 1.0 for step in CAP_STEPS if value >= step} | {"cap": _ramp(value)}
+        return {f"cap>={step}": 1.0 for step in CAP_STEPS if value >= step} | {"cap": _log_scale(value)}
     if field.startswith("rings_"):
-        return {f"{field}>=1": float(value >= 1), field: _ramp(value)}
+        return {f"{field}>=1": float(value >= 1), field: _log_scale(value)}
     if field == "role":
         return {name: float(value >> bit & 1) for bit, name in enumerate(ROLES)}
     if field in TACTICAL_FIELDS:
@@ -58,12 +58,12 @@ def planes_of(field: str, value: int) -> dict[str, float]:
     return seen
 
 
-def _ramp(value: int) -> float:
+def _log_scale(value: int) -> float:
     return math.log2(1 + value) / 4
 
 
 @dataclass(frozen=True, slots=True)
-class CellInputs:
+class CellPlaneTable:
     """The planes that one version of the net makes from the fields of a cell."""
 
     fields: tuple[str, ...]
@@ -73,28 +73,28 @@ class CellInputs:
     last: tuple[int, ...]  # by field: the value that larger ones count as
 
 
-def _build_cell_inputs(fields: tuple[str, ...]) -> CellInputs:
+def _build_plane_table(fields: tuple[str, ...]) -> CellPlaneTable:
     names: dict[str, int] = {}
     rows: list[dict[str, float]] = []
     starts = []
     for field in fields:
         starts.append(len(rows))
         for value in range(FIELD_MAX[field] + 1):
-            rows.append(planes_of(field, value))
+            rows.append(encode_field_value(field, value))
             for name in rows[-1]:
                 names.setdefault(name, len(names))
     table = np.zeros((len(rows), len(names)), np.float32)
     for row, planes in enumerate(rows):
         for name, weight in planes.items():
             table[row, names[name]] = weight
-    return CellInputs(fields, tuple(names), table, tuple(starts), tuple(FIELD_MAX[field] for field in fields))
+    return CellPlaneTable(fields, tuple(names), table, tuple(starts), tuple(FIELD_MAX[field] for field in fields))
 
 
-CELL_INPUTS = {1: _build_cell_inputs(CELL_FIELDS), 2: _build_cell_inputs((*CELL_FIELDS, *TACTICAL_FIELDS))}
+CELL_INPUTS = {1: _build_plane_table(CELL_FIELDS), 2: _build_plane_table((*CELL_FIELDS, *TACTICAL_FIELDS))}
 """By net version; each version's fields and planes begin with those of the one before."""
 
 
-def _global_planes() -> tuple[tuple[str, ...], tuple[tuple[int, int], ...]]:
+def _build_global_one_hots() -> tuple[tuple[str, ...], tuple[tuple[int, int], ...]]:
     """Names of the one-hot features, and (field, value) of each."""
     wanted = {
         "phase": PHASES,
@@ -112,13 +112,13 @@ def _global_planes() -> tuple[tuple[str, ...], tuple[tuple[int, int], ...]]:
     )
 
 
-GLOBAL_NAMES, GLOBAL_PAIRS = _global_planes()
+GLOBAL_NAMES, GLOBAL_PAIRS = _build_global_one_hots()
 COUNT_FIELDS = tuple(f"{name}_{seat}" for name in observation.PER_SEAT if name != "lps_action" for seat in range(SEATS))
 COUNT_INDEX = tuple(GLOBAL_FIELDS.index(field) for field in COUNT_FIELDS)
 GLOBALS = len(GLOBAL_PAIRS) + len(COUNT_FIELDS)
 
 
-def count_scales(rings: int, rings_to_win: int, territory_to_win: int) -> list[float]:
+def count_normalizers(rings: int, rings_to_win: int, territory_to_win: int) -> list[float]:
     """The divisor of each of COUNT_FIELDS: the ring supply, the number that wins, or a typical largest count."""
     scales: dict[str, float] = {
         "hand": rings,

@@ -5,15 +5,15 @@ import re
 from pathlib import Path
 from typing import Any
 
-from ringrift_core.nn.checkpoint_head import COMMENT_MAX, END_BYTES, FORMATS, comment_of, find_version
+from ringrift_core.nn.checkpoint_head import COMMENT_MAX, FORMATS, ZIP_END_BYTES, find_format_version, parse_zip_comment
 from ringrift_core.storage import UnreadableError
 
 EXPORT_FORMATS = {version: f"ringrift.export/{version}" for version in FORMATS}  # by net version
-ZIP = b"PK\x03\x04"
+ZIP_MAGIC = b"PK\x03\x04"
 LENGTH_BYTES = 8  # a safetensors file starts with the length of its JSON header
 START_BYTES = 4 << 20  # both formats list the names of the weights at their start
-WRAPPERS = ("module", "_orig_mod")  # that DataParallel and torch.compile insert into the names of weights
-WRAPPED_NAME = re.compile(rb"(%s)\.[\w.]{0,200}weight" % "|".join(WRAPPERS).encode())
+WRAPPER_PREFIXES = ("module", "_orig_mod")  # that DataParallel and torch.compile insert into the names of weights
+WRAPPED_NAME = re.compile(rb"(%s)\.[\w.]{0,200}weight" % "|".join(WRAPPER_PREFIXES).encode())
 SIGNATURES = {
     rb"version https://git-lfs": "a Git LFS pointer; run `git lfs pull` to get the net",
     rb"(\.\./)*(\.git)?/annex/objects/": "a git-annex pointer; run `git annex get` to get the net",
@@ -36,17 +36,17 @@ DAMAGE_SIGNATURES = {  # these may also be what is left of a net
 }
 
 
-def identify_foreign(content: bytes) -> str | None:
+def identify_file_type(content: bytes) -> str | None:
     """What a file is instead of a PyTorch container, to follow "it is"; None if it may be one, or is unknown."""
     start = content[:1024].removeprefix(b"\xef\xbb\xbf")
-    if start.startswith(ZIP):
+    if start.startswith(ZIP_MAGIC):
         return None
     return next(
         (kind for signature, kind in (SIGNATURES | DAMAGE_SIGNATURES).items() if re.match(signature, start)), None
     )
 
 
-def identify_archive(names: list[str]) -> str | None:
+def identify_zip_type(names: list[str]) -> str | None:
     """The same for a ZIP archive with these members."""
     if any(name.endswith("/constants.pkl") for name in names):
         return "a TorchScript model; use the checkpoint that it was made from"
@@ -69,26 +69,26 @@ def parse_safetensors_header(content: bytes) -> tuple[dict[str, Any], int] | Non
 
 def needs_conversion(path: Path) -> bool:
     """Whether a file looks like a net in a form that nodes do not exchange; StorageError if it cannot be read."""
-    start, tail = _read_ends(path)
-    if start.startswith(ZIP):
-        return comment_of(tail) is None and WRAPPED_NAME.search(start) is not None
+    start, tail = _read_start_and_tail(path)
+    if start.startswith(ZIP_MAGIC):
+        return parse_zip_comment(tail) is None and WRAPPED_NAME.search(start) is not None
     return parse_safetensors_header(start) is not None
 
 
 def read_net_version(path: Path) -> int:
     """The net version of a valid checkpoint; StorageError if it cannot be read."""
-    start, tail = _read_ends(path)
-    if version := find_version(FORMATS, (comment_of(tail) or {}).get("format")):
+    start, tail = _read_start_and_tail(path)
+    if version := find_format_version(FORMATS, (parse_zip_comment(tail) or {}).get("format")):
         return version
     return max((version for version, mark in FORMATS.items() if mark.encode() in start), default=max(FORMATS))
 
 
-def _read_ends(path: Path) -> tuple[bytes, bytes]:
+def _read_start_and_tail(path: Path) -> tuple[bytes, bytes]:
     try:
         with path.open("rb") as file:
             start = file.read(START_BYTES)
-            file.seek(max(0, path.stat().st_size - END_BYTES - COMMENT_MAX))
-            tail = file.read(END_BYTES + COMMENT_MAX)
+            file.seek(max(0, path.stat().st_size - ZIP_END_BYTES - COMMENT_MAX))
+            tail = file.read(ZIP_END_BYTES + COMMENT_MAX)
     except OSError as error:
         raise UnreadableError(f"{path}: cannot be read: {error.strerror}") from error
     return start, tail

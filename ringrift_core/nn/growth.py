@@ -10,7 +10,7 @@ from torch import Tensor
 
 from config.net_sizes import can_grow, list_larger_sizes
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.nn.arch import Arch
+from ringrift_core.nn.arch import NetArch
 from ringrift_core.nn.net import Net, ResidualBlock
 
 VALUE_OUTPUTS = ("win.weight", "score.weight", "finish.weight")  # they read value units, not channels
@@ -18,9 +18,9 @@ CELL_BIAS = 0.15  # more than an empty cell can subtract: new channels are posit
 
 
 @torch.no_grad()
-def grown(net: Net, arch: str) -> Net:
+def grow_net(net: Net, arch: str) -> Net:
     """A net of a larger size that plays like this one; RulesError for a smaller size. The same size: this net."""
-    old, size = net.arch, Arch.parse(arch).name
+    old, size = net.arch, NetArch.parse(arch).name
     if size == old.name:
         return net
     if not can_grow(old.name, size):
@@ -30,20 +30,20 @@ def grown(net: Net, arch: str) -> Net:
             f"and {old.channels} channels"
         )
     larger = Net(net.key, size, old.version)
-    _make_active(larger, old)
+    _init_new_channels(larger, old)
     known = net.state_dict()
     for name, weight in larger.state_dict().items():
         if name in VALUE_OUTPUTS:
-            _copy(known[name], weight, old.value_units, larger.arch.value_units)
+            _copy_into_wider_layer(known[name], weight, old.value_units, larger.arch.value_units)
         elif name in known:
-            _copy(known[name], weight, old.channels, larger.arch.channels)
+            _copy_into_wider_layer(known[name], weight, old.channels, larger.arch.channels)
     if larger.arch.value_units > old.value_units:
         for weight in larger.hidden.parameters():  # the head subtracts the mean of its units, which must stay the same
             weight[old.value_units :] += weight[: old.value_units].mean(0) - weight[old.value_units :].mean(0)
     return larger
 
 
-def _make_active(larger: Net, old: Arch) -> None:
+def _init_new_channels(larger: Net, old: NetArch) -> None:
     """Begin new channels so that each is positive on some cells, whatever the old ones have learned.
 
     The weights of a new filter sum to zero over its taps: it sees what differs between neighbours. So the large mean
@@ -66,7 +66,7 @@ def _make_active(larger: Net, old: Arch) -> None:
             block.pool.bias[new] = 0
 
 
-def _copy(old: Tensor, new: Tensor, channels: int, more: int) -> None:
+def _copy_into_wider_layer(old: Tensor, new: Tensor, channels: int, more: int) -> None:
     """Copy the weights of a layer into the larger layer, in place."""
     rows = new[: len(old)]
     if old.dim() == 1 or old.shape[1] == new.shape[1]:  # biases, and layers that do not read channels

@@ -1,6 +1,6 @@
 """Finds out which processor instructions torch, oneDNN and numba use; their environment variables can restrict them.
 
-oneDNN reports its instructions only in the verbose output of an operation, so `instruction_sets` runs this module as a
+oneDNN reports its instructions only in the verbose output of an operation, so `detect_cpu_instruction_sets` runs this module as a
 child process and reads what it prints.
 """
 
@@ -12,16 +12,16 @@ import numba
 import torch
 from llvmlite.binding import get_host_cpu_name
 
-WORK_S = 120.0  # limit for the child process, which spends its time on importing torch
+PROBE_TIMEOUT_S = 120.0  # limit for the child process, which spends its time on importing torch
 ISA_LINE = re.compile(r"info,cpu,isa:(.+)")
 
 
-def instruction_sets() -> dict[str, str]:
+def detect_cpu_instruction_sets() -> dict[str, str]:
     """Instruction set by library. For numba it is the name of a processor; "none" when torch has no oneDNN."""
-    listened = subprocess.run(  # noqa: S603 - this module
-        [sys.executable, "-P", "-m", __name__], capture_output=True, text=True, check=False, timeout=WORK_S
+    probe = subprocess.run(  # noqa: S603 - this module
+        [sys.executable, "-P", "-m", __name__], capture_output=True, text=True, check=False, timeout=PROBE_TIMEOUT_S
     )
-    found = ISA_LINE.search(listened.stdout)
+    found = ISA_LINE.search(probe.stdout)
     return {
         "torch": torch.backends.cpu.get_cpu_capability(),
         "oneDNN": "none" if found is None else found[1],
@@ -29,11 +29,11 @@ def instruction_sets() -> dict[str, str]:
     }
 
 
-def work() -> None:
+def run_verbose_convolution() -> None:
     """Run a convolution with the verbose output of oneDNN."""
     with torch.backends.mkldnn.verbose(torch.backends.mkldnn.VERBOSE_ON):  # type: ignore[no-untyped-call]
         torch.nn.Conv2d(64, 64, 3)(torch.ones(64, 64, 16, 16))
 
 
 if __name__ == "__main__":
-    work()
+    run_verbose_convolution()

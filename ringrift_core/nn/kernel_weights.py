@@ -16,10 +16,10 @@ from ringrift_core.nn.kernels.products import LANES, OUTPUTS
 from ringrift_core.nn.net import Net, ResidualBlock
 
 Array = npt.NDArray[Any]
-Pairs = list[list[tuple[int, int]]]  # for each cell, other cells with the tap between them
+NeighbourTaps = list[list[tuple[int, int]]]  # for each cell, other cells with the tap between them
 
 
-class Matrices:
+class PackedMatrices:
     """Matrices one after the other."""
 
     def __init__(self) -> None:
@@ -41,14 +41,14 @@ def aligned_zeros(*shape: int) -> Array:
     return torch.zeros(shape).numpy()
 
 
-def kernel_width(net: Net) -> int:
+def padded_channels(net: Net) -> int:
     """The channels that the kernels compute: they work on whole registers, and check no bounds."""
     return net.arch.channels + -net.arch.channels % LANES
 
 
 def pad_channels(net: Net, tensor: Tensor, *axes: int) -> Tensor:
-    """Pad each set of channels along the axes with zeros to `kernel_width`; pooled features are two such sets."""
-    missing = kernel_width(net) - net.arch.channels
+    """Pad each set of channels along the axes with zeros to `padded_channels`; pooled features are two such sets."""
+    missing = padded_channels(net) - net.arch.channels
     for axis in axes if missing else ():
         sets = torch.unflatten(tensor.movedim(axis, -1), -1, (-1, net.arch.channels))
         tensor = F.pad(sets, (0, missing)).flatten(-2).movedim(-1, axis).contiguous()
@@ -57,12 +57,12 @@ def pad_channels(net: Net, tensor: Tensor, *axes: int) -> Tensor:
 
 def trim_channels(net: Net, tensor: Tensor) -> Tensor:
     """Undo `pad_channels` on the last axis."""
-    if kernel_width(net) == net.arch.channels:
+    if padded_channels(net) == net.arch.channels:
         return tensor
-    return torch.unflatten(tensor, -1, (-1, kernel_width(net)))[..., : net.arch.channels].flatten(-2)
+    return torch.unflatten(tensor, -1, (-1, padded_channels(net)))[..., : net.arch.channels].flatten(-2)
 
 
-def add_blocks(net: Net, matrices: Matrices) -> tuple[Array, Tensor]:
+def pack_residual_blocks(net: Net, matrices: PackedMatrices) -> tuple[Array, Tensor]:
     """Keep the matrices of the residual blocks; returns where they begin, and the biases [2 * blocks, channels]."""
     places: list[list[int]] = []
     biases: list[Tensor] = []
@@ -78,15 +78,15 @@ def add_blocks(net: Net, matrices: Matrices) -> tuple[Array, Tensor]:
     return np.array(places, np.int64), pad_channels(net, torch.stack(biases), 1)
 
 
-def cell_table(net: Net) -> Tensor:
+def cell_embedding_table(net: Net) -> Tensor:
     """What each value of each cell field adds to a cell, [values, channels]."""
     return pad_channels(net, net.stem.planes @ net.stem.cells.weight.t(), 1)
 
 
-def trunk_arrays(
+def pack_trunk(
     net: Net, table: Tensor, matrices: Tensor, blocks: Array, biases: Tensor, seen: tuple[Array, Array]
-) -> layers.Trunk:
-    """The trunk with these weights; `seen` as from `seen_arrays`."""
+) -> layers.TrunkArrays:
+    """The trunk with these weights; `seen` as from `pack_neighbour_taps`."""
     stem = net.stem
     arrays = {
         "table": table.detach().numpy(),
@@ -97,12 +97,12 @@ def trunk_arrays(
         "seen": seen[0],
         "first": seen[1],
     }
-    return layers.Trunk(**{name: jit.as_kernel_arg(array) for name, array in arrays.items()})
+    return layers.TrunkArrays(**{name: jit.as_kernel_arg(array) for name, array in arrays.items()})
 
 
-def work_arrays(net: Net, planes: int = 0) -> layers.Work:
+def allocate_scratch(net: Net, planes: int = 0) -> layers.Scratch:
     """Scratch memory of a forward pass, with that many numbers for the planes of a cell."""
-    cells, size = net.grid.cells, kernel_width(net) * LANES
+    cells, size = net.grid.cells, padded_channels(net) * LANES
     shapes: dict[str, tuple[int, ...]] = {
         "x": (cells, size),
         "active": (cells, size),
@@ -112,15 +112,15 @@ def work_arrays(net: Net, planes: int = 0) -> layers.Work:
         "turned": (size,),
         "planes": (cells + 1, planes),
     }
-    return layers.Work(**{name: jit.as_kernel_arg(aligned_zeros(*shape)) for name, shape in shapes.items()})
+    return layers.Scratch(**{name: jit.as_kernel_arg(aligned_zeros(*shape)) for name, shape in shapes.items()})
 
 
-def rounded_arrays(net: Net, pairs: Pairs, *, used: bool) -> layers.Rounded:
+def pack_int8_trunk(net: Net, pairs: NeighbourTaps, *, used: bool) -> layers.Int8Trunk:
     """The blocks of a net in int8, given what its cells see; without matrices unless they are `used`."""
-    channels, cells, taps = kernel_width(net), len(pairs), sorted({tap for it in pairs for _, tap in it})
+    channels, cells, taps = padded_channels(net), len(pairs), sorted({tap for it in pairs for _, tap in it})
     blocks = net.blocks if used else net.blocks[:1]  # unused arrays need only the right types
     weights = torch.stack([it.weight for it in blocks.modules() if isinstance(it, nn.Conv2d)]).flatten(3)[..., taps]
-    whole, scales, input_scales = rounded_weights(pad_channels(net, weights, 1, 2))
+    whole, scales, input_scales = quantize_weights(pad_channels(net, weights, 1, 2))
     parts = whole.reshape(-1, CHANNELS, channels // QUAD, QUAD, len(taps)).permute(0, 4, 2, 1, 3).flatten(1)
     no_pool = torch.zeros(net.arch.channels, 2 * net.arch.channels)
     pools = [pad_channels(net, getattr(block.pool, "weight", no_pool), 0, 1).t() for block in blocks]
@@ -140,10 +140,10 @@ def rounded_arrays(net: Net, pairs: Pairs, *, used: bool) -> layers.Rounded:
         "shift": torch.zeros(channels),
         "scale": torch.zeros(channels),
     }
-    return layers.Rounded(**{name: jit.as_kernel_arg(it.contiguous().numpy()) for name, it in tensors.items()})
+    return layers.Int8Trunk(**{name: jit.as_kernel_arg(it.contiguous().numpy()) for name, it in tensors.items()})
 
 
-def rounded_weights(weights: Tensor) -> tuple[Tensor, Tensor, Tensor]:
+def quantize_weights(weights: Tensor) -> tuple[Tensor, Tensor, Tensor]:
     """Weights [convolution, output, input, tap] as bytes, and the scales of their outputs and of their inputs.
 
     Training leaves some input channels with large values and small weights, and others the reverse; their scales even
@@ -158,7 +158,7 @@ def rounded_weights(weights: Tensor) -> tuple[Tensor, Tensor, Tensor]:
     return (exact.floor() + is_raised).to(torch.int8), scales, input_scales
 
 
-def seen_by_cells(board: Board) -> Pairs:
+def list_neighbour_taps(board: Board) -> NeighbourTaps:
     """What a convolution reads for each cell: the cells around it and itself."""
     number = {tuple(cell): at for at, cell in enumerate(board.cells)}
     taps = [(tap, tap // 3 - 1, tap % 3 - 1) for tap in range(layers.TAPS)]
@@ -168,8 +168,8 @@ def seen_by_cells(board: Board) -> Pairs:
     return [[(cell, tap) for cell, tap in cells if cell is not None] for cells in around]
 
 
-def seen_arrays(pairs: Pairs, net: Net) -> tuple[Array, Array]:
+def pack_neighbour_taps(pairs: NeighbourTaps, net: Net) -> tuple[Array, Array]:
     """`seen` and `first` of a trunk."""
-    size = kernel_width(net) * LANES
+    size = padded_channels(net) * LANES
     seen = [(cell * size, tap) for cells in pairs for cell, tap in cells]
     return np.array(seen, np.int64), np.cumsum([0, *map(len, pairs)])

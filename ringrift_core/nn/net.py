@@ -20,13 +20,13 @@ from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import layout as at
 from ringrift_core.nn import features
-from ringrift_core.nn.arch import DISTANCES, FINISH_ROUNDS, LEAK, POOL_EVERY, RAY_WIDTH, Arch
+from ringrift_core.nn.arch import DISTANCES, FINISH_ROUNDS, LEAKY_SLOPE, POOL_EVERY, RAY_WIDTH, NetArch
 
-Trunk = Callable[[Tensor], tuple[Tensor, Tensor]]  # as `Net.trunk`
+TrunkFn = Callable[[Tensor], tuple[Tensor, Tensor]]  # as `Net.trunk`
 
 
 @dataclass(frozen=True, slots=True)
-class Inputs:
+class NetInputs:
     """Observations and legal ids of k positions, on one device."""
 
     cells: Tensor  # int8 [k, fields, cells]
@@ -44,7 +44,7 @@ class Inputs:
 
 
 @dataclass(frozen=True, slots=True)
-class Outputs:
+class NetOutputs:
     """Results for k positions; seats are relative to the mover, who is entry 0."""
 
     logits: Tensor  # float32 [legal]
@@ -65,7 +65,7 @@ class ResidualBlock(nn.Module):
             nn.init.zeros_(parameter)
         self.pool = nn.Linear(2 * channels, channels) if pools else None
 
-    def forward(self, x: Tensor, grid: "Grid") -> Tensor:
+    def forward(self, x: Tensor, grid: "BoardGrid") -> Tensor:
         """[k, channels, side, side] -> the same shape."""
         active = torch.relu(x)
         h = grid.convolve(
@@ -73,10 +73,10 @@ class ResidualBlock(nn.Module):
         )  # in place from here on: a convolution's gradient does not need its output
         if self.pool is not None:
             h.add_(self.pool(grid.pool(active))[:, :, None, None])
-        return grid.cut(grid.convolve(self.second, grid.cut(h).relu_()).add_(x))
+        return grid.zero_off_board(grid.convolve(self.second, grid.zero_off_board(h).relu_()).add_(x))
 
 
-class Grid(nn.Module):
+class BoardGrid(nn.Module):
     """Places the cells of a board in a square grid, and convolves and pools there without the places off the board."""
 
     mask: Tensor
@@ -118,7 +118,7 @@ class Grid(nn.Module):
             return torch.cat([(flat.sum(1, dtype=torch.float32) / self.cells).half(), largest], 1)
         return torch.cat([flat.sum(1) / self.cells, largest], 1)
 
-    def cut(self, x: Tensor) -> Tensor:
+    def zero_off_board(self, x: Tensor) -> Tensor:
         """Set x to zero off the board, in place."""
         return x.mul_(self.mask) if self.hexagonal else x
 
@@ -148,7 +148,7 @@ class Stem(nn.Module):
     count_field: Tensor
     count_scale: Tensor
 
-    def __init__(self, channels: int, scales: list[float], inputs: features.CellInputs) -> None:
+    def __init__(self, channels: int, scales: list[float], inputs: features.CellPlaneTable) -> None:
         super().__init__()
         self.cells = nn.Linear(len(inputs.names), channels, bias=False)
         self.globals = nn.Linear(features.GLOBALS, channels)
@@ -164,7 +164,7 @@ class Stem(nn.Module):
         for name, tensor in constants.items():
             self.register_buffer(name, tensor, persistent=False)
 
-    def vector(self, values: Tensor) -> Tensor:
+    def encode_globals(self, values: Tensor) -> Tensor:
         """Raw global fields [k, fields] -> features [k, GLOBALS]."""
         pairs = values.index_select(1, self.pair_field) == self.pair_value
         counts = values.index_select(1, self.count_field) * self.count_scale
@@ -200,7 +200,7 @@ class PolicyHead(nn.Module):
         self.out = nn.Linear(channels, self.planes + 2 * RAY_WIDTH)
         self.special = nn.Linear(2 * channels, at.SPECIALS)
         self.reach = nn.Parameter(torch.zeros(len(board.directions) * DISTANCES))
-        # index of every id in a row [cells * planes | specials | 0]; RAY ids read the 0, `_add_rays` adds their logit
+        # index of every id in a row [cells * planes | specials | 0]; RAY ids read the 0, `_add_ray_logits` adds their logit
         zero = self.cells * self.planes + at.SPECIALS
         place = np.full(board.actions.size, zero)
         channel = 0
@@ -226,7 +226,7 @@ class PolicyHead(nn.Module):
         ):
             self.register_buffer(name, torch.from_numpy(np.asarray(array, np.int64)), persistent=False)
 
-    def forward(self, cells: Tensor, pooled: Tensor, inputs: Inputs) -> Tensor:
+    def forward(self, cells: Tensor, pooled: Tensor, inputs: NetInputs) -> Tensor:
         """[k, cells, channels] and pooled [k, 2 * channels] -> logits [legal] in float32."""
         rows = torch.repeat_interleave(inputs.counts, output_size=len(inputs.ids))
         # slices of the weights, not of the result: the gradient of each slice is as large as the whole
@@ -239,10 +239,10 @@ class PolicyHead(nn.Module):
         member = torch.zeros_like(ids, dtype=torch.bool).index_fill_(0, inputs.member_of, True)  # noqa: FBT003
         place = self.place_of[ids].masked_fill(member, flat.shape[1] - 1)
         logits = flat.view(-1).index_select(0, rows * flat.shape[1] + place)
-        logits = self._add_rays(logits, ends.view(-1, RAY_WIDTH), rows, ids, inputs)
-        return self._add_members(logits, flat, rows, ids, inputs)
+        logits = self._add_ray_logits(logits, ends.view(-1, RAY_WIDTH), rows, ids, inputs)
+        return self._add_multi_cell_logits(logits, flat, rows, ids, inputs)
 
-    def _add_rays(self, logits: Tensor, ends: Tensor, rows: Tensor, ids: Tensor, inputs: Inputs) -> Tensor:
+    def _add_ray_logits(self, logits: Tensor, ends: Tensor, rows: Tensor, ids: Tensor, inputs: NetInputs) -> Tensor:
         """Add the logits of RAY ids; `ends` has two rows for each cell, its source and its destination vector."""
         ray = ids[inputs.rays] - self.ray_first
         row = rows[inputs.rays] * self.cells
@@ -251,7 +251,9 @@ class PolicyHead(nn.Module):
         value = (source * landing).sum(1) * RAY_WIDTH**-0.5 + self.reach.float()[self.ray_bias[ray]]
         return logits.index_add(0, inputs.rays, value)
 
-    def _add_members(self, logits: Tensor, flat: Tensor, rows: Tensor, ids: Tensor, inputs: Inputs) -> Tensor:
+    def _add_multi_cell_logits(
+        self, logits: Tensor, flat: Tensor, rows: Tensor, ids: Tensor, inputs: NetInputs
+    ) -> Tensor:
         """Add the logits of LINE and REGION ids: the mean of their plane over their cells."""
         if not len(inputs.member_of):
             return logits
@@ -267,12 +269,12 @@ class Net(nn.Module):
     def __init__(self, key: ConfigKey, arch: str, version: int = 1) -> None:
         super().__init__()
         self.key = key
-        self.arch = Arch.parse(arch, version)
+        self.arch = NetArch.parse(arch, version)
         board = Board.of(key.board_type)
         channels, players = self.arch.channels, key.players
         rings = board.shape.rings_per_player
-        scales = features.count_scales(rings, rings * (players + 1) // 3, board.cell_count // players + 1)
-        self.grid = Grid(board)
+        scales = features.count_normalizers(rings, rings * (players + 1) // 3, board.cell_count // players + 1)
+        self.grid = BoardGrid(board)
         self.stem = Stem(channels, scales, features.CELL_INPUTS[version])
         self.blocks = nn.ModuleList(
             ResidualBlock(channels, pools=number % POOL_EVERY == 1) for number in range(self.arch.blocks)
@@ -302,11 +304,13 @@ class Net(nn.Module):
         hidden = self.hidden(torch.cat([pooled, vector], 1))
         if self.arch.version == 1:
             return torch.relu(hidden)
-        return F.leaky_relu(hidden - hidden.mean(1, keepdim=True), LEAK)  # centred units cannot all drift below zero
+        return F.leaky_relu(
+            hidden - hidden.mean(1, keepdim=True), LEAKY_SLOPE
+        )  # centred units cannot all drift below zero
 
-    def forward(self, inputs: Inputs, *, auxiliary: bool = False, trunk: Trunk | None = None) -> Outputs:
+    def forward(self, inputs: NetInputs, *, auxiliary: bool = False, trunk: TrunkFn | None = None) -> NetOutputs:
         """Evaluate positions; heads for training are computed only if `auxiliary`. `trunk` is used instead of ours."""
-        vector = self.stem.vector(inputs.globals)
+        vector = self.stem.encode_globals(inputs.globals)
         cells, pooled = (trunk or self.trunk)(self.grid.to_grid(self.stem(inputs.cells, vector)))
         return self.heads(cells, pooled, vector, inputs, auxiliary=auxiliary)
 
@@ -317,11 +321,11 @@ class Net(nn.Module):
         x = torch.relu(x)
         return self.grid.to_cells(x), self.grid.pool(x)
 
-    def heads(self, cells: Tensor, pooled: Tensor, vector: Tensor, inputs: Inputs, *, auxiliary: bool) -> Outputs:
+    def heads(self, cells: Tensor, pooled: Tensor, vector: Tensor, inputs: NetInputs, *, auxiliary: bool) -> NetOutputs:
         """What the heads say of the trunk's output [k, cells, channels], the same pooled, and the global features."""
         hidden = self.summary(pooled, vector)
         players = self.key.players
-        return Outputs(
+        return NetOutputs(
             logits=self.policy(cells, pooled, inputs),
             win=self.win(hidden).float(),
             score=self.score(hidden).float().view(-1, players, 2) if auxiliary else None,

@@ -23,19 +23,19 @@ from ringrift_core.game.rules import jit
 from ringrift_core.game.rules import layout as at
 from ringrift_core.nn import card_net, cards
 from ringrift_core.nn.cpu_net import CpuNet
-from ringrift_core.nn.device_link import CPU, device_name
-from ringrift_core.nn.encoder import Encoder
+from ringrift_core.nn.device_link import CPU, tensor_device_name
+from ringrift_core.nn.encoder import PositionEncoder
 from ringrift_core.nn.fastest import PRECISION_NAMES
-from ringrift_core.nn.net import Inputs, Net
+from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.search.evaluator import Evaluation, Positions
 
-BATCH_LEAST = 32  # batches of this size are not halved: a device without memory for them is of no use
+BATCH_MIN = 32  # batches of this size are not halved: a device without memory for them is of no use
 
 logger = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
-class Traffic:
+class EvaluationCounters:
     """Counts of evaluated positions and transferred bytes since an evaluator was created."""
 
     batches: int = 0
@@ -59,26 +59,26 @@ class NetEvaluator:
     batch: int = 256
     compiled: bool = False  # by torch.compile; on a GPU only
     may_compile: bool = False  # a job may find out whether that is faster (compiling.py)
-    traffic: Traffic = field(default_factory=Traffic)
+    traffic: EvaluationCounters = field(default_factory=EvaluationCounters)
     tuned_dtype: torch.dtype | None = None  # the fastest type, if measured; `dtype` differs if the net needs that
     computed_on: str = field(init=False, default="")  # device of the first evaluation: "cpu" or the UUID of a GPU
-    _encoder: Encoder = field(init=False)
+    _encoder: PositionEncoder = field(init=False)
     _gpu_backend: "card_net.CardNet | None" = field(init=False, default=None)
     _cpu_net: CpuNet | None = field(init=False, default=None)
 
     def __post_init__(self) -> None:
-        self._encoder = Encoder(Board.of(self.net.key.board_type), self.net.arch.version)
+        self._encoder = PositionEncoder(Board.of(self.net.key.board_type), self.net.arch.version)
         self._build_backend()
 
     def _build_backend(self) -> None:
         if self.device.type != CPU:
-            self._gpu_net()
+            self._ensure_gpu_net()
             return
         self.net = deepcopy(self.net).to(self.device, self.float_type).freeze()
         own_kernels = self.float_type == torch.float32 and jit.COMPILED
         self._cpu_net = CpuNet(self.net, int8=self.dtype == torch.int8) if own_kernels else None
 
-    def _gpu_net(self) -> "card_net.CardNet":
+    def _ensure_gpu_net(self) -> "card_net.CardNet":
         """The copy of the net on the GPU, created if there is none."""
         if self._gpu_backend is None:
             self._gpu_backend = card_net.GpuNet(self.net, self.device, self.dtype, compiled=self.compiled)
@@ -149,16 +149,16 @@ class NetEvaluator:
         cards.release_memory()
 
     def encode(self, positions: Positions) -> dict[str, npt.NDArray[Any]]:
-        """The fields of `Inputs` as arrays."""
+        """The fields of `NetInputs` as arrays."""
         return self._encoder.encode(positions)
 
     def _evaluate_in_batches(self, positions: Positions) -> list[Evaluation]:
         """Evaluate one batch after the other; after an out-of-memory error, start again with smaller batches."""
         while True:
             try:
-                return [self._evaluate_batch(part) for part in split(positions, self.batch)]
+                return [self._evaluate_batch(part) for part in split_positions(positions, self.batch)]
             except torch.OutOfMemoryError:
-                if self.batch <= BATCH_LEAST:
+                if self.batch <= BATCH_MIN:
                     raise
             # after the `except` block, because the exception keeps the tensors of the batch in memory
             cards.release_memory()
@@ -171,7 +171,7 @@ class NetEvaluator:
 
     def _evaluate_batch(self, positions: Positions) -> Evaluation:
         arrays = self.encode(positions)
-        logits, win = self._compute(arrays)
+        logits, win = self._run_backend(arrays)
         self.traffic.to_device_bytes += sum(array.nbytes for array in arrays.values())
         self.traffic.batches += 1
         self.traffic.positions += len(positions)
@@ -181,19 +181,21 @@ class NetEvaluator:
         seats = np.arange(positions.players)
         return Evaluation(logits, np.take_along_axis(win, (seats - mover[:, None]) % positions.players, 1))
 
-    def _compute(self, arrays: dict[str, npt.NDArray[Any]]) -> card_net.NetResult:
+    def _run_backend(self, arrays: dict[str, npt.NDArray[Any]]) -> card_net.NetResult:
         """Run the net: logits [legal] and win probabilities [k, players], with seats relative to the mover."""
         if self.device.type != CPU:
             return self._compute_on_gpu(arrays)
-        inputs = Inputs.of(arrays)
+        inputs = NetInputs.of(arrays)
         with torch.inference_mode():
-            compute = self.net if self._cpu_net is None or len(inputs.counts) < self._cpu_net.least else self._cpu_net
+            compute = (
+                self.net if self._cpu_net is None or len(inputs.counts) < self._cpu_net.batch_min else self._cpu_net
+            )
             outputs = compute(inputs)
-            self.computed_on = self.computed_on or device_name(outputs.logits)
+            self.computed_on = self.computed_on or tensor_device_name(outputs.logits)
             return outputs.logits.numpy(), torch.softmax(outputs.win, 1).numpy()
 
     def _compute_on_gpu(self, arrays: dict[str, npt.NDArray[Any]]) -> card_net.NetResult:
-        outputs = self._gpu_net()(arrays)
+        outputs = self._ensure_gpu_net()(arrays)
         # without normalisation nothing bounds the activations, so a check on sample positions is not enough
         if self.dtype == torch.float16 and self.tuned_dtype is not None and not all_finite(*outputs):
             logger.warning(
@@ -202,8 +204,8 @@ class NetEvaluator:
                 extra=ComputeFallback.PRECISION.log_extra,
             )
             self.load_weights(self.net, torch.float32)
-            outputs = self._gpu_net()(arrays)
-        self.computed_on = self._gpu_net().computed_on
+            outputs = self._ensure_gpu_net()(arrays)
+        self.computed_on = self._ensure_gpu_net().computed_on
         return outputs
 
 
@@ -212,7 +214,7 @@ def all_finite(*arrays: npt.NDArray[Any]) -> bool:
     return all(np.isfinite(array).all() for array in arrays)
 
 
-def split(positions: Positions, batch: int) -> list[Positions]:
+def split_positions(positions: Positions, batch: int) -> list[Positions]:
     """Split positions into parts of at most `batch`."""
     if len(positions) <= batch:
         return [positions] if len(positions) else []

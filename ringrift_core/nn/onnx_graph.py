@@ -16,15 +16,15 @@ from torch import Tensor, nn
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules.observation import GLOBAL_FIELDS
-from ringrift_core.nn.arch import LEAK, RAY_WIDTH
-from ringrift_core.nn.net import Grid, Net, PolicyHead, ResidualBlock, Stem
+from ringrift_core.nn.arch import LEAKY_SLOPE, RAY_WIDTH
+from ringrift_core.nn.net import BoardGrid, Net, PolicyHead, ResidualBlock, Stem
 
 OPSET = 17
 IR_VERSION = 8  # the one that came with this opset, so that older runtimes read the file
 BATCH = "batch"
 
 
-class Graph:
+class OnnxGraphBuilder:
     """Collects nodes and weights; values are referred to by name."""
 
     def __init__(self) -> None:
@@ -33,7 +33,7 @@ class Graph:
 
     def op(self, kind: str, *inputs: str | Tensor | list[int], to_name: str = "", **attributes: Any) -> str:  # noqa: ANN401
         """Add a node; tensors and lists among its inputs become constants. Returns the name of its output."""
-        names = [it if isinstance(it, str) else self._constant(it) for it in inputs]
+        names = [it if isinstance(it, str) else self._add_constant(it) for it in inputs]
         output = to_name or f"{kind.lower()}_{len(self.nodes)}"
         self.nodes.append(helper.make_node(kind, names, [output], **attributes))
         return output
@@ -42,28 +42,28 @@ class Graph:
         """Some outputs of a linear layer, applied to the last axis."""
         return self.op("Add", self.op("MatMul", x, layer.weight[rows].t()), layer.bias[rows])
 
-    def _constant(self, value: Tensor | list[int]) -> str:
+    def _add_constant(self, value: Tensor | list[int]) -> str:
         array = np.array(value, np.int64) if isinstance(value, list) else value.detach().contiguous().numpy()
         self.weights.append(numpy_helper.from_array(array, f"constant_{len(self.weights)}"))
         return self.weights[-1].name
 
 
 @torch.no_grad()
-def onnx_model(net: Net, metadata: dict[str, str]) -> onnx.ModelProto:
+def build_onnx_model(net: Net, metadata: dict[str, str]) -> onnx.ModelProto:
     """The net as a model with the inputs `cells` and `globals`, and the outputs `logits` and `chances`."""
-    graph, grid, board = Graph(), net.grid, Board.of(net.key.board_type)
-    vector = _global_features(graph, net.stem)
-    x = _to_grid(graph, _stem(graph, net.stem, vector), grid)
+    graph, grid, board = OnnxGraphBuilder(), net.grid, Board.of(net.key.board_type)
+    vector = _add_global_features(graph, net.stem)
+    x = _add_cells_to_grid(graph, _add_stem(graph, net.stem, vector), grid)
     for block in net.blocks:
         assert isinstance(block, ResidualBlock)
-        x = _block(graph, x, block, grid)
+        x = _add_residual_block(graph, x, block, grid)
     x = graph.op("Relu", x)
-    pooled = _pooled(graph, x, grid)
+    pooled = _add_pooling(graph, x, grid)
     cells = graph.op(
         "Gather", graph.op("Transpose", graph.op("Reshape", x, [0, 0, -1]), perm=[0, 2, 1]), grid.place, axis=1
     )
-    _policy(graph, cells, pooled, net.policy, board)
-    hidden = _summary(graph, pooled, vector, net)
+    _add_policy_head(graph, cells, pooled, net.policy, board)
+    hidden = _add_value_features(graph, pooled, vector, net)
     graph.op("Softmax", graph.linear(hidden, net.win), axis=1, to_name="chances")
     inputs = [
         helper.make_tensor_value_info("cells", TensorProto.INT32, [BATCH, len(net.stem.last), board.cell_count]),
@@ -83,7 +83,7 @@ def onnx_model(net: Net, metadata: dict[str, str]) -> onnx.ModelProto:
     return model
 
 
-def _global_features(graph: Graph, stem: Stem) -> str:
+def _add_global_features(graph: OnnxGraphBuilder, stem: Stem) -> str:
     """As `Stem.vector`."""
     pairs = graph.op("Equal", graph.op("Gather", "globals", stem.pair_field, axis=1), stem.pair_value.int())
     counts = graph.op("Cast", graph.op("Gather", "globals", stem.count_field, axis=1), to=TensorProto.FLOAT)
@@ -91,21 +91,21 @@ def _global_features(graph: Graph, stem: Stem) -> str:
     return graph.op("Concat", graph.op("Cast", pairs, to=TensorProto.FLOAT), scaled, axis=1)
 
 
-def _stem(graph: Graph, stem: Stem, vector: str) -> str:
+def _add_stem(graph: OnnxGraphBuilder, stem: Stem, vector: str) -> str:
     """As `Stem.forward`: [k, cells, channels]."""
     rows = graph.op("Add", graph.op("Min", "cells", stem.last.int()[:, None]), stem.start[:, None])
     summed = graph.op("ReduceSum", graph.op("Gather", stem.planes @ stem.cells.weight.t(), rows), [1], keepdims=0)
     return graph.op("Add", summed, graph.op("Unsqueeze", graph.linear(vector, stem.globals), [1]))
 
 
-def _to_grid(graph: Graph, cells: str, grid: Grid) -> str:
-    """As `Grid.to_grid`."""
+def _add_cells_to_grid(graph: OnnxGraphBuilder, cells: str, grid: BoardGrid) -> str:
+    """As `BoardGrid.to_grid`."""
     if grid.hexagonal:
         cells = graph.op("Gather", graph.op("Pad", cells, [0, 0, 0, 0, 1, 0]), grid.cell_at, axis=1)
     return graph.op("Reshape", graph.op("Transpose", cells, perm=[0, 2, 1]), [0, 0, grid.side, grid.side])
 
 
-def _block(graph: Graph, x: str, block: ResidualBlock, grid: Grid) -> str:
+def _add_residual_block(graph: OnnxGraphBuilder, x: str, block: ResidualBlock, grid: BoardGrid) -> str:
     """As `ResidualBlock.forward`."""
 
     def convolved(value: str, conv: nn.Conv2d) -> str:
@@ -118,26 +118,26 @@ def _block(graph: Graph, x: str, block: ResidualBlock, grid: Grid) -> str:
     active = graph.op("Relu", x)
     hidden = convolved(active, block.first)
     if block.pool is not None:
-        shift = graph.op("Unsqueeze", graph.linear(_pooled(graph, active, grid), block.pool), [2, 3])
+        shift = graph.op("Unsqueeze", graph.linear(_add_pooling(graph, active, grid), block.pool), [2, 3])
         hidden = graph.op("Add", hidden, shift)
     return cut(graph.op("Add", convolved(cut(graph.op("Relu", hidden)), block.second), x))
 
 
-def _pooled(graph: Graph, x: str, grid: Grid) -> str:
-    """As `Grid.pool`."""
+def _add_pooling(graph: OnnxGraphBuilder, x: str, grid: BoardGrid) -> str:
+    """As `BoardGrid.pool`."""
     mean = graph.op("Mul", graph.op("GlobalAveragePool", x), torch.tensor(grid.side**2 / grid.cells))
     return graph.op("Flatten", graph.op("Concat", mean, graph.op("GlobalMaxPool", x), axis=1))
 
 
-def _summary(graph: Graph, pooled: str, vector: str, net: Net) -> str:
+def _add_value_features(graph: OnnxGraphBuilder, pooled: str, vector: str, net: Net) -> str:
     """As `Net.summary`."""
     hidden = graph.linear(graph.op("Concat", pooled, vector, axis=1), net.hidden)
     if net.arch.version == 1:
         return graph.op("Relu", hidden)
-    return graph.op("LeakyRelu", graph.op("Sub", hidden, graph.op("ReduceMean", hidden, axes=[1])), alpha=LEAK)
+    return graph.op("LeakyRelu", graph.op("Sub", hidden, graph.op("ReduceMean", hidden, axes=[1])), alpha=LEAKY_SLOPE)
 
 
-def _policy(graph: Graph, cells: str, pooled: str, head: PolicyHead, board: Board) -> None:
+def _add_policy_head(graph: OnnxGraphBuilder, cells: str, pooled: str, head: PolicyHead, board: Board) -> None:
     """`logits` for all ids; those of lines and regions are the part of a single cell."""
     first, landing_row = board.actions.first, head.planes + RAY_WIDTH
     planes = graph.op("Flatten", graph.linear(cells, head.out, slice(head.planes)))

@@ -6,14 +6,14 @@ import numpy.typing as npt
 from ringrift_core.search.evaluator import Evaluation, Evaluator, Positions
 
 
-def policy(evaluation: Evaluation, positions: Positions) -> npt.NDArray[np.float64]:
+def policy_softmax(evaluation: Evaluation, positions: Positions) -> npt.NDArray[np.float64]:
     """The probability of each legal decision, [legal]."""
     offsets = positions.legal.offsets
     position = np.repeat(np.arange(len(positions)), np.diff(offsets))
     highest = np.maximum.reduceat(evaluation.logits, offsets[:-1]).astype(np.float64)
     weights = np.exp(evaluation.logits - highest[position])
-    chances: npt.NDArray[np.float64] = weights / np.add.reduceat(weights, offsets[:-1])[position]
-    return chances
+    probabilities: npt.NDArray[np.float64] = weights / np.add.reduceat(weights, offsets[:-1])[position]
+    return probabilities
 
 
 def policy_distance(one: Evaluator, other: Evaluator, positions: Positions) -> float:
@@ -23,4 +23,4 @@ def policy_distance(one: Evaluator, other: Evaluator, positions: Positions) -> f
 
 def total_variation(one: Evaluation, other: Evaluation, positions: Positions) -> float:
     """The share of probability that two policies give to different decisions, as a mean over the positions."""
-    return float(np.abs(policy(one, positions) - policy(other, positions)).sum() / (2 * len(positions)))
+    return float(np.abs(policy_softmax(one, positions) - policy_softmax(other, positions)).sum() / (2 * len(positions)))

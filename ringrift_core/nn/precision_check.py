@@ -20,7 +20,7 @@ from ringrift_core.search.evaluator import Evaluation, Positions
 logger = logging.getLogger(__name__)
 
 
-def accurate_dtype(
+def find_accurate_dtype(
     net: Net, device: torch.device, fastest: torch.dtype, positions: Positions, error_max: float
 ) -> torch.dtype:
     """`fastest` if the net's outputs then stay within `error_max` of those in fp32, else a more precise type.

@@ -41,7 +41,7 @@ Measure = Callable[[], RunSettings]
 
 
 @dataclass(frozen=True, slots=True)
-class StoredChoice:
+class CachedTuning:
     """A choice and for how long it is valid."""
 
     choice: RunSettings
@@ -52,10 +52,10 @@ class StoredChoice:
         """Whether it can be used without a new measurement; not if it comes from the future, as the clock was wrong."""
         return -VALID_S <= now - self.measured_at < self.valid_s
 
-    def followed_by(self, choice: RunSettings, now: float) -> "StoredChoice":
+    def after_remeasuring(self, choice: RunSettings, now: float) -> "CachedTuning":
         """The result of the next measurement: valid for twice as long if it is the same."""
         valid_s = backoff_s(self.valid_s, 1, VALID_S_MAX) if choice.has_same_settings(self.choice) else 0.0
-        return StoredChoice(choice, now, max(VALID_S, valid_s))
+        return CachedTuning(choice, now, max(VALID_S, valid_s))
 
 
 def wall_clock() -> float:
@@ -63,7 +63,7 @@ def wall_clock() -> float:
     return datetime.now(UTC).timestamp()
 
 
-def cached_choice(
+def load_or_measure(
     key: str,
     device: torch.device,
     measure: Measure,
@@ -79,45 +79,45 @@ def cached_choice(
     `meanwhile` is used instead of waiting. It is also stored before measuring, and stays if that ends the process.
     """
     folder = cache_dir() / "tuning"
-    path, started = folder / f"{digest(key)}.json", monotonic()
+    path, started = folder / f"{short_digest(key)}.json", monotonic()
     with ExitStack() as stack:
-        lock = _open_lock(folder / f"{digest(_identity(device))}.lock", stack)
+        lock = _open_lock(folder / f"{short_digest(_unique_device_name(device))}.lock", stack)
         while True:
-            ours = _take(lock)
-            known = _read(path, key)  # after taking the lock, or the result of its last owner would be missed
-            if known is not None and (not ours or known.is_valid(clock())):
+            has_lock = _try_lock(lock)
+            known = _read_entry(path, key)  # after taking the lock, or the result of its last owner would be missed
+            if known is not None and (not has_lock or known.is_valid(clock())):
                 return known.choice
-            if meanwhile is not None and not ours:
+            if meanwhile is not None and not has_lock:
                 return meanwhile
-            if ours or monotonic() - started > WAIT_S:
+            if has_lock or monotonic() - started > WAIT_S:
                 break
             sleep(POLL_S)
         if meanwhile is not None:
-            _write(path, key, (known or StoredChoice(meanwhile)).followed_by(meanwhile, clock()))
+            _write_entry(path, key, (known or CachedTuning(meanwhile)).after_remeasuring(meanwhile, clock()))
         choice = measure()
         cards.release_memory()  # what the largest batch needed
-        _write(path, key, (known or StoredChoice(choice)).followed_by(choice, clock()))
+        _write_entry(path, key, (known or CachedTuning(choice)).after_remeasuring(choice, clock()))
         return choice
 
 
 def load_or_pin_settings(path: Path, key: str, choose: Measure) -> RunSettings:
     """The choice for `key` in the file at `path`, which stays valid; else call `choose` and store its result."""
-    known = _read(path, key)
+    known = _read_entry(path, key)
     if known is not None:
         return known.choice
     choice = choose()
-    _write(path, key, StoredChoice(choice))
+    _write_entry(path, key, CachedTuning(choice))
     return choice
 
 
-def digest(text: str) -> str:
+def short_digest(text: str) -> str:
     """A short name for a file, from a string."""
     return sha256(text.encode()).hexdigest()[:16]
 
 
-def _identity(device: torch.device) -> str:
+def _unique_device_name(device: torch.device) -> str:
     """A name that no other device has, also on machines that share their cache folder."""
-    return f"{CPU} of {platform.node()}" if device.type == CPU else cards.uuid_of(device)
+    return f"{CPU} of {platform.node()}" if device.type == CPU else cards.gpu_uuid(device)
 
 
 def _open_lock(path: Path, stack: ExitStack) -> TextIO | None:
@@ -129,7 +129,7 @@ def _open_lock(path: Path, stack: ExitStack) -> TextIO | None:
         return None
 
 
-def _take(lock: TextIO | None) -> bool:
+def _try_lock(lock: TextIO | None) -> bool:
     """Try to lock the file; also True if that is impossible. The lock ends with its process."""
     try:
         if lock is not None:
@@ -141,7 +141,7 @@ def _take(lock: TextIO | None) -> bool:
     return True
 
 
-def _read(path: Path, key: str) -> StoredChoice | None:
+def _read_entry(path: Path, key: str) -> CachedTuning | None:
     """The stored choice if the file is valid and answers this question, else None."""
     try:
         entry = json.loads(read_bounded(path, FILE_BYTES_MAX))
@@ -158,11 +158,11 @@ def _read(path: Path, key: str) -> StoredChoice | None:
             return None
     match entry:
         case {"measured_at": float(measured_at), "valid_s": float(valid_s)} if 0 <= valid_s <= VALID_S_MAX:
-            return StoredChoice(choice, measured_at, valid_s)
-    return StoredChoice(choice)  # of a version that stored no times, or of a training run
+            return CachedTuning(choice, measured_at, valid_s)
+    return CachedTuning(choice)  # of a version that stored no times, or of a training run
 
 
-def _write(path: Path, key: str, found: StoredChoice) -> None:
+def _write_entry(path: Path, key: str, found: CachedTuning) -> None:
     """Store a choice, if the folder can be written to."""
     entry: dict[str, object] = {"form": FORMAT, "question": key, "choice": astuple(found.choice)}
     if found.valid_s:

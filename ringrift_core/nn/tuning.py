@@ -17,18 +17,18 @@ from ringrift_core.nn import cards
 from ringrift_core.nn.device_link import CPU
 from ringrift_core.nn.fastest import (
     CPU_PRECISIONS,
-    GAIN,
     GPU_PRECISIONS,
-    SLOW,
+    SLOWDOWN_MAX,
+    SPEEDUP_MIN,
     RunSettings,
+    describe_hardware,
     fp16_if_faster,
-    measure_speed,
-    speed_factors,
+    measure_throughput,
 )
 from ringrift_core.nn.net import Net
-from ringrift_core.nn.net_evaluator import NetEvaluator, split
-from ringrift_core.nn.precision_check import accurate_dtype
-from ringrift_core.nn.stored_choice import cached_choice
+from ringrift_core.nn.net_evaluator import NetEvaluator, split_positions
+from ringrift_core.nn.precision_check import find_accurate_dtype
+from ringrift_core.nn.stored_choice import load_or_measure
 from ringrift_core.search.evaluator import Positions
 
 CPU_BATCHES = (64, 128, 256)
@@ -36,33 +36,33 @@ CPU_FIRST = 16  # positions of the first call on a CPU, where it does not matter
 CUDA_BATCHES = (256, 512, 1024, 2048)
 BATCH_LIMIT_S = 1.0  # expected duration above which a batch size is not tried: every game in a batch waits for it
 PLIES = 30  # length of the random games whose positions are used for measuring
-ROUNDED_MAX = 0.02  # of the policy distance from fp32; with more, honest guests could seem to lie
-COMPARED = 64  # positions on which that is measured
+PRECISION_ERROR_MAX = 0.02  # of the policy distance from fp32; with more, honest guests could seem to lie
+CHECK_POSITIONS = 64  # positions on which that is measured
 
 DETERMINISTIC = RunSettings("fp32", 256, 0.0)
 
 
-def tuned(net: Net, device: torch.device) -> RunSettings:
+def get_tuned_settings(net: Net, device: torch.device) -> RunSettings:
     """The fastest way to evaluate positions with a net of this size on this machine, measured or read from a file."""
     cache_key = (
-        f"judging {net.key} {net.arch.name} in {' or '.join(precisions_on(device))}, "
-        f"threads {torch.get_num_threads()}, {speed_factors(device)}"
+        f"judging {net.key} {net.arch.name} in {' or '.join(supported_precisions(device))}, "
+        f"threads {torch.get_num_threads()}, {describe_hardware(device)}"
     )
-    return cached_choice(cache_key, device, lambda: measure(net, device))
+    return load_or_measure(cache_key, device, lambda: benchmark_inference(net, device))
 
 
-def precisions_on(device: torch.device) -> dict[str, torch.dtype]:
+def supported_precisions(device: torch.device) -> dict[str, torch.dtype]:
     """The precisions in which a device can evaluate positions, by name."""
     return CPU_PRECISIONS if device.type == CPU else GPU_PRECISIONS
 
 
-def measure(net: Net, device: torch.device) -> RunSettings:
+def benchmark_inference(net: Net, device: torch.device) -> RunSettings:
     """Time each precision with growing batches; of the ways that are almost as fast as the best, the smallest batch.
 
     Processes that share a GPU keep it busy with small batches, too, and games in small batches end sooner.
     """
     batches = CPU_BATCHES if device.type == CPU else CUDA_BATCHES
-    positions, precisions = random_positions(net, batches[-1]), precisions_on(device)
+    positions, precisions = random_positions(net, batches[-1]), supported_precisions(device)
     timings: list[RunSettings] = []
 
     def time_batches(precision: str) -> list[RunSettings]:
@@ -72,10 +72,13 @@ def measure(net: Net, device: torch.device) -> RunSettings:
             if results and batch / results[-1].positions_per_s > BATCH_LIMIT_S:
                 break
             evaluator.batch = batch
-            part, first = split(positions, batch)[0], split(positions, CPU_FIRST if device.type == CPU else batch)[0]
-            speed = measure_speed(partial(evaluator.evaluate, part), len(part), partial(evaluator.evaluate, first))
+            part, first = (
+                split_positions(positions, batch)[0],
+                split_positions(positions, CPU_FIRST if device.type == CPU else batch)[0],
+            )
+            speed = measure_throughput(partial(evaluator.evaluate, part), len(part), partial(evaluator.evaluate, first))
             results.append(RunSettings(precision, batch, speed))
-            if timings and SLOW * results[0].positions_per_s < timings[0].positions_per_s:
+            if timings and SLOWDOWN_MAX * results[0].positions_per_s < timings[0].positions_per_s:
                 break
         timings.extend(results)
         return results
@@ -89,7 +92,7 @@ def measure(net: Net, device: torch.device) -> RunSettings:
 
 def _best_settings(timings: list[RunSettings]) -> RunSettings:
     """The smallest batch among the settings that are almost as fast as the fastest."""
-    enough = max(timing.positions_per_s for timing in timings) / GAIN
+    enough = max(timing.positions_per_s for timing in timings) / SPEEDUP_MIN
     fast = (timing for timing in timings if timing.positions_per_s >= enough)
     return min(fast, key=lambda timing: (timing.batch, -timing.positions_per_s))
 
@@ -107,11 +110,11 @@ def random_positions(net: Net, count: int) -> Positions:
 def choose_device(name: str) -> torch.device:
     """The device with a name; `auto` is CUDA if available, else the CPU. StorageError if it does not exist."""
     if name == "auto":
-        name = "cuda" if cards.count() else "cpu"
+        name = "cuda" if cards.gpu_count() else "cpu"
     if re.fullmatch(r"cpu|cuda(:[0-9]+)?", name) is None:
         raise StorageError(f"unknown device {name!r}; use auto, cpu, cuda or cuda:0")
     number = int(name.partition(":")[2] or 0)
-    if name != "cpu" and number >= cards.count():
+    if name != "cpu" and number >= cards.gpu_count():
         raise StorageError(f"this machine has no device {name} that PyTorch can use; use --device cpu")
     return torch.device(name)
 
@@ -125,21 +128,21 @@ def make_evaluator(net: Net, device: torch.device, *, deterministic: bool = Fals
     """
     numba.set_num_threads(1)
     torch.set_num_threads(1)
-    choice = DETERMINISTIC if deterministic else tuned(net, device)
+    choice = DETERMINISTIC if deterministic else get_tuned_settings(net, device)
     may_compile = device.type != CPU and not deterministic
-    fastest = precisions_on(device)[choice.precision]
-    dtype = checked_dtype(net, device, fastest)
+    fastest = supported_precisions(device)[choice.precision]
+    dtype = choose_safe_dtype(net, device, fastest)
     return NetEvaluator(net, device, dtype, choice.batch, may_compile=may_compile, tuned_dtype=fastest)
 
 
 def replace_net(evaluator: NetEvaluator, net: Net) -> None:
     """Load a net of the same game and size into an evaluator, in the precision that `make_evaluator` would choose."""
     evaluator.tuned_dtype = evaluator.tuned_dtype or evaluator.dtype
-    evaluator.load_weights(net, checked_dtype(net, evaluator.device, evaluator.tuned_dtype))
+    evaluator.load_weights(net, choose_safe_dtype(net, evaluator.device, evaluator.tuned_dtype))
 
 
-def checked_dtype(net: Net, device: torch.device, fastest: torch.dtype) -> torch.dtype:
+def choose_safe_dtype(net: Net, device: torch.device, fastest: torch.dtype) -> torch.dtype:
     """`fastest` if this net stays within the error limit in it, else a more precise type."""
     if fastest == torch.float32:
         return fastest
-    return accurate_dtype(net, device, fastest, random_positions(net, COMPARED), ROUNDED_MAX)
+    return find_accurate_dtype(net, device, fastest, random_positions(net, CHECK_POSITIONS), PRECISION_ERROR_MAX)

@@ -55,14 +55,14 @@ def admit_adapted(models: Path, path: Path, key: ConfigKey, now: datetime) -> Ad
 
     The same file always gives the same net.
     """
-    from ringrift_core.nn.adaptation import adapted  # noqa: PLC0415 - torch takes seconds to import
+    from ringrift_core.nn.adaptation import adapt_net  # noqa: PLC0415 - torch takes seconds to import
     from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint  # noqa: PLC0415
 
     known = load_checkpoint(path)
     header = CheckpointMetadata(version=0, trained_at=known.head.trained_at, parent=known.sha256, train={"steps": 0})
     made = models / "incoming" / f"{known.sha256}-{key}.pth"
     try:
-        save_checkpoint(made, adapted(known.net, key), header)
+        save_checkpoint(made, adapt_net(known.net, key), header)
         return admit(models, made, key, now)
     finally:
         made.unlink(missing_ok=True)

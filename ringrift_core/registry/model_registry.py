@@ -17,7 +17,7 @@ from pathlib import Path
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.nn.checkpoint_head import NetDescription, comment_of, describe
+from ringrift_core.nn.checkpoint_head import NetDescription, parse_description, parse_zip_comment
 from ringrift_core.nn.file_kind import needs_conversion
 from ringrift_core.registry.findings import find_faults
 from ringrift_core.registry.index import PendingInstall, RegistryIndex, RegistryTables
@@ -111,10 +111,10 @@ class ModelRegistry:
                 raise InvalidArgumentError(f"{path} contains a net for {known.key}, not {key}")
             self._store(sha256, content, path, moves=moves)
             return known
-        metadata = comment_of(content) if is_read(sha256) else None
+        metadata = parse_zip_comment(content) if is_read(sha256) else None
         if metadata is None:
             return None
-        described = describe(path, metadata, key)
+        described = parse_description(path, metadata, key)
         make_folder(self._files.root)
         with self._index.write() as tables:
             self._store(sha256, content, path, moves=moves)

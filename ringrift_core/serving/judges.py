@@ -30,8 +30,8 @@ class EvaluatorCache:
         self._device = choose_device(device)
         if self._device.type == "cuda":
             if self._device.index is None:
-                self._device = choose_device(f"cuda:{worker_index % cards.count()}")
-            cards.set_current(self._device)
+                self._device = choose_device(f"cuda:{worker_index % cards.gpu_count()}")
+            cards.set_current_gpu(self._device)
         self._retired: list[NetEvaluator] = []  # of earlier champions, until their searches end
         self._loaded: dict[tuple[ConfigKey, str], NamedEvaluator] = {}  # by game and name in orders
         self._create_evaluator(

@@ -15,7 +15,7 @@ from config.net_sizes import NET_VERSION
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray, RaggedIds
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.encoder import Encoder
+from ringrift_core.nn.encoder import PositionEncoder
 from ringrift_core.search.evaluator import Positions
 from ringrift_core.training.stream import TrainingSamples, philox_key
 
@@ -34,7 +34,7 @@ class BatchEncoder:
         self._symmetries = np.array(
             start.board.exact_symmetries if net_version == 1 else range(len(start.board.symmetries))
         )
-        self._encoder = Encoder(start.board, net_version)
+        self._encoder = PositionEncoder(start.board, net_version)
 
     def symmetries(self, count: int, rng: np.random.Generator) -> IntArray:
         """One symmetry of the board for each row, [rows]."""
@@ -46,7 +46,7 @@ class BatchEncoder:
         return self.symmetries(count, np.random.Generator(np.random.Philox(key=philox_key(seed, SYMMETRIES | step))))
 
     def encode(self, rows: TrainingSamples, symmetries: IntArray) -> Arrays:
-        """Map the rows by their symmetries; returns the fields of `Inputs` and `Targets` as arrays."""
+        """Map the rows by their symmetries; returns the fields of `NetInputs` and `Targets` as arrays."""
         batch = GameBatch(self._board, self._variant, rows.states)
         images = batch.mapped(symmetries).states.copy()  # kernels accept writable arrays only
         legal = RaggedIds(batch.map_ids(symmetries, rows.legal), rows.legal.offsets)

@@ -8,14 +8,14 @@ from collections.abc import Iterator
 from itertools import pairwise
 
 from ringrift_core.game.batch import IntArray
-from ringrift_core.nn.net import Inputs
+from ringrift_core.nn.net import NetInputs
 from ringrift_core.training.batch_encoder import sample_offsets
 from ringrift_core.training.batches import Targets
 
-Part = tuple[Inputs, Targets, float]  # the number is its share of the rows
+Part = tuple[NetInputs, Targets, float]  # the number is its share of the rows
 
 
-def parts_of(inputs: Inputs, targets: Targets, count: int, starts: IntArray | None = None) -> Iterator[Part]:
+def parts_of(inputs: NetInputs, targets: Targets, count: int, starts: IntArray | None = None) -> Iterator[Part]:
     """The batch in `count` parts of about the same number of rows; a single part is the batch itself.
 
     `starts` are the batch's `sample_offsets`. Without them they are read from the device, which waits for it.
@@ -29,7 +29,7 @@ def parts_of(inputs: Inputs, targets: Targets, count: int, starts: IntArray | No
     ends = [size * number // count for number in range(count + 1)]
     for first, last in pairwise(ends):
         legal, rays, members = (slice(*it) for it in starts[:, [first, last]].tolist())
-        part = Inputs(
+        part = NetInputs(
             cells=inputs.cells[first:last],
             globals=inputs.globals[first:last],
             counts=inputs.counts[first:last],

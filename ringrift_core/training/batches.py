@@ -9,7 +9,7 @@ from torch import Tensor
 from config.net_sizes import NET_VERSION
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.net import Inputs
+from ringrift_core.nn.net import NetInputs
 from ringrift_core.training.batch_encoder import Arrays, BatchEncoder
 from ringrift_core.training.block_layout import BlockLayout
 from ringrift_core.training.stream import TrainingSamples
@@ -26,7 +26,7 @@ class Targets:
     finish: Tensor  # float32 [B, players, FINISH_ROUNDS] 1 if the seat wins that soon
 
 
-Batch = tuple[Inputs, Targets, IntArray]  # the last one: `sample_offsets`, in this process's memory
+Batch = tuple[NetInputs, Targets, IntArray]  # the last one: `sample_offsets`, in this process's memory
 
 
 class BatchBuilder(BatchEncoder):
@@ -36,11 +36,11 @@ class BatchBuilder(BatchEncoder):
         super().__init__(key, net_version)
         self._device = device
 
-    def assemble(self, samples: TrainingSamples, symmetries: IntArray) -> tuple[Inputs, Targets]:
+    def assemble(self, samples: TrainingSamples, symmetries: IntArray) -> tuple[NetInputs, Targets]:
         """Map the rows by their symmetries and return them as tensors on the device."""
         return self.to_device(self.encode(samples, symmetries))
 
-    def to_device(self, arrays: Arrays) -> tuple[Inputs, Targets]:
+    def to_device(self, arrays: Arrays) -> tuple[NetInputs, Targets]:
         """The arrays of a batch as tensors on the device."""
         if self._device.type == "cpu":
             return as_batch({name: torch.from_numpy(array) for name, array in arrays.items()})
@@ -54,7 +54,7 @@ class BatchBuilder(BatchEncoder):
         """Memory for a block of arrays, pinned if the device is a GPU."""
         return torch.empty(layout.size_bytes, dtype=torch.uint8, pin_memory=self._device.type == "cuda")
 
-    def sent(self, block: Tensor, layout: BlockLayout) -> tuple[Inputs, Targets]:
+    def sent(self, block: Tensor, layout: BlockLayout) -> tuple[NetInputs, Targets]:
         """A filled block as tensors on the device, by one copy whose end is not waited for.
 
         The copy is on the stream that computes, so the kernels of a step follow it. PyTorch reuses pinned memory only
@@ -68,7 +68,7 @@ class BatchBuilder(BatchEncoder):
         return as_batch(tensors)
 
 
-def as_batch(tensors: dict[str, Tensor]) -> tuple[Inputs, Targets]:
+def as_batch(tensors: dict[str, Tensor]) -> tuple[NetInputs, Targets]:
     """Tensors by name as inputs and targets."""
-    inputs, targets = ({it.name: tensors[it.name] for it in fields(kind)} for kind in (Inputs, Targets))
-    return Inputs(**inputs), Targets(**targets)
+    inputs, targets = ({it.name: tensors[it.name] for it in fields(kind)} for kind in (NetInputs, Targets))
+    return NetInputs(**inputs), Targets(**targets)

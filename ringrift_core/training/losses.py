@@ -6,7 +6,7 @@ import torch
 import torch.nn.functional as F  # noqa: N812 - its usual name
 from torch import Tensor
 
-from ringrift_core.nn.net import Inputs, Outputs
+from ringrift_core.nn.net import NetInputs, NetOutputs
 from ringrift_core.training.batches import Targets
 
 FINISH_WEIGHT = 2.0
@@ -24,7 +24,7 @@ class Losses:
 
 
 def losses_of(
-    outputs: Outputs, inputs: Inputs, targets: Targets, *, ownership_weight: float, score_weight: float
+    outputs: NetOutputs, inputs: NetInputs, targets: Targets, *, ownership_weight: float, score_weight: float
 ) -> Losses:
     """The losses of a batch; `outputs` must include those of the auxiliary heads."""
     assert outputs.ownership is not None and outputs.score is not None  # noqa: PT018

@@ -8,12 +8,12 @@ from typing import Any
 import torch
 
 from ringrift_core.errors import StorageError
-from ringrift_core.nn.checkpoint import SIZE_MAX, parse_container
+from ringrift_core.nn.checkpoint import CHECKPOINT_BYTES_MAX, parse_torch_file
 from ringrift_core.storage import fsync_folder, read_bounded, write_atomic
 from ringrift_core.training.stream import Cursor
 
 FORMAT = "ringrift.train-state/1"
-STATE_BYTES_MAX = 4 * SIZE_MAX  # weights, their average and two moments
+STATE_BYTES_MAX = 4 * CHECKPOINT_BYTES_MAX  # weights, their average and two moments
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ def write_state(path: Path, state: TrainState) -> None:
 
 def read_state(path: Path) -> TrainState:
     """Read a state file; StorageError when it is damaged or no state file."""
-    stored = parse_container(path, read_bounded(path, STATE_BYTES_MAX), FORMAT)
+    stored = parse_torch_file(path, read_bounded(path, STATE_BYTES_MAX), FORMAT)
     try:
         state = TrainState(str(stored["run"]), Cursor(**stored["cursor"]), dict(stored["trainer"]))
     except (KeyError, TypeError, ValueError):

@@ -21,9 +21,9 @@ from config.hyperparameters import Hyperparameters
 from ringrift_core.fallback import ComputeFallback
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules import jit
-from ringrift_core.nn.cpu_learner import CpuLearner
-from ringrift_core.nn.device_link import device_name
-from ringrift_core.nn.net import Inputs, Net
+from ringrift_core.nn.cpu_learner import CpuTrainingNet
+from ringrift_core.nn.device_link import tensor_device_name
+from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.training.batch_parts import parts_of
 from ringrift_core.training.batches import Targets
 from ringrift_core.training.losses import Losses, losses_of
@@ -75,7 +75,7 @@ class Trainer:
             fp16 = agree_on_fp16(wanted=fp16)
         self._precision = MixedPrecision(device, torch.float16 if fp16 else torch.bfloat16 if bf16 else torch.float32)
         own_kernels = device.type == "cpu" and not (bf16 or fp16) and jit.COMPILED
-        self._forward: nn.Module = CpuLearner(self.net) if own_kernels else self.net
+        self._forward: nn.Module = CpuTrainingNet(self.net) if own_kernels else self.net
         self._alone = self._forward  # without the other ranks
         self._distributed = distributed
         self._agrees = distributed and device.type == "cuda"  # on the number of parts, before the first step
@@ -91,10 +91,10 @@ class Trainer:
     @property
     def computed_on(self) -> str:
         """The device that holds the net's parameters: "cpu" or a UUID."""
-        return device_name(next(self.net.parameters()))
+        return tensor_device_name(next(self.net.parameters()))
 
     def step(
-        self, inputs: Inputs, targets: Targets, starts: IntArray | None = None, *, rate: float | None = None
+        self, inputs: NetInputs, targets: Targets, starts: IntArray | None = None, *, rate: float | None = None
     ) -> Losses:
         """Learn from one batch; returns its losses, detached. Given its `sample_offsets`, only fp16 waits for a GPU.
 
@@ -125,7 +125,7 @@ class Trainer:
         for trained, average, part in zip(self.net.parameters(), self.average.parameters(), parts, strict=True):
             average.copy_(trained.copy_(part.view(trained.shape)))
 
-    def _differentiate(self, inputs: Inputs, targets: Targets, starts: IntArray | None = None) -> Losses:
+    def _differentiate(self, inputs: NetInputs, targets: Targets, starts: IntArray | None = None) -> Losses:
         """Compute the gradients of a batch, in as many parts as the memory of the GPU needs."""
         if self._agrees:
             # in a real step, the other ranks would wait for one that runs out of memory
@@ -136,7 +136,7 @@ class Trainer:
             self._parts = int(parts)
         return self._split(self._forward, inputs, targets, starts)
 
-    def _split(self, forward: nn.Module, inputs: Inputs, targets: Targets, starts: IntArray | None) -> Losses:
+    def _split(self, forward: nn.Module, inputs: NetInputs, targets: Targets, starts: IntArray | None) -> Losses:
         """Compute the gradients; out of memory, this and all later batches are split into twice as many parts."""
         while True:
             self._optimiser.zero_grad()
@@ -156,7 +156,7 @@ class Trainer:
                 extra=ComputeFallback.BATCH.log_extra,
             )
 
-    def _add_gradients(self, forward: nn.Module, inputs: Inputs, targets: Targets, share: float) -> Losses:
+    def _add_gradients(self, forward: nn.Module, inputs: NetInputs, targets: Targets, share: float) -> Losses:
         with self._precision.autocast():
             outputs = forward(inputs, auxiliary=True)
         losses = self._losses(outputs, inputs, targets)
@@ -165,7 +165,7 @@ class Trainer:
         return detached(losses, share)
 
     @torch.no_grad()
-    def validation_losses(self, inputs: Inputs, targets: Targets) -> Losses:
+    def validation_losses(self, inputs: NetInputs, targets: Targets) -> Losses:
         """The losses of the averaged weights on a batch."""
         return self._losses(self.average(inputs, auxiliary=True), inputs, targets)
 
@@ -199,7 +199,7 @@ class Trainer:
                     moments[name] = moment.contiguous(memory_format=self._format)
         self.step_number = int(state["step"])
 
-    def _losses(self, outputs: Any, inputs: Inputs, targets: Targets) -> Losses:  # noqa: ANN401 - a module's output
+    def _losses(self, outputs: Any, inputs: NetInputs, targets: Targets) -> Losses:  # noqa: ANN401 - a module's output
         return losses_of(
             outputs,
             inputs,

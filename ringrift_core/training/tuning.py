@@ -18,9 +18,16 @@ import torch
 from ringrift_core.backoff import backoff_s
 from ringrift_core.nn import cards
 from ringrift_core.nn.device_link import CPU
-from ringrift_core.nn.fastest import GAIN, PRECISIONS, RunSettings, fp16_if_faster, measure_speed, speed_factors
-from ringrift_core.nn.net import Inputs, Net
-from ringrift_core.nn.stored_choice import cached_choice, load_or_pin_settings
+from ringrift_core.nn.fastest import (
+    PRECISIONS,
+    SPEEDUP_MIN,
+    RunSettings,
+    describe_hardware,
+    fp16_if_faster,
+    measure_throughput,
+)
+from ringrift_core.nn.net import Net, NetInputs
+from ringrift_core.nn.stored_choice import load_or_measure, load_or_pin_settings
 from ringrift_core.training.batches import BatchBuilder, Targets
 from ringrift_core.training.stream import SampleStream, TrainingSamples
 from ringrift_core.training.trainer import Trainer, TrainerSettings
@@ -33,7 +40,7 @@ PAUSE_MAX_S = 64.0  # between two tries
 STEP_S = 0.2  # a timed step has as many rows as take this long in fp32 on one thread, at most a whole batch
 SETTINGS = TrainerSettings(steps=1 << 30)
 
-Sample = Callable[[int], tuple[Inputs, Targets]]  # returns this number of rows as tensors; at most a batch
+Sample = Callable[[int], tuple[NetInputs, Targets]]  # returns this number of rows as tensors; at most a batch
 
 
 def sample_of(stream: SampleStream, assembler: BatchBuilder) -> Sample:
@@ -80,14 +87,14 @@ class StepTimer:
         on_gpu = self.device.type != CPU
         first, sample = self.sample(rows if on_gpu else 1), self.sample(rows)
 
-        def step(inputs: Inputs, targets: Targets) -> None:
+        def step(inputs: NetInputs, targets: Targets) -> None:
             trainer.step(inputs, targets)
             if on_gpu:
-                cards.wait_for(self.device)
+                cards.synchronize(self.device)
 
         step(*first)  # loading kernels takes seconds, in which others can still use the device
         with self.quiet():
-            speed = measure_speed(partial(step, *sample), rows, warm_up=lambda: None)
+            speed = measure_throughput(partial(step, *sample), rows, warm_up=lambda: None)
         return RunSettings(precision, self.batch, speed, threads)
 
 
@@ -157,9 +164,9 @@ def fastest_steps(steps: StepTimer, allowed: TuningChoices, path: Path) -> RunSe
     precisions = (*allowed.precisions, "fp16") if allowed.allows_fp16(steps.device) else allowed.precisions
     key = (
         f"training {steps.net.key} {steps.net.arch.name} in {' or '.join(precisions)}, batch {steps.batch}, "
-        f"threads up to {allowed.threads}, {speed_factors(steps.device)}"
+        f"threads up to {allowed.threads}, {describe_hardware(steps.device)}"
     )
-    return load_or_pin_settings(path, key, lambda: cached_choice(key, steps.device, lambda: measure(steps, allowed)))
+    return load_or_pin_settings(path, key, lambda: load_or_measure(key, steps.device, lambda: measure(steps, allowed)))
 
 
 def measure(steps: StepTimer, allowed: TuningChoices) -> RunSettings:
@@ -172,7 +179,7 @@ def measure(steps: StepTimer, allowed: TuningChoices) -> RunSettings:
         best = fp16_if_faster(timings["fp32"], timings["bf16"], partial(steps.timed, "fp16", 1, size)) or best
     while best.threads < allowed.threads:
         more = steps.timed(best.precision, min(2 * best.threads, allowed.threads), size)
-        if more.positions_per_s <= GAIN * best.positions_per_s:
+        if more.positions_per_s <= SPEEDUP_MIN * best.positions_per_s:
             break
         best = more
     return best

@@ -10,7 +10,7 @@ from torch.utils.flop_counter import FlopCounterMode
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.arch import ARCHS
-from ringrift_core.nn.net import Inputs, Net
+from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.nn.tuning import random_positions
 from tests.cards.card_speed import SEARCH_S, TABLE, NetCost
@@ -44,7 +44,7 @@ def count_net(board: str, size: str) -> NetCost:
     """The costs of a net for two players in bf16."""
     key = ConfigKey.parse(f"{board}_2p")
     nano = Net(key, "nano", version=2)
-    inputs = Inputs.of(NetEvaluator(nano).encode(random_positions(nano, POSITIONS)), torch.device("meta"))
+    inputs = NetInputs.of(NetEvaluator(nano).encode(random_positions(nano, POSITIONS)), torch.device("meta"))
     net = Net(key, size, version=2).to("meta", torch.bfloat16)
     net.grid.folded = True  # masked weights do not grow with the batch
     with Counter() as training:

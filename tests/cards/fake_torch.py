@@ -13,7 +13,7 @@ from weakref import WeakKeyDictionary
 import torch
 from torch import Tensor, nn
 
-from ringrift_core.nn.net import Inputs, Net, Outputs
+from ringrift_core.nn.net import Net, NetInputs, NetOutputs
 from tests.cards.allocator import Block
 from tests.cards.card_speed import BACKWARD, NETS, activation_bytes, batch_s
 from tests.cards.driver import Driver
@@ -97,7 +97,7 @@ def lerp_weights(averages: list[Tensor], weights: list[Tensor], share: float) ->
             host_lerp([average], [weight], share)
 
 
-def forward(net: Net, exact_max: int, inputs: Inputs, *, auxiliary: bool = False, trunk: Any = None) -> Outputs:
+def forward(net: Net, exact_max: int, inputs: NetInputs, *, auxiliary: bool = False, trunk: Any = None) -> NetOutputs:
     """`Net.forward`; a compiled trunk is as fast as the plain one."""
     weight = net.win.bias
     if not isinstance(weight, GpuParameter):
@@ -129,11 +129,11 @@ def forward(net: Net, exact_max: int, inputs: Inputs, *, auxiliary: bool = False
     return outputs  # type: ignore[no-any-return]
 
 
-def noise_outputs(net: Net, inputs: Inputs, *, auxiliary: bool) -> Outputs:
+def noise_outputs(net: Net, inputs: NetInputs, *, auxiliary: bool) -> NetOutputs:
     """Outputs that are the same in every precision. Only the bias of the win head gets a gradient."""
     positions, players = len(inputs.counts), net.key.players
     noise = NOISE[int(inputs.ids.sum()) % SHIFTS :]
-    return Outputs(
+    return NetOutputs(
         logits=1.5 * noise[: len(inputs.ids)],
         win=0.6 * noise[: positions * players].view(positions, players) + net.win.bias,
         score=torch.zeros(positions, players, 2) if auxiliary else None,

@@ -38,7 +38,7 @@ if __name__ == "__main__":
         plug_in(program, exact_max=bare_net.COMPARED if program == "net" else 0)  # the doctor compares with the CPU
     if "fp32" in PLANTED:
         batch = 1024 if program == "net" else 128
-        setattr(tuning, "tuned", lambda _net, _device: RunSettings("fp32", batch, 0.0))  # noqa: B010
+        setattr(tuning, "get_tuned_settings", lambda _net, _device: RunSettings("fp32", batch, 0.0))  # noqa: B010
     if "leak" in PLANTED:
         GpuNet.load_weights = leak_stream
     if program == "job" and os.environ["CUDA_VISIBLE_DEVICES"]:

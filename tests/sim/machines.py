@@ -12,7 +12,7 @@ from managers.state.tasks import SelfplayTask, Task, TrainingTask
 from ringrift_core.evaluation.equal_time import SHORT_GAMES, SHORT_SIMS
 from ringrift_core.jobs.contest import MATCH_GAMES_MAX
 from ringrift_core.jobs.spec import resolve_playout_cap
-from ringrift_core.nn.net_size import cost_of
+from ringrift_core.nn.net_size import inference_cost
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.selfplay.games_in_play import GAME_S, LEAST
 from tests.cards import card_speed
@@ -144,7 +144,9 @@ class GpuLearners(Learners):
 
 @cache
 def _cpu_cost(size: str) -> float:
-    return (CPU_SEARCH_COST + cost_of("hex8_2p", size) / cost_of("hex8_2p", "nano")) / (CPU_SEARCH_COST + 1)
+    return (CPU_SEARCH_COST + inference_cost("hex8_2p", size) / inference_cost("hex8_2p", "nano")) / (
+        CPU_SEARCH_COST + 1
+    )
 
 
 @cache

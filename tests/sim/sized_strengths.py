@@ -15,7 +15,7 @@ from ringrift_core.evaluation.equal_time import required_win_rate
 from ringrift_core.evaluation.odds import elo_to_win_rate
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.contest import MATCH_GAMES_MAX
-from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
+from ringrift_core.nn.net_size import WEIGHT_BYTES, count_parameters
 from ringrift_core.players.names import EXPERT_ELOS
 from tests.sim.hidden_strengths import Strengths
 
@@ -39,7 +39,7 @@ class SizedStrengths(Strengths):
 
     def size_bytes(self, name: str, game: str) -> int:
         """Of its file."""
-        return WEIGHT_BYTES * weights_of(game, self.size[name])
+        return WEIGHT_BYTES * count_parameters(game, self.size[name])
 
     def _wins_contest(self, task: TrainingTask, elo: dict[str, float]) -> bool:
         """Whether the larger of two sizes wins enough games at equal time."""

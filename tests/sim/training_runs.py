@@ -10,7 +10,7 @@ from managers.state.child_jobs import assigned_helpers
 from managers.state.commands import Fail, ReportTrainingPace
 from managers.state.jobs import Job, JobEndCause, JobStatus, TrainingPace
 from managers.state.tasks import TrainingTask
-from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
+from ringrift_core.nn.net_size import WEIGHT_BYTES, count_parameters
 from ringrift_core.training.round_files import ROUNDS
 from tests.sim.resources import MBIT
 from tests.sim.shards import Shard
@@ -44,7 +44,9 @@ def start_run(node: "FakeNode", job: Job) -> Run:
     sim, task = node.sim, job.task
     sizes = [size for size in (task.size or sim.world.net_size(task.parent), task.rival_size) if size]
     window, ready_t = sim.shards.fetch_window(task, node)
-    return Run(window, ready_t, sizes, RUN_FILES * WEIGHT_BYTES * sum(weights_of(job.game, size) for size in sizes))
+    return Run(
+        window, ready_t, sizes, RUN_FILES * WEIGHT_BYTES * sum(count_parameters(job.game, size) for size in sizes)
+    )
 
 
 def train(node: "FakeNode", attempt: "Attempt") -> Iterator[float]:
@@ -112,7 +114,7 @@ def _make_steps(node: "FakeNode", attempt: "Attempt", pace: TrainingPace) -> Ite
     sim.world.worth[job.task.seed, pace.size] = helped_worth * _depth_worth(attempt.run.window)
     for helper in diloco_team:
         for channel in (node.link.up, node.link.down, helper.link.up, helper.link.down):
-            channel.carried["helpers"] += helper_traffic_bytes(WEIGHT_BYTES * weights_of(job.game, pace.size)) / 2
+            channel.carried["helpers"] += helper_traffic_bytes(WEIGHT_BYTES * count_parameters(job.game, pace.size)) / 2
 
 
 def _ddp_speed(group: list["FakeNode"], task: TrainingTask, pace: TrainingPace) -> float:
@@ -122,12 +124,12 @@ def _ddp_speed(group: list["FakeNode"], task: TrainingTask, pace: TrainingPace) 
         return 1.0
     samples = task.batch / machines / max(1, local_gpu_count(host, task.batch))
     compute_s = max(node.machines.step_s(pace.size, samples) for node in group)
-    chunk_s = WEIGHT_BYTES * weights_of(task.game, pace.size) / machines / (host.sim.plan.lan_mbit * MBIT)
+    chunk_s = WEIGHT_BYTES * count_parameters(task.game, pace.size) / machines / (host.sim.plan.lan_mbit * MBIT)
     return pace.alone_s / task.steps / (compute_s + 2 * (machines - 1) * (chunk_s + LAN_LATENCY_S))
 
 
 def _diloco_speed(host: "FakeNode", task: TrainingTask, pace: TrainingPace, helpers: int) -> float:
     """Relative to the host alone. Helpers wait while weights and changes pass through its link."""
     round_s, link_bytes_s = pace.alone_s / ROUNDS / (1 + helpers), min(LINK_BYTES_S, host.link.up.bytes_per_s)
-    transfers_s = 1 + 2 * helpers * 2 * weights_of(task.game, pace.size) / link_bytes_s
+    transfers_s = 1 + 2 * helpers * 2 * count_parameters(task.game, pace.size) / link_bytes_s
     return 1 + helpers * round_s / (round_s + transfers_s)

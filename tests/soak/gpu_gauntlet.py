@@ -48,7 +48,7 @@ def play(options: argparse.Namespace, folder: Path) -> Iterator[tuple[str, int, 
     from ringrift_core.players import search_player
     from ringrift_core.players.roster import agent_of
 
-    tuning.tuned = lambda *_: RunSettings("fp16", BATCH, 0.0)
+    tuning.get_tuned_settings = lambda *_: RunSettings("fp16", BATCH, 0.0)
     if options.serial:
         search_player.runs_on_gpu = lambda _: False
     book, now, agents = OpeningBook.of(options.game), datetime.now(UTC), []

@@ -29,7 +29,7 @@ from ringrift_core.nn.checkpoint_head import CheckpointMetadata
 from ringrift_core.nn.fastest import GPU_PRECISIONS
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
-from ringrift_core.nn.policies import policy
+from ringrift_core.nn.policies import policy_softmax
 from ringrift_core.nn.tuning import choose_device, make_evaluator, random_positions
 from ringrift_core.players.names import expert_net
 from ringrift_core.search.evaluator import Positions
@@ -68,7 +68,7 @@ def write_random_net(spec: NetBenchmarkSpec) -> str:
 
 def benchmark_net(spec: NetBenchmarkSpec) -> NetBenchmark:
     """Everything about the net on the GPU; what PyTorch refuses is in `trouble`."""
-    if not cards.count():
+    if not cards.gpu_count():
         return NetBenchmark(trouble=explain_missing_gpu())
     key, device = ConfigKey.parse(spec.game), choose_device("cuda")
     try:
@@ -122,7 +122,7 @@ def compare_with_cpu(key: ConfigKey, net: Net, device: torch.device) -> dict[str
     found = {}
     for name, dtype in GPU_PRECISIONS.items():
         actual = NetEvaluator(net, device, dtype, COMPARED).evaluate(positions)
-        policies = np.abs(policy(actual, positions) - policy(expected, positions)).max()
+        policies = np.abs(policy_softmax(actual, positions) - policy_softmax(expected, positions)).max()
         found[name] = float(max(policies, np.abs(actual.values - expected.values).max()))
     return found
 
@@ -152,7 +152,7 @@ def measure_training_speeds(spec: NetBenchmarkSpec, net: Net, device: torch.devi
         )
         batches = itertools.cycle(ready)
         found[precision] = measure_throughput(
-            lambda: trainer.step(*next(batches)), spec.batch, lambda: cards.wait_for(device)
+            lambda: trainer.step(*next(batches)), spec.batch, lambda: cards.synchronize(device)
         )  # noqa: B023 - called at once
     return found
 

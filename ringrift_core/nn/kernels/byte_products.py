@@ -14,7 +14,7 @@ from ringrift_core.nn.kernels.products import FLOAT, HAS_WIDE_REGISTERS, INT, LA
 
 BYTE_MAX = 127
 QUAD = 4  # bytes in a word; they belong to adjacent input channels
-CELLS, CHANNELS = OUTPUTS, LANES  # of a tile, whose sums fill as many registers as those of `add_products`
+CELLS, CHANNELS = OUTPUTS, LANES  # of a tile, whose sums fill as many registers as those of `matmul_tile`
 WORDS = 16 if HAS_WIDE_REGISTERS else 8  # in a register
 
 SUMS, FLOATS = ir.VectorType(INT, WORDS), ir.VectorType(FLOAT, WORDS)
@@ -57,7 +57,7 @@ def convolve_tile(
                 for (cell, column), total in sums.items():
                     word = builder.insert_element(SUMS(None), read(INT, x, quad.index, QUAD, seen[cell]), INT(0))
                     values = builder.shuffle_vector(word, word, SUMS(None))
-                    builder.store(add_quads(builder, builder.load(total), values, weights[column]), total)
+                    builder.store(emit_int8_dot_product(builder, builder.load(total), values, weights[column]), total)
         for (cell, column), total in sums.items():
             factors, added = (read(FLOATS, it, LONG(0), 0, LONG(column)) for it in (scale, shift))
             found = builder.fadd(builder.fmul(builder.sitofp(builder.load(total), FLOATS), factors), added)
@@ -69,7 +69,7 @@ def convolve_tile(
     return types.void(out, x, around, matrix, scale, shift, channels, adds), generate
 
 
-def add_quads(builder: Value, total: Value, values: Value, weights: Value) -> Value:
+def emit_int8_dot_product(builder: Value, total: Value, values: Value, weights: Value) -> Value:
     """Add to each word of `total` the products of the bytes in that word of `values`, never negative, and `weights`."""
 
     def call(name: str, result: Value, *arguments: Value) -> Value:

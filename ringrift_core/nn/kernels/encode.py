@@ -21,7 +21,7 @@ def observe_states(g: Table, states: Rows, rows: Words, cells: Rows, values: Row
 
 
 @kernel
-def line_members(g: Table, s: Words, w: Words, rest: int, whole: bool) -> int:
+def write_line_cells(g: Table, s: Words, w: Words, rest: int, whole: bool) -> int:
     """Write the cells of a LINE id without its base to w[0:size]; return the size."""
     cell = rest // g[at.AXES]
     axis = rest % g[at.AXES]
@@ -37,7 +37,7 @@ def line_members(g: Table, s: Words, w: Words, rest: int, whole: bool) -> int:
 
 
 @kernel
-def members(g: Table, s: Words, w: Words, action: int) -> int:
+def write_action_cells(g: Table, s: Words, w: Words, action: int) -> int:
     """Write the member cells of a LINE or REGION id to w[0:size]; return the size, 0 for other ids."""
     if action >= g[at.SPECIAL_ID]:
         return 0
@@ -47,12 +47,12 @@ def members(g: Table, s: Words, w: Words, action: int) -> int:
     if action >= g[at.ELIM_ID] or action < g[at.LINE_ALL_ID]:
         return 0
     if action >= g[at.LINE_SEG_ID]:
-        return line_members(g, s, w, action - g[at.LINE_SEG_ID], False)
-    return line_members(g, s, w, action - g[at.LINE_ALL_ID], True)
+        return write_line_cells(g, s, w, action - g[at.LINE_SEG_ID], False)
+    return write_line_cells(g, s, w, action - g[at.LINE_ALL_ID], True)
 
 
 @entry("g states longs states longs ids ints ints")
-def list_members(
+def list_action_cells(
     g: Table, states: Rows, rows: Words, w: Rows, offsets: Words, ids: Words, of: Words, cells: Words
 ) -> int:
     """Write, for each member, the place of its id in `ids` and its cell, while there is room; return how many."""
@@ -61,7 +61,7 @@ def list_members(
         for position in range(offsets[i], offsets[i + 1]):
             if ids[position] < g[at.LINE_ALL_ID]:
                 continue
-            size = members(g, states[rows[i]], w[0], ids[position])
+            size = write_action_cells(g, states[rows[i]], w[0], ids[position])
             for j in range(size):
                 if k < len(of):
                     of[k] = position

@@ -2,10 +2,10 @@
 
 from ringrift_core.game.rules.jit import Rows, Words, entry, kernel
 from ringrift_core.nn.kernels import layers as at
-from ringrift_core.nn.kernels.layers import FloatRows, Floats, Policy, Rounded, Trunk, Work
+from ringrift_core.nn.kernels.layers import FloatRows, Floats, Int8Trunk, PolicyArrays, Scratch, TrunkArrays
 from ringrift_core.nn.kernels.products import LANES
-from ringrift_core.nn.kernels.rounded import run_rounded
-from ringrift_core.nn.kernels.trunk import add_matrix, enter_cell, pool, rectify, run_block
+from ringrift_core.nn.kernels.rounded import run_int8_trunk
+from ringrift_core.nn.kernels.trunk import add_matmul, embed_cell, mean_max_pool, relu, run_residual_block
 from ringrift_core.nn.kernels.vectors import transpose
 
 VECTOR = 16  # length of the source and landing vectors of RAY ids
@@ -13,34 +13,34 @@ SCALE = 0.25  # of their product
 
 
 @kernel
-def enter(n: Trunk, w: Work, cells: Rows, shift: FloatRows, start: int, count: int) -> None:
+def run_stem(n: TrunkArrays, w: Scratch, cells: Rows, shift: FloatRows, start: int, count: int) -> None:
     """The first layer for a group of positions."""
     channels = len(w.turned) // LANES
     for i in range(count * channels, len(w.turned)):
         w.turned[i] = 0.0
     for cell in range(len(w.x)):
         for lane in range(count):
-            enter_cell(n, cells[start + lane], cell, shift[start + lane], w.turned[lane * channels :])
+            embed_cell(n, cells[start + lane], cell, shift[start + lane], w.turned[lane * channels :])
         transpose(w.x[cell], w.turned, LANES, channels)
 
 
 @kernel
-def make_planes(n: Trunk, p: Policy, w: Work) -> None:
+def compute_policy_planes(n: TrunkArrays, p: PolicyArrays, w: Scratch) -> None:
     """What logits are read from: the planes of each cell, and the SPECIAL ids."""
     channels = len(w.turned) // LANES
     for cell in range(len(w.x)):
         out = w.planes[cell]
         for i in range(len(out)):
             out[i] = p.planes_bias[i]
-        add_matrix(n, w.active, cell * channels * LANES, channels, p.planes, out)
+        add_matmul(n, w.active, cell * channels * LANES, channels, p.planes, out)
     out = w.planes[len(w.x)][: len(p.special_bias)]
     for i in range(len(out)):
         out[i] = p.special_bias[i]
-    add_matrix(n, w.pooled, 0, 2 * channels, p.special, out)
+    add_matmul(n, w.pooled, 0, 2 * channels, p.special, out)
 
 
 @kernel
-def logit(p: Policy, w: Work, lane: int, action: int) -> float:
+def action_logit(p: PolicyArrays, w: Scratch, lane: int, action: int) -> float:
     """The logit of an id, as if it were about one cell."""
     read = p.ids[action]
     source, plane = w.planes[read[at.CELL]], read[at.PLANE]
@@ -53,8 +53,8 @@ def logit(p: Policy, w: Work, lane: int, action: int) -> float:
 
 
 @kernel
-def mean_of_members(
-    p: Policy, w: Work, lane: int, action: int, member_of: Words, cells: Words, first: int
+def mean_logit_over_cells(
+    p: PolicyArrays, w: Scratch, lane: int, action: int, member_of: Words, cells: Words, first: int
 ) -> tuple[float, int]:
     """The mean of the plane of an id over its cells, which begin at number `first`, and their number."""
     total, member = 0.0, first
@@ -65,8 +65,8 @@ def mean_of_members(
 
 
 @entry("trunk rounded policy work bytes floats_rows longs ints longs longs floats floats_rows")
-def run_net(
-    n: Trunk, r: Rounded, p: Policy, w: Work, cells: Rows, shift: FloatRows, offsets: Words, ids: Words,
+def run_forward_pass(
+    n: TrunkArrays, r: Int8Trunk, p: PolicyArrays, w: Scratch, cells: Rows, shift: FloatRows, offsets: Words, ids: Words,
     member_of: Words, member_cell: Words, logits: Floats, pooled: FloatRows,
 ) -> None:  # fmt: skip
     """Write the logits [legal] and the pooled features [k][2 * channels] of k positions.
@@ -78,24 +78,24 @@ def run_net(
         count = min(LANES, len(cells) - start)
         if len(r.matrices):
             for lane in range(count):
-                run_rounded(n, r, cells[start + lane], shift[start + lane], w.hidden, lane)
+                run_int8_trunk(n, r, cells[start + lane], shift[start + lane], w.hidden, lane)
             for cell in range(len(w.x)):
                 transpose(w.x[cell], w.hidden[cell], LANES, channels)
         else:
-            enter(n, w, cells, shift, start, count)
+            run_stem(n, w, cells, shift, start, count)
             for block in range(len(n.blocks)):
-                rectify(w.x, w.active)
-                run_block(n, block, w, w.x, w.active, w.hidden)
-        rectify(w.x, w.active)
-        pool(w.active, w.pooled)
-        make_planes(n, p, w)
+                relu(w.x, w.active)
+                run_residual_block(n, block, w, w.x, w.active, w.hidden)
+        relu(w.x, w.active)
+        mean_max_pool(w.active, w.pooled)
+        compute_policy_planes(n, p, w)
         for lane in range(count):
             for i in range(channels):
                 pooled[start + lane][i] = w.pooled[0][i * LANES + lane]
                 pooled[start + lane][channels + i] = w.pooled[1][i * LANES + lane]
             for i in range(offsets[start + lane], offsets[start + lane + 1]):
                 if member < len(member_of) and member_of[member] == i:
-                    logits[i], size = mean_of_members(p, w, lane, ids[i], member_of, member_cell, member)
+                    logits[i], size = mean_logit_over_cells(p, w, lane, ids[i], member_of, member_cell, member)
                     member += size
                 else:
-                    logits[i] = logit(p, w, lane, ids[i])
+                    logits[i] = action_logit(p, w, lane, ids[i])

@@ -30,7 +30,7 @@ NONE = -1
 TAPS = 9  # of a convolution; hex boards use seven of them
 
 
-class Trunk(NamedTuple):
+class TrunkArrays(NamedTuple):
     """The first layer and the residual blocks on a board."""
 
     table: FloatRows  # [value of a cell field][channel]
@@ -42,7 +42,7 @@ class Trunk(NamedTuple):
     first: Words  # int64 [cells + 1] the first pair of each cell
 
 
-class Policy(NamedTuple):
+class PolicyArrays(NamedTuple):
     """The policy head."""
 
     planes: int  # where their matrix begins
@@ -53,7 +53,7 @@ class Policy(NamedTuple):
     ids: Rows  # int32 [ids, 4]
 
 
-class Work(NamedTuple):
+class Scratch(NamedTuple):
     """Scratch memory for a group of positions."""
 
     x: FloatRows  # [cell][channel][lane]
@@ -65,7 +65,7 @@ class Work(NamedTuple):
     planes: FloatRows  # [cell + 1][plane][lane] what logits are read from
 
 
-class Rounded(NamedTuple):
+class Int8Trunk(NamedTuple):
     """The blocks of a trunk in int8, and scratch memory for one position, whose cells are computed in tiles."""
 
     matrices: Rows  # int32 [convolution][part] of [tap][quad][output of the part]; none for a net in fp32
@@ -85,11 +85,11 @@ class Rounded(NamedTuple):
 FLOATS, FLOAT_ROWS, LONGS, LONG_ROWS = (ARGUMENTS[it] for it in ("floats", "floats_rows", "longs", "longs_rows"))
 ARGUMENTS["trunk"] = types.NamedTuple(
     (FLOAT_ROWS, LONG_ROWS, FLOATS, LONG_ROWS, FLOAT_ROWS, LONG_ROWS, LONGS),
-    Trunk,
+    TrunkArrays,
 )
 ARGUMENTS["policy"] = types.NamedTuple(
     (ARGUMENTS["int"], FLOATS, ARGUMENTS["int"], FLOATS, FLOATS, ARGUMENTS["ints_rows"]),
-    Policy,
+    PolicyArrays,
 )
 ARGUMENTS["rounded"] = types.NamedTuple(
     (
@@ -106,9 +106,9 @@ ARGUMENTS["rounded"] = types.NamedTuple(
         FLOATS,
         FLOATS,
     ),
-    Rounded,
+    Int8Trunk,
 )
 ARGUMENTS["work"] = types.NamedTuple(
     (FLOAT_ROWS, FLOAT_ROWS, FLOAT_ROWS, FLOAT_ROWS, FLOATS, FLOATS, FLOAT_ROWS),
-    Work,
+    Scratch,
 )

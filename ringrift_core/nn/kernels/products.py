@@ -20,13 +20,13 @@ TILE = LANES * OUTPUTS
 
 FLOAT, LONG, INT = ir.FloatType(), ir.IntType(64), ir.IntType(32)
 VECTOR = ir.VectorType(FLOAT, LANES)
-NOTHING, EVERYWHERE = VECTOR(ir.Undefined), ir.VectorType(INT, LANES)([0] * LANES)
+UNDEFINED, SPLAT_MASK = VECTOR(ir.Undefined), ir.VectorType(INT, LANES)([0] * LANES)
 
 Value: TypeAlias = Any  # a type, number or array of numba or LLVM, which have no types for Python
 
 
 @intrinsic  # type: ignore[untyped-decorator]
-def add_products(
+def matmul_tile(
     _typing: Value, out: Value, tile: Value, x: Value, start: Value, matrix: Value, first: Value, depth: Value
 ) -> Value:
     """Add to out[tile:][output][lane] the products of x[start:][depth][lane] and matrix[first:][depth][output]."""
@@ -55,7 +55,9 @@ def add_products(
             factors = builder.add(first, builder.mul(row, LONG(OUTPUTS)))
             for output, total in enumerate(sums):
                 factor = builder.load(builder.gep(matrix, [plus(factors, output)]))
-                factor = builder.shuffle_vector(builder.insert_element(NOTHING, factor, INT(0)), NOTHING, EVERYWHERE)
+                factor = builder.shuffle_vector(
+                    builder.insert_element(UNDEFINED, factor, INT(0)), UNDEFINED, SPLAT_MASK
+                )
                 builder.store(builder.call(add, [factor, values, builder.load(total)]), total)
         for place, total in zip(places, sums, strict=True):
             builder.store(builder.load(total), place, align=4)

@@ -11,9 +11,9 @@ from numba import types
 from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.nn.kernels import layers as at
 from ringrift_core.nn.kernels.byte_products import BYTE_MAX, CELLS, CHANNELS, convolve_tile
-from ringrift_core.nn.kernels.layers import ZERO, FloatRows, Floats, Rounded, Single, Trunk
+from ringrift_core.nn.kernels.layers import ZERO, FloatRows, Floats, Int8Trunk, Single, TrunkArrays
 from ringrift_core.nn.kernels.products import LANES
-from ringrift_core.nn.kernels.trunk import enter_cell
+from ringrift_core.nn.kernels.trunk import embed_cell
 from ringrift_core.nn.kernels.vectors import add_rectified_row, copy_row, maximise_row, multiply_row
 
 Word: Any = types.int32
@@ -22,7 +22,7 @@ LEAST_BITS = 1 << 29  # of about 1e-19, which counts as the largest value where 
 
 
 @kernel
-def add_pooled(r: Rounded, block: int, cells: int) -> None:
+def add_pooling_bias(r: Int8Trunk, block: int, cells: int) -> None:
     """Add to the shift what a block reads from the mean and the largest value of x without its negative numbers."""
     shift, pooled, channels = r.shift, r.pooled, len(r.shift)
     mean, largest = pooled[:channels], pooled[channels:]
@@ -40,7 +40,7 @@ def add_pooled(r: Rounded, block: int, cells: int) -> None:
 
 
 @kernel
-def gain_of(x: Any, scratch: Any) -> float:  # noqa: ANN401 - arrays of numba
+def quantization_scale(x: Any, scratch: Any) -> float:  # noqa: ANN401 - arrays of numba
     """The factor that brings the largest value of x to BYTE_MAX; not a number if a value is not.
 
     Bytes would hide a broken net. Positive floats are ordered like their bits, which a processor compares many at once.
@@ -55,13 +55,13 @@ def gain_of(x: Any, scratch: Any) -> float:  # noqa: ANN401 - arrays of numba
 
 
 @kernel
-def convolve(r: Rounded, number: int, x: Floats, out: Floats, adds: bool) -> None:
+def convolve_int8(r: Int8Trunk, number: int, x: Floats, out: Floats, adds: bool) -> None:
     """Set `out` to the shift and a convolution of x without its negative numbers, or add them to it."""
     channels, scaled, rounded = len(r.shift), r.scaled, r.rounded
     copy_row(scaled, x)
     for first in range(0, len(x), channels):
         multiply_row(scaled[first:], r.input_scales[number])
-    gain = gain_of(scaled, r.scale)
+    gain = quantization_scale(scaled, r.scale)
     for i in range(len(scaled)):
         value = scaled[i] * gain
         rounded[i] = Word(value + HALF if value > ZERO else ZERO)
@@ -75,25 +75,25 @@ def convolve(r: Rounded, number: int, x: Floats, out: Floats, adds: bool) -> Non
 
 
 @kernel
-def run_rounded_block(n: Trunk, r: Rounded, block: int, cells: int) -> None:
+def run_int8_block(n: TrunkArrays, r: Int8Trunk, block: int, cells: int) -> None:
     """Add to x what a block finds in it."""
     for step in range(2):
         number, is_second = 2 * block + step, step == 1
         for i in range(len(r.shift)):
             r.shift[i] = n.biases[number][i * LANES]
         if not is_second and n.blocks[block][at.POOL] != at.NONE:
-            add_pooled(r, block, cells)
+            add_pooling_bias(r, block, cells)
         source, target = (r.hidden, r.x) if is_second else (r.x, r.hidden)
-        convolve(r, number, source[: cells * len(r.shift)], target, is_second)
+        convolve_int8(r, number, source[: cells * len(r.shift)], target, is_second)
 
 
 @kernel
-def run_rounded(n: Trunk, r: Rounded, seen: Words, shift: Floats, out: FloatRows, lane: int) -> None:
+def run_int8_trunk(n: TrunkArrays, r: Int8Trunk, seen: Words, shift: Floats, out: FloatRows, lane: int) -> None:
     """Write the output of the blocks for one position to a lane of out[cell][lane][channel]."""
     cells, channels = len(out), len(shift)
     for cell in range(cells):
-        enter_cell(n, seen, cell, shift, r.x[cell * channels : (cell + 1) * channels])
+        embed_cell(n, seen, cell, shift, r.x[cell * channels : (cell + 1) * channels])
     for block in range(len(n.blocks)):
-        run_rounded_block(n, r, block, cells)
+        run_int8_block(n, r, block, cells)
     for cell in range(cells):
         copy_row(out[cell][lane * channels :], r.x[cell * channels : (cell + 1) * channels])

@@ -2,13 +2,13 @@
 
 from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.nn.kernels import layers as at
-from ringrift_core.nn.kernels.layers import ZERO, FloatRows, Floats, Trunk, Work
-from ringrift_core.nn.kernels.products import LANES, OUTPUTS, TILE, add_products
+from ringrift_core.nn.kernels.layers import ZERO, FloatRows, Floats, Scratch, TrunkArrays
+from ringrift_core.nn.kernels.products import LANES, OUTPUTS, TILE, matmul_tile
 from ringrift_core.nn.kernels.vectors import add_row, copy_row, maximise_row
 
 
 @kernel
-def enter_cell(n: Trunk, seen: Words, cell: int, shift: Floats, out: Floats) -> None:
+def embed_cell(n: TrunkArrays, seen: Words, cell: int, shift: Floats, out: Floats) -> None:
     """The first layer for a cell of one position: the sum of the shift and the table rows of its fields."""
     cells = len(n.first) - 1
     copy_row(out, shift)
@@ -19,7 +19,7 @@ def enter_cell(n: Trunk, seen: Words, cell: int, shift: Floats, out: Floats) -> 
 
 
 @kernel
-def rectify(x: FloatRows, active: FloatRows) -> None:
+def relu(x: FloatRows, active: FloatRows) -> None:
     """Copy x without its negative numbers; what is not a number stays so."""
     for cell in range(len(x)):
         out = active[cell]
@@ -29,7 +29,7 @@ def rectify(x: FloatRows, active: FloatRows) -> None:
 
 
 @kernel
-def pool(x: FloatRows, pooled: FloatRows) -> None:
+def mean_max_pool(x: FloatRows, pooled: FloatRows) -> None:
     """Mean and largest value over the cells; x is not negative."""
     mean, largest = pooled[0], pooled[1]
     for i in range(len(mean)):
@@ -43,14 +43,14 @@ def pool(x: FloatRows, pooled: FloatRows) -> None:
 
 
 @kernel
-def add_matrix(n: Trunk, x: FloatRows, start: int, depth: int, matrix: int, out: Floats) -> None:
+def add_matmul(n: TrunkArrays, x: FloatRows, start: int, depth: int, matrix: int, out: Floats) -> None:
     """Add to out[number][lane] the products of x[start:][depth][lane] with a matrix."""
     for part in range(len(out) // TILE):
-        add_products(out, part * TILE, x, start, n.matrices, matrix + part * depth * OUTPUTS, depth)
+        matmul_tile(out, part * TILE, x, start, n.matrices, matrix + part * depth * OUTPUTS, depth)
 
 
 @kernel
-def convolve(n: Trunk, x: FloatRows, matrix: int, shift: Floats, out: FloatRows, adds: bool) -> None:
+def convolve(n: TrunkArrays, x: FloatRows, matrix: int, shift: Floats, out: FloatRows, adds: bool) -> None:
     """Set `out` to the shift and the products with all that each cell sees, or add them to it."""
     channels = len(shift) // LANES
     for cell in range(len(x)):
@@ -61,17 +61,19 @@ def convolve(n: Trunk, x: FloatRows, matrix: int, shift: Floats, out: FloatRows,
             place, tap = n.seen[pair][0], n.seen[pair][1]
             for part in range(channels // OUTPUTS):  # inside, so that the cell seen stays in the nearest cache
                 first = matrix + (part * at.TAPS + tap) * channels * OUTPUTS
-                add_products(target, part * TILE, x, place, n.matrices, first, channels)
+                matmul_tile(target, part * TILE, x, place, n.matrices, first, channels)
 
 
 @kernel
-def run_block(n: Trunk, block: int, w: Work, x: FloatRows, active: FloatRows, hidden: FloatRows) -> None:
+def run_residual_block(
+    n: TrunkArrays, block: int, w: Scratch, x: FloatRows, active: FloatRows, hidden: FloatRows
+) -> None:
     """Add to x what a block finds in `active`, which is x without its negative numbers."""
     matrices, bias = n.blocks[block], n.biases[2 * block]
     copy_row(w.shift, bias)
     if matrices[at.POOL] != at.NONE:
-        pool(active, w.pooled)
-        add_matrix(n, w.pooled, 0, 2 * len(w.shift) // LANES, matrices[at.POOL], w.shift)
+        mean_max_pool(active, w.pooled)
+        add_matmul(n, w.pooled, 0, 2 * len(w.shift) // LANES, matrices[at.POOL], w.shift)
     convolve(n, active, matrices[at.FIRST], w.shift, hidden, False)
-    rectify(hidden, hidden)
+    relu(hidden, hidden)
     convolve(n, hidden, matrices[at.SECOND], n.biases[2 * block + 1], x, True)

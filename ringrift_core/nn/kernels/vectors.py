@@ -20,7 +20,7 @@ ROW, ORDER = ir.VectorType(FLOAT, SIDE), ir.VectorType(INT, SIDE)
 INTERLEAVED = [number for it in range(SIDE) for number in (it, SIDE + it)]  # the elements of two rows, in turn
 
 
-def elementwise(combine: Callable[[Value, Value, Value], Value]) -> Value:
+def make_elementwise_op(combine: Callable[[Value, Value, Value], Value]) -> Value:
     """A function (out, x) for kernels that sets out[i] to combine(builder, out[i], x[i]) for all elements of x.
 
     Their number must be a multiple of LANES.
@@ -37,11 +37,11 @@ def elementwise(combine: Callable[[Value, Value, Value], Value]) -> Value:
     return intrinsic(lambda _typing, out, x: (types.void(out, x), generate))
 
 
-copy_row = elementwise(lambda _builder, _old, x: x)
-add_row = elementwise(ir.IRBuilder.fadd)
-multiply_row = elementwise(ir.IRBuilder.fmul)
-maximise_row = elementwise(lambda builder, old, x: builder.select(builder.fcmp_ordered(">", x, old), x, old))
-add_rectified_row = elementwise(
+copy_row = make_elementwise_op(lambda _builder, _old, x: x)
+add_row = make_elementwise_op(ir.IRBuilder.fadd)
+multiply_row = make_elementwise_op(ir.IRBuilder.fmul)
+maximise_row = make_elementwise_op(lambda builder, old, x: builder.select(builder.fcmp_ordered(">", x, old), x, old))
+add_rectified_row = make_elementwise_op(
     lambda builder, old, x: builder.select(builder.fcmp_ordered("<", x, VECTOR(None)), old, builder.fadd(old, x))
 )
 

@@ -16,7 +16,7 @@ from ringrift_core.commands.bench_ways import TrainingSpeed, doubling_counts, tu
 from ringrift_core.commands.train import default_threads, format_progress, format_summary, run_train_command
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.nn.fastest import RunSettings
-from ringrift_core.nn.instructions import instruction_sets
+from ringrift_core.nn.instructions import detect_cpu_instruction_sets
 from tests.training_shards import KEY, games, shard, spec
 
 
@@ -176,7 +176,7 @@ def test_the_benchmark_compares_with_a_bare_loop_and_says_which_way_is_fastest(t
     monkeypatch.setattr(bench, "fastest_steps", lambda *_asked: RunSettings("bf16", 16, 1.0))
     monkeypatch.setattr(bench_ways, "measure_samples_per_s", lambda trainer, *_rest: 1.0 + trainer.step_number)
     monkeypatch.setattr(bench, "usable_cores", lambda: 1)
-    monkeypatch.setattr(bench, "instruction_sets", lambda: {"torch": "AVX2"})
+    monkeypatch.setattr(bench, "detect_cpu_instruction_sets", lambda: {"torch": "AVX2"})
     shard(tmp_path, games(count=16))
     report = bench.bench_train(KEY, tmp_path, ["nano"], batch=16, steps=1, runs=2)
     results = report["results"]
@@ -209,4 +209,4 @@ def test_threads_are_doubled_up_to_all_cores():
 @pytest.mark.skipif(platform.machine() != "x86_64", reason="the variables name instructions of x86")
 def test_narrowed_instructions_are_seen(monkeypatch):
     monkeypatch.setenv("ONEDNN_MAX_CPU_ISA", "SSE41")
-    assert instruction_sets()["oneDNN"] == "Intel SSE4.1"
+    assert detect_cpu_instruction_sets()["oneDNN"] == "Intel SSE4.1"

@@ -53,7 +53,7 @@ def test_a_job_learns_later_what_another_one_has_measured(monkeypatch):
     job = Job(monkeypatch, CARD, deterministic=False)
     job.work(COMPILE_AFTER_S)
     assert not job.evaluator.compiled
-    monkeypatch.setattr(compiling, "cached_choice", lambda *_, **__: RunSettings("bf16", 256, 1.0, compiled=True))
+    monkeypatch.setattr(compiling, "load_or_measure", lambda *_, **__: RunSettings("bf16", 256, 1.0, compiled=True))
     job.work(COMPILE_EVERY_S - 1)
     assert not job.evaluator.compiled
     job.work(1.0)

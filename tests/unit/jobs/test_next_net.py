@@ -142,8 +142,10 @@ def test_a_recorded_game_names_the_net_that_has_finished_it(nets: Nets):
 def test_a_net_of_the_same_size_takes_over_what_was_measured(nets: Nets, monkeypatch: pytest.MonkeyPatch):
     judge = load_evaluator(str(nets.folder / "a.pth"), KEY)
     asked: list[str] = []
-    tuned = tuning.tuned
-    monkeypatch.setattr(tuning, "tuned", lambda net, device: asked.append(net.arch.name) or tuned(net, device))
+    tuned = tuning.get_tuned_settings
+    monkeypatch.setattr(
+        tuning, "get_tuned_settings", lambda net, device: asked.append(net.arch.name) or tuned(net, device)
+    )
     positions = random_positions(judge.evaluator.net, 40)
     for name, measured in (("b", []), ("c", ["micro"])):
         fresh = load_evaluator(str(nets.folder / f"{name}.pth"), KEY, deterministic=True)

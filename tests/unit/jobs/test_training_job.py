@@ -416,7 +416,7 @@ def test_a_run_keeps_its_precision_when_it_goes_on_and_another_machine_measures_
     shutil.rmtree(tmp_path / "cache")
     train(asked, stop_at=1)
     assert [it.precision for it in measured] == ["bf16"]
-    monkeypatch.setattr(tuning, "speed_factors", lambda _device: "another machine")
+    monkeypatch.setattr(tuning, "describe_hardware", lambda _device: "another machine")
     assert events(train(asked))[-1] == "done"
     assert [it.precision for it in measured] == ["bf16", "fp32"]
 

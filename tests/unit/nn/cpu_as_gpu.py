@@ -18,10 +18,10 @@ class CpuAsGpu:
         monkeypatch.setattr(torch.cpu, "Event", Mock())
         monkeypatch.setattr(torch.cpu, "stream", lambda stream: self.streams.add(stream) or enter_stream(stream))
         monkeypatch.setattr(card_net, "GpuNet", self._create_net)
-        monkeypatch.setattr(cards, "count", lambda: count)
-        monkeypatch.setattr(cards, "name_of", str)
-        monkeypatch.setattr(cards, "uuid_of", str)
-        monkeypatch.setattr(cards, "set_current", lambda _device: None)
+        monkeypatch.setattr(cards, "gpu_count", lambda: count)
+        monkeypatch.setattr(cards, "gpu_model", str)
+        monkeypatch.setattr(cards, "gpu_uuid", str)
+        monkeypatch.setattr(cards, "set_current_gpu", lambda _device: None)
         monkeypatch.setattr(cards, "release_memory", lambda: self.nets_at_release.append(len(self.nets)))
 
     def _create_net(self, net, device, dtype, *, compiled=False):

@@ -6,8 +6,8 @@ import torch
 from ringrift_core.game import Board, Game, GameBatch
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.encoder import Encoder
-from ringrift_core.nn.net import Inputs, Net
+from ringrift_core.nn.encoder import PositionEncoder
+from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.search.evaluator import Positions
 from tests.positions import play, position
 
@@ -18,9 +18,11 @@ def positions_of(batch: GameBatch) -> Positions:
     return Positions(batch.board, batch.variant.players, batch.states.copy(), np.arange(len(batch)), batch.legal())
 
 
-def encoded(positions: Positions) -> Inputs:
+def encoded(positions: Positions) -> NetInputs:
     """What a net gets of positions."""
-    return Inputs(**{name: torch.from_numpy(a) for name, a in Encoder(positions.board).encode(positions).items()})
+    return NetInputs(
+        **{name: torch.from_numpy(a) for name, a in PositionEncoder(positions.board).encode(positions).items()}
+    )
 
 
 def games_as_positions(games: list[Game]) -> Positions:

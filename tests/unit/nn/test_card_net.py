@@ -7,7 +7,7 @@ import torch
 from ringrift_core.game.board import Board
 from ringrift_core.nn import card_net
 from ringrift_core.nn.card_net import GpuNet
-from ringrift_core.nn.encoder import Encoder
+from ringrift_core.nn.encoder import PositionEncoder
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from tests.unit.nn.positions import random_net, random_positions
@@ -41,7 +41,7 @@ def test_it_answers_as_the_net_does_and_waits_once(key):
     net, positions = random_net(key), random_positions(key, 9, 40)
     card = GpuNet(net, CPU, torch.float32)
     assert card.computed_on == ""
-    logits, win = card(Encoder(Board.of(net.key.board_type)).encode(positions))
+    logits, win = card(PositionEncoder(Board.of(net.key.board_type)).encode(positions))
     expected = NetEvaluator(net).evaluate(positions)
     np.testing.assert_allclose(logits, expected.logits, atol=1e-5, rtol=1e-5)
     np.testing.assert_allclose(np.sort(win, 1), np.sort(expected.values, 1), atol=1e-5)
@@ -66,13 +66,13 @@ class SmallCard(GpuNet):
 
 def test_an_evaluator_uses_what_stands_for_the_card_and_halves_batches_that_do_not_fit(monkeypatch):
     monkeypatch.setattr(card_net, "GpuNet", SmallCard)
-    monkeypatch.setattr("ringrift_core.nn.net_evaluator.BATCH_LEAST", 2)
+    monkeypatch.setattr("ringrift_core.nn.net_evaluator.BATCH_MIN", 2)
     net, positions = random_net("hex8_2p"), random_positions("hex8_2p", 11, 40)
     small = NetEvaluator(net, CARD, batch=8)
     expected, found = NetEvaluator(net, batch=2).evaluate(positions), small.evaluate(positions)
     np.testing.assert_allclose(found.logits, expected.logits, atol=1e-5, rtol=1e-5)
     np.testing.assert_allclose(found.values, expected.values, atol=1e-5)
     assert (small.batch, small.computed_on, small.traffic.positions) == (2, "GPU-small", 11)
-    monkeypatch.setattr("ringrift_core.nn.net_evaluator.BATCH_LEAST", 4)
+    monkeypatch.setattr("ringrift_core.nn.net_evaluator.BATCH_MIN", 4)
     with pytest.raises(torch.OutOfMemoryError):
         NetEvaluator(net, CARD, batch=8).evaluate(positions)

@@ -19,8 +19,8 @@ from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn import checkpoint
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
-from ringrift_core.nn.checkpoint_head import END, CheckpointMetadata, comment_of, describe
-from ringrift_core.nn.encoder_digest import ENCODERS
+from ringrift_core.nn.checkpoint_head import ZIP_END, CheckpointMetadata, parse_description, parse_zip_comment
+from ringrift_core.nn.encoder_digest import ENCODER_DIGESTS
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from tests.unit.nn.positions import random_net, random_positions
 
@@ -97,7 +97,7 @@ def test_two_lines_of_python_read_it(content):
     assert (form["config_key"], form["arch"], form["encoder"], form["rules_digest"], form["elo"]) == (
         KEY,
         "nano",
-        ENCODERS[2],
+        ENCODER_DIGESTS[2],
         Game.RULES_DIGEST,
         1234.5,
     )
@@ -119,10 +119,10 @@ def test_a_net_that_nobody_could_read_is_not_written(tmp_path):
 
 
 def test_the_comment_of_the_container_says_the_same_without_torch(tmp_path, content):
-    form = comment_of(content)
+    form = parse_zip_comment(content)
     assert form == {name: value for name, value in read(content).items() if name != "state_dict"}
     assert zipfile.ZipFile(io.BytesIO(content)).comment == json.dumps(form).encode()
-    described = describe(Path("net.pth"), form)
+    described = parse_description(Path("net.pth"), form)
     assert (str(described.key), described.arch, described.head) == (KEY, "nano", HEAD)
 
 
@@ -130,13 +130,13 @@ def test_a_head_that_is_too_long_for_a_comment_stands_with_the_weights_only(tmp_
     head = replace(HEAD, data={"shards": ["x" * 64] * 2000})
     save_checkpoint(tmp_path / "net.pth", random_net(KEY), head)
     assert load_checkpoint(tmp_path / "net.pth").head == head
-    assert comment_of((tmp_path / "net.pth").read_bytes()) is None
+    assert parse_zip_comment((tmp_path / "net.pth").read_bytes()) is None
 
 
 def test_files_without_a_comment_are_read(tmp_path, content):
     """As earlier versions write them."""
     torch.save(read(content), tmp_path / "net.pth")
-    assert comment_of((tmp_path / "net.pth").read_bytes()) is None
+    assert parse_zip_comment((tmp_path / "net.pth").read_bytes()) is None
     assert load_checkpoint(tmp_path / "net.pth").head == HEAD
 
 
@@ -156,13 +156,13 @@ def test_a_comment_about_another_net_is_refused(tmp_path, content):
         load_checkpoint(tmp_path / "net.pth")
 
 
-@pytest.mark.parametrize("comment", [b"", b"hello", b"[" * 60_000, b"[]", b"{", b"\xff", END, b"9" * 5000])
+@pytest.mark.parametrize("comment", [b"", b"hello", b"[" * 60_000, b"[]", b"{", b"\xff", ZIP_END, b"9" * 5000])
 def test_other_comments_describe_nothing(comment):
     made = io.BytesIO()
     with zipfile.ZipFile(made, "w") as container:
         container.comment = comment
-    assert comment_of(made.getvalue()) is None
-    assert comment_of(comment) is None
+    assert parse_zip_comment(made.getvalue()) is None
+    assert parse_zip_comment(comment) is None
 
 
 @pytest.mark.parametrize(
@@ -364,7 +364,7 @@ def test_files_that_are_none(tmp_path, monkeypatch, content):
         load_checkpoint(tmp_path / "absent.pth")
     with pytest.raises(StorageError, match="cannot be read"):
         load_checkpoint(tmp_path)
-    monkeypatch.setattr(checkpoint, "SIZE_MAX", 100)
+    monkeypatch.setattr(checkpoint, "CHECKPOINT_BYTES_MAX", 100)
     (tmp_path / "large.pth").write_bytes(content)
     with pytest.raises(StorageError, match="exceeds the limit"):
         load_checkpoint(tmp_path / "large.pth")

@@ -8,11 +8,11 @@ import torch
 from torch._dynamo.utils import counters
 
 from ringrift_core.nn import compiled_trunk
-from ringrift_core.nn.compiled_trunk import FEW, REMEDY, CompiledTrunk
+from ringrift_core.nn.compiled_trunk import COMPILED_BATCH_MIN, REMEDY, CompiledTrunk
 from ringrift_core.nn.net import Net
 from tests.unit.nn.positions import random_net
 
-SIZES = (64, 63, 200, FEW, FEW - 1, 3, 1, 0, 150)
+SIZES = (64, 63, 200, COMPILED_BATCH_MIN, COMPILED_BATCH_MIN - 1, 3, 1, 0, 150)
 
 
 @pytest.fixture(autouse=True)
@@ -38,7 +38,7 @@ def said(caplog: pytest.LogCaptureFixture) -> list[str]:
 def assert_same(net: Net, trunk: CompiledTrunk, tolerance: float) -> None:
     for size in SIZES:
         x = torch.randn(size, net.arch.channels, net.grid.side, net.grid.side).to(memory_format=torch.channels_last)
-        x = net.grid.cut(x)
+        x = net.grid.zero_off_board(x)
         with torch.inference_mode():
             for found, expected in zip(trunk(x), net.trunk(x), strict=True):
                 torch.testing.assert_close(found, expected, atol=tolerance, rtol=tolerance)
@@ -79,5 +79,5 @@ def test_too_little_memory_is_no_fault_of_the_compiler(monkeypatch, caplog):
 
     monkeypatch.setattr(torch, "compile", lambda _trunk, **_how: full)
     with pytest.raises(torch.OutOfMemoryError):
-        CompiledTrunk(frozen("hex8_2p"))(torch.zeros(FEW, 32, 9, 9))
+        CompiledTrunk(frozen("hex8_2p"))(torch.zeros(COMPILED_BATCH_MIN, 32, 9, 9))
     assert said(caplog) == []

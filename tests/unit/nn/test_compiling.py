@@ -6,7 +6,7 @@ from threading import Event
 import pytest
 
 from ringrift_core.nn import compiling
-from ringrift_core.nn.compiling import compile_if_faster, showing_work
+from ringrift_core.nn.compiling import background_heartbeat, compile_if_faster
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.nn.tuning import make_evaluator
 from tests.unit.nn.positions import random_net
@@ -41,17 +41,17 @@ def test_the_next_job_measures_nothing(card, evaluator):
 def test_a_compiler_that_ends_the_process_does_not_end_the_next_one(card, evaluator, monkeypatch):
     child = os.fork()
     if not child:
-        monkeypatch.setattr(compiling, "measure_compiled", lambda *_: os._exit(0))
+        monkeypatch.setattr(compiling, "benchmark_compiled", lambda *_: os._exit(0))
         compile_if_faster(evaluator, beat)
     os.waitpid(child, 0)
-    monkeypatch.setattr(compiling, "measure_compiled", lambda *_: pytest.fail("it is tried again"))
+    monkeypatch.setattr(compiling, "benchmark_compiled", lambda *_: pytest.fail("it is tried again"))
     compile_if_faster(evaluator, beat)
     assert not evaluator.compiled
 
 
 def test_signs_of_work_are_shown_for_a_limited_time(monkeypatch):
-    monkeypatch.setattr(compiling, "BEAT_S", 0.01)
-    monkeypatch.setattr(compiling, "BEATS_MAX", 3)
+    monkeypatch.setattr(compiling, "HEARTBEAT_S", 0.01)
+    monkeypatch.setattr(compiling, "HEARTBEATS_MAX", 3)
     beats, enough = [], Event()
 
     def show() -> None:
@@ -59,7 +59,7 @@ def test_signs_of_work_are_shown_for_a_limited_time(monkeypatch):
         if len(beats) == 3:
             enough.set()
 
-    with showing_work(show):
+    with background_heartbeat(show):
         assert enough.wait(60)
         assert not Event().wait(0.1)
     assert len(beats) == 3

@@ -3,13 +3,13 @@
 import pytest
 import torch
 
-from ringrift_core.nn.cpu_learner import CpuLearner
+from ringrift_core.nn.cpu_learner import CpuTrainingNet
 from ringrift_core.nn.kernels.products import LANES
-from ringrift_core.nn.net import Inputs, Net
+from ringrift_core.nn.net import Net, NetInputs
 from tests.unit.nn.positions import encoded, joined, random_net, random_positions
 
 
-def gradients(net: Net, module: torch.nn.Module, inputs: Inputs) -> dict[str, torch.Tensor]:
+def gradients(net: Net, module: torch.nn.Module, inputs: NetInputs) -> dict[str, torch.Tensor]:
     """Of a loss that depends on all outputs."""
     net.zero_grad()
     outputs = module(inputs, auxiliary=True)
@@ -42,7 +42,7 @@ def two_threads():
 def test_the_gradients_are_those_of_torch(key, arch):
     net = random_net(key, arch)
     inputs = encoded(joined(random_positions(key, LANES, 30), random_positions(key, 3, 44)))
-    found, expected = gradients(net, CpuLearner(net), inputs), gradients(net, net, inputs)
+    found, expected = gradients(net, CpuTrainingNet(net), inputs), gradients(net, net, inputs)
     for name, gradient in expected.items():
         # not closer: a number near zero may fall on the other side of a ReLU, which changes a few products
         assert (found[name] - gradient).norm() < 1e-2 * gradient.norm(), name
@@ -50,7 +50,7 @@ def test_the_gradients_are_those_of_torch(key, arch):
 
 def test_one_thread_finds_the_same_again_to_the_bit():
     net, inputs = random_net("hex8_2p"), encoded(random_positions("hex8_2p", 2 * LANES, 30))
-    learner = CpuLearner(net)
+    learner = CpuTrainingNet(net)
     first, again = gradients(net, learner, inputs), gradients(net, learner, inputs)
     for name, gradient in first.items():
         assert torch.equal(gradient, again[name]), name

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 import torch
 
-from ringrift_core.nn.cpu_net import FEW, CpuNet
+from ringrift_core.nn.cpu_net import FP32_BATCH_MIN, CpuNet
 from ringrift_core.nn.kernels.products import LANES
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
@@ -43,7 +43,7 @@ def test_larger_nets_and_all_kinds_of_decisions():
 @pytest.mark.parametrize("dtype", [torch.float32, torch.int8])
 @pytest.mark.parametrize("broken", ["first.weight", "first.bias", "second.bias", "pool.weight"])
 def test_a_broken_net_is_not_hidden(dtype, broken):
-    net, positions = random_net("hex8_2p"), random_positions("hex8_2p", FEW, 30)
+    net, positions = random_net("hex8_2p"), random_positions("hex8_2p", FP32_BATCH_MIN, 30)
     with torch.no_grad():
         net.blocks[1].get_parameter(broken)[3] = torch.nan
     found = NetEvaluator(net, dtype=dtype).evaluate(positions)

@@ -18,8 +18,8 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.observation import CELL_FIELDS, GLOBAL_FIELDS
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointMetadata
-from ringrift_core.nn.encoder import Encoder
-from ringrift_core.nn.encoder_digest import ENCODERS
+from ringrift_core.nn.encoder import PositionEncoder
+from ringrift_core.nn.encoder_digest import ENCODER_DIGESTS
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.tactics.kernels.fields import TACTICAL_FIELDS
 from ringrift_core.players.names import expert_net
@@ -63,13 +63,13 @@ def test_the_program_on_the_page_feeds_what_our_encoder_does(tmp_path: Path, mon
     monkeypatch.chdir(tmp_path)
     names: dict = {}
     exec(re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)[0], names)
-    ours = Encoder(Board.of("hex8"), 1).encode(positions_of(GameBatch.start(KEY, 1), np.arange(1)))
+    ours = PositionEncoder(Board.of("hex8"), 1).encode(positions_of(GameBatch.start(KEY, 1), np.arange(1)))
     assert (names["cells"].tolist(), names["values"].tolist()) == (ours["cells"].tolist(), ours["globals"].tolist())
     Game.start(KEY).play(capsys.readouterr().out.rpartition(" ")[0])
 
 
 def test_the_page_has_each_field_at_its_index():
-    assert all(digest in PAGE for digest in ENCODERS.values())
+    assert all(digest in PAGE for digest in ENCODER_DIGESTS.values())
     for part, fields in zip(PAGE.split("### ")[1:], ((*CELL_FIELDS, *TACTICAL_FIELDS), GLOBAL_FIELDS), strict=True):
         covered = []
         for first, last, name in re.findall(r"^\| (\d+)(?:(?:,| to) (\d+))? \| `(\w+)`", part, re.MULTILINE):

@@ -8,7 +8,7 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.geometry import BOARD_TYPES, PLAYER_COUNTS
 from ringrift_core.nn.checkpoint import load_checkpoint
-from ringrift_core.nn.growth import grown
+from ringrift_core.nn.growth import grow_net
 from ringrift_core.nn.net import Net
 from ringrift_core.players.names import expert_net
 from tests.unit.nn.positions import encoded, joined, random_positions, rare_positions
@@ -33,7 +33,7 @@ def results(net: Net, key: str) -> list[Tensor]:
 @torch.no_grad()
 def test_a_grown_net_gives_the_same_results(key):
     net = noisy_net(key)
-    larger = grown(net, "small")
+    larger = grow_net(net, "small")
     assert larger.arch.name == "small"
     for mine, its in zip(results(net, key), results(larger, key), strict=True):
         assert mine.std() > 0.01
@@ -46,7 +46,7 @@ def test_a_grown_net_gives_the_same_results(key):
 @torch.no_grad()
 def test_a_net_grows_by_blocks_alone():
     net = noisy_net("hex8_2p")
-    for mine, its in zip(results(net, "hex8_2p"), results(grown(net, "9x32"), "hex8_2p"), strict=True):
+    for mine, its in zip(results(net, "hex8_2p"), results(grow_net(net, "9x32"), "hex8_2p"), strict=True):
         torch.testing.assert_close(its, mine, atol=1e-5, rtol=1e-5)
 
 
@@ -83,7 +83,7 @@ def test_every_new_channel_learns_from_the_first_steps_on(key):
     silent = []
     for seed in range(3):
         torch.manual_seed(seed)
-        net = grown(load_checkpoint(expert_net(key)).net, "micro")
+        net = grow_net(load_checkpoint(expert_net(key)).net, "micro")
         for name, sums in gradients(net, key).items():
             if any(it.min() == 0 for it in new_channels(sums, name, 32, net.arch.channels)):
                 silent.append((seed, name))
@@ -94,11 +94,11 @@ def test_a_net_does_not_shrink():
     with pytest.raises(
         RulesError, match="cannot grow a micro net into a nano net, which is smaller; choose micro, small"
     ):
-        grown(noisy_net("hex8_2p", "micro"), "nano")
+        grow_net(noisy_net("hex8_2p", "micro"), "nano")
     with pytest.raises(RulesError, match="unknown net size 'giant'"):
-        grown(noisy_net("hex8_2p"), "giant")
+        grow_net(noisy_net("hex8_2p"), "giant")
     net = noisy_net("hex8_2p")
-    assert grown(net, "nano") is net
+    assert grow_net(net, "nano") is net
 
 
 def test_a_net_without_a_version_takes_the_weights_of_earlier_releases():

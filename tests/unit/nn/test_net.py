@@ -12,7 +12,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.state import StateVector
 from ringrift_core.nn.arch import DISTANCES, RAY_WIDTH
-from ringrift_core.nn.net import Grid, Inputs, Net, ResidualBlock
+from ringrift_core.nn.net import BoardGrid, Net, NetInputs, ResidualBlock
 from ringrift_core.search.evaluator import Positions
 from tests.unit.nn.positions import (
     games_as_positions,
@@ -62,7 +62,7 @@ def filled(block: nn.Module) -> nn.Module:
 def test_a_kernel_has_the_taps_of_the_neighbours(board_type):
     torch.manual_seed(3)
     board = Board.of(board_type)
-    grid, conv = Grid(board), nn.Conv2d(3, 2, 3, padding=1)
+    grid, conv = BoardGrid(board), nn.Conv2d(3, 2, 3, padding=1)
     cells = torch.randn(2, board.cell_count, 3)
     with torch.no_grad():
         found = grid.to_cells(grid.convolve(conv, grid.to_grid(cells)))
@@ -77,7 +77,7 @@ def test_a_block_knows_nothing_off_the_board(board_type, pools):
     """Two convolutions in a row: what the first one makes of cells off the board must not come back."""
     torch.manual_seed(4)
     board = Board.of(board_type)
-    grid, block = Grid(board), ResidualBlock(4, pools=pools)
+    grid, block = BoardGrid(board), ResidualBlock(4, pools=pools)
     filled(block)
     cells = torch.randn(1, board.cell_count, 4)
     with torch.no_grad():
@@ -95,7 +95,7 @@ def test_a_block_knows_nothing_off_the_board(board_type, pools):
 
 def test_a_new_block_changes_nothing():
     board = Board.of("hex8")
-    grid = Grid(board)
+    grid = BoardGrid(board)
     x = grid.to_grid(torch.randn(2, board.cell_count, 8))
     torch.testing.assert_close(ResidualBlock(8, pools=True)(x.clone(), grid), x)
 
@@ -207,7 +207,7 @@ def test_logits_of_overlong_lines_regions_and_open_slides():
 # ---- learning ----
 
 
-def loss_of(net: Net, inputs: Inputs) -> Tensor:
+def loss_of(net: Net, inputs: NetInputs) -> Tensor:
     outputs = net(inputs, auxiliary=True)
     assert outputs.score is not None
     assert outputs.ownership is not None

@@ -12,7 +12,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.next_net import load_next_net
 from ringrift_core.nn import card_net, compiled_trunk, compiling, tuning
 from ringrift_core.nn.checkpoint import load_checkpoint
-from ringrift_core.nn.conversion import convert_net
+from ringrift_core.nn.conversion import upgrade_net_version
 from ringrift_core.nn.fastest import RunSettings
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.tuning import make_evaluator, random_positions, replace_net
@@ -27,7 +27,7 @@ CPU, GPU = torch.device("cpu"), torch.device("cuda")
 
 @pytest.fixture(autouse=True)
 def gpu(monkeypatch, tmp_path):
-    monkeypatch.setattr(tuning, "COMPARED", 4)
+    monkeypatch.setattr(tuning, "CHECK_POSITIONS", 4)
     monkeypatch.setattr(compiled_trunk, "cache_dir", lambda: tmp_path)
     monkeypatch.setattr(compiled_trunk, "BACKEND", {"backend": "eager"})
     set_fastest(monkeypatch, "fp32")
@@ -35,7 +35,9 @@ def gpu(monkeypatch, tmp_path):
 
 
 def set_fastest(monkeypatch, precision):
-    monkeypatch.setattr(tuning, "tuned", lambda *_: RunSettings(precision, compiled_trunk.FEW, 1.0))
+    monkeypatch.setattr(
+        tuning, "get_tuned_settings", lambda *_: RunSettings(precision, compiled_trunk.COMPILED_BATCH_MIN, 1.0)
+    )
 
 
 def expert(logit_offset=0.0):
@@ -56,7 +58,7 @@ def assert_same(evaluator, other, count=4):
 def test_new_weights_keep_the_stream_and_the_compiled_trunk_until_it_is_released(gpu):
     torch.compiler.reset()
     counters.clear()
-    evaluator = make_evaluator(convert_net(expert(), 2), GPU)
+    evaluator = make_evaluator(upgrade_net_version(expert(), 2), GPU)
     evaluator.compile()
     evaluator.evaluate(random_positions(evaluator.net, 40))
     created, net = len(gpu.devices), random_net("hex8_2p")
@@ -126,7 +128,7 @@ def test_pooling_does_not_overflow_in_fp16():
 
 def test_a_failed_compile_is_never_faster_and_is_retried_with_a_new_compiler(monkeypatch, tuning_folder, caplog):
     speeds = iter([2.0, 1.0] * 2)
-    monkeypatch.setattr(compiling, "measure_speed", lambda once, _count: (once(), next(speeds))[1])
+    monkeypatch.setattr(compiling, "measure_throughput", lambda once, _count: (once(), next(speeds))[1])
     monkeypatch.setattr(torch, "compile", Mock(side_effect=RuntimeError("Failed to find C compiler.")))
     evaluator = make_evaluator(expert(), GPU)
     for _ in range(2):
@@ -142,4 +144,4 @@ def test_a_failed_compile_is_never_faster_and_is_retried_with_a_new_compiler(mon
 def test_the_error_limit_also_applies_to_win_probabilities():
     net = expert()
     net.win.bias.data.add_(1000)
-    assert tuning.checked_dtype(net, CPU, torch.bfloat16) == torch.float32
+    assert tuning.choose_safe_dtype(net, CPU, torch.bfloat16) == torch.float32

@@ -10,7 +10,7 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.rules import layout as at
 from ringrift_core.nn import encoder
-from ringrift_core.nn.net_evaluator import NetEvaluator, split
+from ringrift_core.nn.net_evaluator import NetEvaluator, split_positions
 from ringrift_core.search.evaluator import Positions
 from tests.unit.nn.positions import games_as_positions, joined, line_games, random_net, random_positions, rare_positions
 from tests.unit.nn.test_planes import encoded
@@ -72,7 +72,7 @@ def test_nothing_to_judge():
     found = NetEvaluator(random_net("hex8_3p")).evaluate(positions)
     assert found.logits.shape == (0,)
     assert found.values.shape == (0, 3)
-    assert split(positions, 4) == []
+    assert split_positions(positions, 4) == []
 
 
 @pytest.mark.parametrize("other", ["hex8_2p", "square8_3p", "hexagonal_3p"])

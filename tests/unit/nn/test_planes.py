@@ -12,7 +12,7 @@ from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules import observation
 from ringrift_core.nn import features
-from ringrift_core.nn.encoder_digest import ENCODERS
+from ringrift_core.nn.encoder_digest import ENCODER_DIGESTS
 from ringrift_core.nn.net import Stem
 from ringrift_core.search.evaluator import Positions
 from tests.positions import position
@@ -34,7 +34,7 @@ def explicit_planes(cells: np.ndarray) -> np.ndarray:
     planes = np.zeros((cells.shape[1], len(INPUTS.names)), np.float64)
     for field, values in zip(INPUTS.fields, cells, strict=True):
         for cell, value in enumerate(values):
-            for name, weight in features.planes_of(field, min(int(value), features.FIELD_MAX[field])).items():
+            for name, weight in features.encode_field_value(field, min(int(value), features.FIELD_MAX[field])).items():
                 planes[cell, INPUTS.names.index(name)] += weight
     return planes
 
@@ -48,7 +48,7 @@ def test_the_stem_is_planes_times_weights_plus_globals(key):
     np.testing.assert_array_equal(inputs.cells[:, : cells.shape[1]], cells)
     np.testing.assert_array_equal(inputs.globals, values)
     with torch.no_grad():
-        vector = net.stem.vector(inputs.globals)
+        vector = net.stem.encode_globals(inputs.globals)
         found = net.stem(inputs.cells, vector).numpy()
     weights = net.stem.cells.weight.detach().numpy().astype(np.float64)
     added = vector.numpy() @ net.stem.globals.weight.detach().numpy().T + net.stem.globals.bias.detach().numpy()
@@ -61,7 +61,7 @@ def test_the_globals_by_name(key):
     positions = random_positions(key, 4, 50)
     board, players = positions.board, positions.players
     values = observed(positions)[1]
-    found = random_net(key).stem.vector(torch.from_numpy(values)).numpy()
+    found = random_net(key).stem.encode_globals(torch.from_numpy(values)).numpy()
     scale = {
         "hand": board.shape.rings_per_player,
         "rings": board.shape.rings_per_player,
@@ -88,7 +88,7 @@ def test_no_two_values_of_a_field_look_the_same():
 def test_small_heights_and_caps_differ_by_a_whole_plane():
     """Heights 1 .. 9 are shortest moves, caps 1 .. 7 decide captures: a ramp alone would blur them."""
     for field, last in (("height", 7), ("cap", 5)):
-        seen = [tuple(sorted(n for n in features.planes_of(field, v) if ">=" in n)) for v in range(last + 1)]
+        seen = [tuple(sorted(n for n in features.encode_field_value(field, v) if ">=" in n)) for v in range(last + 1)]
         assert len(set(seen)) == last + 1
 
 
@@ -97,7 +97,7 @@ def vectors(fields: list[dict[str, int]]) -> np.ndarray:
     for row, given in zip(values, fields, strict=True):
         for name, value in given.items():
             row[observation.GLOBAL_FIELDS.index(name)] = value
-    return Stem(4, [1.0] * len(features.COUNT_FIELDS), INPUTS).vector(torch.from_numpy(values)).numpy()
+    return Stem(4, [1.0] * len(features.COUNT_FIELDS), INPUTS).encode_globals(torch.from_numpy(values)).numpy()
 
 
 @pytest.mark.parametrize(
@@ -128,7 +128,7 @@ def test_what_differs_in_observation_differs_in_features(key):
     for plies in (1, 2, 3, 10, 40, 41, 42, 43, 100, 160):
         positions = random_positions(key, 24, plies, seed=plies)
         cells, values = observed(positions)
-        vector = net.stem.vector(torch.from_numpy(values)).numpy()
+        vector = net.stem.encode_globals(torch.from_numpy(values)).numpy()
         clipped = (
             np.minimum(cells, np.array(features.CELL_INPUTS[1].last)[None, :, None])
             + np.array(features.CELL_INPUTS[1].start)[None, :, None]
@@ -158,7 +158,7 @@ def test_seats_are_never_merged():
     inputs = encoded(games_as_positions(variants))
     net = random_net("square8_3p")
     with torch.no_grad():
-        seen = net.stem(inputs.cells, net.stem.vector(inputs.globals)).numpy()
+        seen = net.stem(inputs.cells, net.stem.encode_globals(inputs.globals)).numpy()
     for a, b in itertools.combinations(range(len(variants)), 2):
         assert np.abs(seen[a] - seen[b]).max() > 1e-3, (a, b)
 
@@ -184,6 +184,6 @@ def test_rows_of_a_larger_array_are_meant():
 
 
 def test_the_digest_of_the_planes_is_the_one_written_down():
-    assert {version: features.encoder_digest(version) for version in features.CELL_INPUTS} == ENCODERS, (
+    assert {version: features.encoder_digest(version) for version in features.CELL_INPUTS} == ENCODER_DIGESTS, (
         "other planes: nets made for the old ones cannot be used any more"
     )

@@ -16,9 +16,9 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.kernel_folder import target_cpu
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.cpu_net import CpuNet
-from ringrift_core.nn.growth import grown
-from ringrift_core.nn.kernel_weights import rounded_weights
-from ringrift_core.nn.net_evaluator import NetEvaluator, split
+from ringrift_core.nn.growth import grow_net
+from ringrift_core.nn.kernel_weights import quantize_weights
+from ringrift_core.nn.net_evaluator import NetEvaluator, split_positions
 from ringrift_core.nn.policies import policy_distance
 from ringrift_core.players.names import EXPERT_V1, expert_net
 from tests.unit.nn.positions import encoded, random_net, random_positions
@@ -42,7 +42,7 @@ print(json.dumps([out[:, :CHANNELS].tolist(), (1 + shift + scale * sums).tolist(
 
 
 def rounding(conv, x):
-    whole, units, scales = (it[0] for it in rounded_weights(conv.weight.flatten(2)[None]))
+    whole, units, scales = (it[0] for it in quantize_weights(conv.weight.flatten(2)[None]))
     x = x * scales[:, None, None]
     step = x.amax((1, 2, 3), keepdim=True) / 127
     weight = (whole * units[:, None, None]).view_as(conv.weight)
@@ -51,7 +51,7 @@ def rounding(conv, x):
 
 def test_rounding_keeps_each_weight_and_the_sum_of_its_taps():
     weights = torch.randn(3, 32, 32, 7, generator=torch.Generator().manual_seed(1))
-    whole, units, scales = rounded_weights(weights)
+    whole, units, scales = quantize_weights(weights)
     errors = whole - weights / units[:, :, None, None] / scales[:, None, :, None]
     assert errors.abs().max() < 1
     assert errors.sum(3).abs().max() < 0.501
@@ -88,14 +88,14 @@ def test_it_computes_what_torch_computes_with_rounded_numbers(key, size):
 def test_a_trained_net_and_its_enlarged_copy_hardly_change_their_opinion(size):
     net, positions = load_checkpoint(expert_net(KEY, EXPERT_V1), KEY).net, random_positions(str(KEY), 100, 30)
     exact = NetEvaluator(net).evaluate(positions)
-    found = NetEvaluator(grown(net, size), dtype=torch.int8).evaluate(positions)
+    found = NetEvaluator(grow_net(net, size), dtype=torch.int8).evaluate(positions)
     assert 0 < np.abs(found.values - exact.values).mean() < 0.005
     assert np.abs(found.logits - exact.logits).mean() < 0.05 * exact.logits.std()
 
 
 def test_a_position_has_the_same_result_alone_as_among_others():
     evaluator, positions = NetEvaluator(random_net(str(KEY)), dtype=torch.int8), random_positions(str(KEY), 40, 30)
-    alone = np.concatenate([evaluator.evaluate(it).values for it in split(positions, 1)])
+    alone = np.concatenate([evaluator.evaluate(it).values for it in split_positions(positions, 1)])
     assert np.median(np.abs(alone - evaluator.evaluate(positions).values)) < 1e-6
 
 

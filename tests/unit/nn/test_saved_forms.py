@@ -15,7 +15,7 @@ import torch
 from ringrift_core.commands.net import export_net_file
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.nn.checkpoint import SIZE_MAX, load_checkpoint, parse_checkpoint, save_checkpoint
+from ringrift_core.nn.checkpoint import CHECKPOINT_BYTES_MAX, load_checkpoint, parse_checkpoint, save_checkpoint
 from ringrift_core.nn.file_kind import needs_conversion
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.output_check import require_finite_outputs
@@ -114,11 +114,11 @@ def test_neither_a_small_nor_an_oversized_file_takes_the_memory_of_the_limit(tmp
     (path := tmp_path / "net.pth").touch()
     tracemalloc.start()
     try:
-        for size, message in ((10, "zero bytes"), (SIZE_MAX + 1, "exceeds the limit")):
+        for size, message in ((10, "zero bytes"), (CHECKPOINT_BYTES_MAX + 1, "exceeds the limit")):
             os.truncate(path, size)
             with pytest.raises(StorageError, match=message):
                 load_checkpoint(path)
-        assert tracemalloc.get_traced_memory()[1] < SIZE_MAX / 100
+        assert tracemalloc.get_traced_memory()[1] < CHECKPOINT_BYTES_MAX / 100
     finally:
         tracemalloc.stop()
 

@@ -12,7 +12,7 @@ import torch
 
 from ringrift_core.nn import stored_choice
 from ringrift_core.nn.fastest import RunSettings
-from ringrift_core.nn.stored_choice import VALID_S, VALID_S_MAX, cached_choice, load_or_pin_settings
+from ringrift_core.nn.stored_choice import VALID_S, VALID_S_MAX, load_or_measure, load_or_pin_settings
 
 CPU = torch.device("cpu")
 START = 1_800_000_000.0
@@ -29,7 +29,7 @@ class Machine:
         return RunSettings(self.fastest, 64, 100.0 * self.measured, 2)
 
     def choose(self, question: str = "net on cpu") -> RunSettings:
-        return cached_choice(question, CPU, self.measure, lambda: self.now)
+        return load_or_measure(question, CPU, self.measure, lambda: self.now)
 
 
 @pytest.fixture
@@ -102,7 +102,7 @@ def test_jobs_that_start_together_measure_once(machine):
         return machine.measure()
 
     with ThreadPoolExecutor(6) as jobs:  # a lock belongs to an open file, so threads exclude each other, too
-        found = [jobs.submit(cached_choice, "net on cpu", CPU, slow) for _ in range(6)]
+        found = [jobs.submit(load_or_measure, "net on cpu", CPU, slow) for _ in range(6)]
         assert {it.result() for it in found} == {RunSettings("fp32", 64, 100.0, 2)}
     assert machine.measured == 1
 
@@ -118,12 +118,12 @@ def test_while_another_process_measures_an_old_choice_is_used_and_the_wait_is_bo
         return machine.measure()
 
     with ThreadPoolExecutor(1) as other:
-        measuring = other.submit(cached_choice, "net on cpu", CPU, measure, lambda: machine.now)
+        measuring = other.submit(load_or_measure, "net on cpu", CPU, measure, lambda: machine.now)
         try:
             assert begun.wait(60)
             assert machine.choose().positions_per_s == 100
             plain = RunSettings("fp32", 1, 0.0)
-            assert cached_choice("a third net", CPU, machine.measure, meanwhile=plain) == plain
+            assert load_or_measure("a third net", CPU, machine.measure, meanwhile=plain) == plain
             monkeypatch.setattr(stored_choice, "WAIT_S", 0.2)
             assert machine.choose("another net").positions_per_s == 200
         finally:
@@ -135,7 +135,7 @@ def test_a_dead_process_frees_the_device(machine, monkeypatch):
     monkeypatch.setattr(stored_choice, "WAIT_S", 1e9)
     child = os.fork()
     if not child:
-        cached_choice("net on cpu", CPU, lambda: os._exit(0))
+        load_or_measure("net on cpu", CPU, lambda: os._exit(0))
     os.waitpid(child, 0)
     assert machine.choose().positions_per_s == 100
 

@@ -8,7 +8,7 @@ from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.observation import CELL_FIELDS
-from ringrift_core.nn.encoder import Encoder
+from ringrift_core.nn.encoder import PositionEncoder
 from ringrift_core.nn.tactics.kernels.fields import TACTICAL_FIELDS
 from tests.unit.nn.plain_tactics import PlainTactics
 from tests.unit.nn.positions import random_positions
@@ -16,7 +16,7 @@ from tests.unit.nn.positions import random_positions
 
 def compare(positions, stride=1):
     """Returns the planes that were set somewhere."""
-    arrays, seen = Encoder(positions.board).encode(positions), set()
+    arrays, seen = PositionEncoder(positions.board).encode(positions), set()
     for cells, values in zip(arrays["cells"][::stride], arrays["globals"][::stride], strict=True):
         flags = {
             (f"{field}.{name}", positions.board.cells[cell])
@@ -43,7 +43,7 @@ def test_large_boards_follow_it_too(game):
 @pytest.mark.parametrize("game", ["hex8_2p", "square8_4p"])
 def test_the_landings_of_the_mover_are_those_of_its_legal_moves(game):
     positions = played_positions(ConfigKey.parse(game), 500)
-    board, arrays = positions.board, Encoder(positions.board).encode(positions)
+    board, arrays = positions.board, PositionEncoder(positions.board).encode(positions)
     moving = np.flatnonzero((arrays["globals"][:, 0] == at.MOVEMENT) & (arrays["cells"][:, 0] == 1).any(1))
     assert len(moving) > 100
     for row in moving:

@@ -10,7 +10,14 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn import tuning
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.fastest import CPU_PRECISIONS, RunSettings
-from ringrift_core.nn.tuning import CUDA_BATCHES, DETERMINISTIC, choose_device, make_evaluator, measure, tuned
+from ringrift_core.nn.tuning import (
+    CUDA_BATCHES,
+    DETERMINISTIC,
+    benchmark_inference,
+    choose_device,
+    get_tuned_settings,
+    make_evaluator,
+)
 from ringrift_core.players.names import EXPERT_V1, expert_net
 from tests.unit.nn.positions import random_net
 from tests.unit.nn.timed_card import CARD
@@ -27,28 +34,28 @@ def measured(tuning_folder: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
         asked.append(str(net.key))  # type: ignore[attr-defined]
         return RunSettings("fp32", 64, 100.0 * len(asked))
 
-    monkeypatch.setattr(tuning, "measure", fake)
+    monkeypatch.setattr(tuning, "benchmark_inference", fake)
     return asked
 
 
 def test_it_is_measured_once_for_each_game_and_size(measured):
     net, other = random_net("hex8_2p"), random_net("hex8_3p")
-    assert tuned(net, CPU) == tuned(net, CPU) == RunSettings("fp32", 64, 100.0)
-    assert tuned(other, CPU).positions_per_s == 200
-    assert tuned(net, CPU).positions_per_s == 100
+    assert get_tuned_settings(net, CPU) == get_tuned_settings(net, CPU) == RunSettings("fp32", 64, 100.0)
+    assert get_tuned_settings(other, CPU).positions_per_s == 200
+    assert get_tuned_settings(net, CPU).positions_per_s == 100
     assert measured == ["hex8_2p", "hex8_3p"]
 
 
 def test_the_measurement_finds_a_choice_that_runs(tuning_folder, monkeypatch):
     monkeypatch.setattr(tuning, "CPU_BATCHES", (2, 4))
-    choice = tuned(random_net("hex8_2p"), CPU)
+    choice = get_tuned_settings(random_net("hex8_2p"), CPU)
     assert choice.precision in CPU_PRECISIONS
     assert choice.batch in {2, 4}
     assert choice.positions_per_s > 0
 
 
 def test_a_net_that_int8_would_change_too_much_runs_in_fp32(monkeypatch):
-    monkeypatch.setattr(tuning, "tuned", lambda *_: RunSettings("int8", 64, 100.0))
+    monkeypatch.setattr(tuning, "get_tuned_settings", lambda *_: RunSettings("int8", 64, 100.0))
     key = ConfigKey.parse("hex8_2p")
     net = load_checkpoint(expert_net(key, EXPERT_V1), key).net
     assert make_evaluator(net, CPU).dtype == torch.int8
@@ -80,7 +87,7 @@ def test_devices_by_name():
 @pytest.mark.parametrize("load_s", [0.0, 0.6, 30.0])
 def test_a_precision_whose_first_call_loads_kernels_is_not_slower_for_that(card, load_s):
     card.load_s = load_s
-    assert measure(random_net("hex8_2p"), CARD).precision == "bf16"
+    assert benchmark_inference(random_net("hex8_2p"), CARD).precision == "bf16"
 
 
 @pytest.mark.parametrize(
@@ -96,7 +103,7 @@ def test_a_card_gets_the_smallest_batch_that_keeps_it_busy(card, launch_s, posit
     card.launch_s, card.position_s[torch.bfloat16] = launch_s, position_s
     card.position_s[torch.float32] = 2 * position_s
     card.position_s[torch.float16] = position_s
-    assert measure(random_net("hex8_2p"), CARD).batch == batch
+    assert benchmark_inference(random_net("hex8_2p"), CARD).batch == batch
 
 
 def test_a_job_on_a_card_uses_what_was_measured_there(card, tuning_folder, monkeypatch):
@@ -105,7 +112,7 @@ def test_a_job_on_a_card_uses_what_was_measured_there(card, tuning_folder, monke
     evaluator = make_evaluator(net, device)
     found = evaluator.evaluate(tuning.random_positions(net, 300))
     assert (evaluator.dtype, evaluator.computed_on, len(found.values)) == (torch.bfloat16, "GPU-timed", 300)
-    monkeypatch.setattr(tuning, "measure", lambda *_: pytest.fail("measured again"))
+    monkeypatch.setattr(tuning, "benchmark_inference", lambda *_: pytest.fail("measured again"))
     assert make_evaluator(net, device).dtype == torch.bfloat16
 
 
@@ -118,4 +125,4 @@ def test_fp16_is_chosen_and_cached_only_where_clearly_faster(card, tuning_folder
     net = random_net("hex8_2p")
     assert make_evaluator(net, CARD).precision == precision
     took_s = card.now_s
-    assert (tuned(net, CARD).precision, card.now_s) == (precision, took_s)
+    assert (get_tuned_settings(net, CARD).precision, card.now_s) == (precision, took_s)

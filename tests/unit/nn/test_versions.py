@@ -14,9 +14,9 @@ from ringrift_core.commands.net import create_net_file, export_net_file
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint import load_checkpoint
-from ringrift_core.nn.conversion import convert_net
+from ringrift_core.nn.conversion import upgrade_net_version
 from ringrift_core.nn.file_kind import read_net_version
-from ringrift_core.nn.growth import grown
+from ringrift_core.nn.growth import grow_net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.names import EXPERT_V1, expert_net
 from ringrift_core.registry.admission import admit
@@ -38,8 +38,8 @@ def assert_same_outputs(net, other):
 
 @pytest.mark.parametrize("size", ["nano", "4x72"])
 def test_conversion_keeps_all_outputs(size):
-    old = grown(load_checkpoint(expert_net(ConfigKey("hex8", 2), EXPERT_V1)).net, size)
-    new = convert_net(old, 2)
+    old = grow_net(load_checkpoint(expert_net(ConfigKey("hex8", 2), EXPERT_V1)).net, size)
+    new = upgrade_net_version(old, 2)
     assert (old.arch.version, new.arch.version) == (1, 2)
     assert_same_outputs(old, new)
 
@@ -47,7 +47,7 @@ def test_conversion_keeps_all_outputs(size):
 @pytest.mark.parametrize(("small", "large", "units"), [("1x8", "2x21", 128), ("2x65", "2x80", 160)])
 def test_the_value_head_grows_with_the_net(small, large, units):
     net = random_net(GAME, small)
-    larger = grown(net, large)
+    larger = grow_net(net, large)
     assert larger.hidden.out_features == units
     assert_same_outputs(net, larger)
 

@@ -44,7 +44,7 @@ def plug_in(monkeypatch: pytest.MonkeyPatch) -> type[TimedGpu]:
         monkeypatch.setattr(TimedGpu, name, value)
     monkeypatch.setattr(card_net, "GpuNet", TimedGpu)
     monkeypatch.setattr(fastest, "perf_counter", lambda: TimedGpu.now_s)
-    monkeypatch.setattr(cards, "count", lambda: 1)
-    monkeypatch.setattr(cards, "name_of", lambda _device: "timed card")
-    monkeypatch.setattr(cards, "uuid_of", lambda _device: "GPU-timed")
+    monkeypatch.setattr(cards, "gpu_count", lambda: 1)
+    monkeypatch.setattr(cards, "gpu_model", lambda _device: "timed card")
+    monkeypatch.setattr(cards, "gpu_uuid", lambda _device: "GPU-timed")
     return TimedGpu

@@ -11,7 +11,7 @@ from ringrift_core.evaluation.odds import scale_win_rate
 from ringrift_core.evaluation.openings import random_openings
 from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.nn.adaptation import adapted
+from ringrift_core.nn.adaptation import adapt_net
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.level_player import plausible_ids
@@ -47,7 +47,7 @@ OPENINGS = {"hex8_3p": 300, "hex8_4p": 300}  # fewer games would leave these res
 @pytest.mark.parametrize("game", EXPERT_ELOS)
 def test_the_expert_beats_the_heuristic(game):
     own, key = ConfigKey.parse(game), ConfigKey.parse(SMALLER.get(game, game))
-    net = adapted(load_checkpoint(expert_net(own), own).net, key)
+    net = adapt_net(load_checkpoint(expert_net(own), own).net, key)
     # in fp32: otherwise the precision is chosen by timing, and the games differ from run to run
     expert = PolicyPlayer("expert", NetEvaluator(net), np.random.default_rng(1))
     others = [player_of("heuristic", key, np.random.default_rng(1)) for _ in range(key.players - 1)]

@@ -9,7 +9,7 @@ import torch
 from ringrift_core.game import Board, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import jit
-from ringrift_core.nn.encoder import Encoder
+from ringrift_core.nn.encoder import PositionEncoder
 from ringrift_core.search.evaluator import Positions
 from ringrift_core.training.batches import BatchBuilder
 from ringrift_core.training.stream import TrainingSamples
@@ -37,7 +37,7 @@ def test_under_the_identity_rows_are_as_the_encoder_gives_them(made):
     inputs, targets = assembler_of(key).assemble(rows, np.zeros(len(rows), np.int64))
     start = GameBatch.start(key, 1)
     positions = Positions(start.board, start.variant.players, rows.states, np.arange(len(rows)), rows.legal)
-    for name, array in Encoder(start.board).encode(positions).items():
+    for name, array in PositionEncoder(start.board).encode(positions).items():
         np.testing.assert_array_equal(getattr(inputs, name).numpy(), array)
     np.testing.assert_array_equal(targets.policy, rows.policy)
     np.testing.assert_array_equal(targets.value, rows.value)

@@ -9,13 +9,13 @@ import torch.nn.functional as F  # noqa: N812 - its usual name
 from torch import Tensor
 
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.net import Inputs, Net, Outputs
+from ringrift_core.nn.net import Net, NetInputs, NetOutputs
 from ringrift_core.training.batches import BatchBuilder, Targets
 from ringrift_core.training.losses import losses_of, policy_loss
 from tests.training_shards import KEY, all_samples, games, shard
 
 COUNTS = torch.tensor([3, 2, 7, 1, 40, 2])
-Batch = tuple[Inputs, Targets]
+Batch = tuple[NetInputs, Targets]
 
 
 @pytest.fixture(scope="module")
@@ -26,12 +26,12 @@ def batch(tmp_path_factory: pytest.TempPathFactory) -> Batch:
     return BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu")).assemble(rows, np.zeros(30, np.int64))
 
 
-def drawn_outputs(batch: Batch) -> Outputs:
+def drawn_outputs(batch: Batch) -> NetOutputs:
     generator = torch.Generator().manual_seed(2)
     inputs, targets = batch
     seats, cells = targets.value.shape[1], targets.ownership.shape[1]
     shapes = ((len(inputs.ids),), (30, seats), (30, seats, 2), (30, seats + 1, cells))
-    return Outputs(*(torch.randn(shape, generator=generator) for shape in shapes))
+    return NetOutputs(*(torch.randn(shape, generator=generator) for shape in shapes))
 
 
 def slow_policy_loss(logits: Tensor, counts: Tensor, target: Tensor) -> Tensor:
@@ -99,7 +99,7 @@ def test_the_other_losses_are_those_of_torch(batch):
 
 def test_targets_of_other_rows_are_seen_by_every_loss(batch):
     inputs, targets = batch
-    perfect = Outputs(
+    perfect = NetOutputs(
         (targets.policy + 1e-6).log(),
         (targets.value + 1e-6).log(),
         targets.score,
@@ -121,7 +121,9 @@ def test_targets_of_other_rows_are_seen_by_every_loss(batch):
 
 def test_a_net_that_knows_nothing_has_the_losses_of_chance(batch):
     inputs, targets = batch
-    outputs = Outputs(torch.zeros(len(inputs.ids)), torch.zeros(30, 2), torch.zeros(30, 2, 2), torch.zeros(30, 3, 61))
+    outputs = NetOutputs(
+        torch.zeros(len(inputs.ids)), torch.zeros(30, 2), torch.zeros(30, 2, 2), torch.zeros(30, 3, 61)
+    )
     losses = losses_of(outputs, inputs, targets, ownership_weight=0, score_weight=0)
     assert float(losses.policy) == pytest.approx(float(inputs.counts.float().log().mean()), rel=1e-5)
     assert float(losses.value) == pytest.approx(np.log(2), rel=1e-3)  # root values are float16

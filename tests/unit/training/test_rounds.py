@@ -13,14 +13,14 @@ from ringrift_core.jobs.helper import run_diloco_helper
 from ringrift_core.jobs.rounds import ROUND_STEPS_MIN
 from ringrift_core.jobs.training import run_training
 from ringrift_core.nn.checkpoint import load_checkpoint
-from ringrift_core.nn.net_size import weights_of
+from ringrift_core.nn.net_size import count_parameters
 from ringrift_core.storage import write_atomic
 from ringrift_core.training.round_files import CHANGE, CLOSED, START, ClosedRound, RoundHeader
 from ringrift_core.training.round_weights import Change, ChangeMerger, read_weights, write_weights
 from ringrift_core.training.trainer import rate_share
 from tests.training_shards import KEY, games, shard, spec, train
 
-COUNT = weights_of(KEY, "nano")
+COUNT = count_parameters(KEY, "nano")
 HEAD = RoundHeader(step=5, steps=3, seconds=600, learning_rate=1e-3)
 
 

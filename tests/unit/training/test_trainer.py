@@ -13,7 +13,7 @@ import torch
 from torch.utils._python_dispatch import TorchDispatchMode
 
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.net import Inputs, Net, Outputs
+from ringrift_core.nn.net import Net, NetInputs, NetOutputs
 from ringrift_core.training import trainer as module
 from ringrift_core.training.batch_encoder import sample_offsets
 from ringrift_core.training.batch_parts import parts_of
@@ -22,7 +22,7 @@ from ringrift_core.training.trainer import CLIP, Trainer, TrainerSettings, param
 from tests.training_shards import KEY, all_samples, games, shard
 
 CPU = torch.device("cpu")
-Batch = tuple[Inputs, Targets]
+Batch = tuple[NetInputs, Targets]
 
 
 @pytest.fixture(scope="module")
@@ -75,7 +75,7 @@ def test_a_step_uses_the_rate_of_its_number(batches):
 class FullNet(Net):
     """On a device with memory for five rows."""
 
-    def forward(self, inputs: Inputs, *, auxiliary: bool = False) -> Outputs:
+    def forward(self, inputs: NetInputs, *, auxiliary: bool = False) -> NetOutputs:
         if len(inputs.counts) > 5:
             raise torch.OutOfMemoryError("CUDA out of memory")
         return super().forward(inputs, auxiliary=auxiliary)
@@ -140,7 +140,7 @@ def test_a_batch_is_split_in_the_same_way_with_and_without_its_row_starts(batche
     starts = sample_offsets({name: getattr(inputs, name).numpy() for name in names})
     found = [list(parts_of(inputs, targets, 3, given)) for given in (None, starts)]
     for (one, _, share), (other, _, _) in zip(*found, strict=True):
-        assert all(torch.equal(getattr(one, it.name), getattr(other, it.name)) for it in fields(Inputs))
+        assert all(torch.equal(getattr(one, it.name), getattr(other, it.name)) for it in fields(NetInputs))
         assert len(one.ids) == one.counts.sum()
         assert share == len(one.counts) / 16
     whole = torch.cat([part.ids for part, _, _ in found[0]])

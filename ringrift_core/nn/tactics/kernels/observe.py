@@ -4,16 +4,16 @@ from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.observation import CELL_FIELDS
 from ringrift_core.nn.tactics.kernels import fields as f
-from ringrift_core.nn.tactics.kernels.reach import mark_stack, mark_target
-from ringrift_core.nn.tactics.kernels.regions import REGION_ROWS, mark_regions
-from ringrift_core.nn.tactics.kernels.sight import mark_sight, sweep
+from ringrift_core.nn.tactics.kernels.reach import flag_stack_moves, flag_threats_to_stack
+from ringrift_core.nn.tactics.kernels.regions import REGION_ROWS, flag_regions
+from ringrift_core.nn.tactics.kernels.sight import compute_views, flag_sight_and_lines
 
 RAW_FIELDS = len(CELL_FIELDS)
 SCRATCH_ROWS = REGION_ROWS  # the other steps need fewer
 
 
 @kernel
-def mark_stacks(g: Table, s: Words, views: Rows, w: Rows, out: Words) -> None:
+def flag_all_stacks(g: Table, s: Words, views: Rows, w: Rows, out: Words) -> None:
     """Write the fields LANDING, THREAT and MOBILITY; the first two rows of `w` become the sets of attackers."""
     stacks, count = w[2], 0
     for cell in range(g[at.CELLS]):
@@ -21,9 +21,9 @@ def mark_stacks(g: Table, s: Words, views: Rows, w: Rows, out: Words) -> None:
         stacks[count] = cell
         count += (s[at.CODE + cell] > at.STACK) & (s[at.CODE + cell] <= at.STACK_LAST)
     for i in range(count):
-        mark_target(g, s, stacks[i], views, w, out)
+        flag_threats_to_stack(g, s, stacks[i], views, w, out)
     for i in range(count):
-        mark_stack(g, s, stacks[i], views, w, out)
+        flag_stack_moves(g, s, stacks[i], views, w, out)
 
 
 @entry("g states longs longs_rows longs_rows bytes")
@@ -36,9 +36,9 @@ def observe_tactics(g: Table, states: Rows, rows: Words, views: Rows, w: Rows, c
         s, out = states[rows[i]], cells[i][RAW_FIELDS * g[at.CELLS] :]
         for j in range(len(out)):
             out[j] = 0
-        sweep(g, s, views, w[0], w[1])
-        mark_sight(g, s, views, w[0], w[1], out)
-        mark_stacks(g, s, views, w, out)
+        compute_views(g, s, views, w[0], w[1])
+        flag_sight_and_lines(g, s, views, w[0], w[1], out)
+        flag_all_stacks(g, s, views, w, out)
         for side in range(2):
             seat = (s[at.PLAYER] - 1 + side) % s[at.SEATS] + 1
-            mark_regions(g, s, seat, w, out[(f.REGION + side) * g[at.CELLS] :])
+            flag_regions(g, s, seat, w, out[(f.REGION + side) * g[at.CELLS] :])

@@ -8,7 +8,7 @@ from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, kernel
 from ringrift_core.game.rules.stacks import cap_height, height
 from ringrift_core.nn.tactics.kernels import fields as f
-from ringrift_core.nn.tactics.kernels.sight import BYTE, step_table
+from ringrift_core.nn.tactics.kernels.sight import BYTE, step_table_offset
 
 CAP_MAX, HEIGHT_MAX = 6, 10  # in a set of attackers, larger ones count as these
 EVERY_CAP = sum(1 << HEIGHT_MAX * row for row in range(CAP_MAX))
@@ -22,7 +22,7 @@ def attacker_bit(capped: int, tall: int) -> int:
 
 
 @kernel
-def largest_hand(s: Words, side: int) -> int:
+def placeable_rings_max(s: Words, side: int) -> int:
     """The most rings that a seat of a side can place at once."""
     rings = 0
     for seat in range(1, s[at.SEATS] + 1):
@@ -31,17 +31,17 @@ def largest_hand(s: Words, side: int) -> int:
 
 
 @kernel
-def mark_target(g: Table, s: Words, target: int, views: Rows, attackers: Rows, out: Words) -> None:
+def flag_threats_to_stack(g: Table, s: Words, target: int, views: Rows, attackers: Rows, out: Words) -> None:
     """Add the cells from which the other side could capture a stack to `attackers`, and flag such placements."""
     axes, mine, threat = g[at.AXES], at.STACK + s[at.PLAYER], out[f.THREAT * g[at.CELLS] :]
     side, needed = int(s[at.CODE + target] == mine), cap_height(g, s, target)
-    hand, sets, launches = largest_hand(s, side), attackers[side], 0
+    hand, sets, launches = placeable_rings_max(s, side), attackers[side], 0
     caps = EVERY_CAP & -attacker_bit(needed, 1)
     for direction in range(2 * axes):
         span = views[direction ^ 1][target] & BYTE  # from an attacker to its farthest landing
         if span == 0:
             continue
-        steps = step_table(g, direction)
+        steps = step_table_offset(g, direction)
         cell = g[steps + target * axes]
         for _ in range(views[direction][target] & BYTE):
             span += 1
@@ -60,7 +60,7 @@ def mark_target(g: Table, s: Words, target: int, views: Rows, attackers: Rows, o
 
 
 @kernel
-def mark_stack(g: Table, s: Words, source: int, views: Rows, attackers: Rows, out: Words) -> None:
+def flag_stack_moves(g: Table, s: Words, source: int, views: Rows, attackers: Rows, out: Words) -> None:
     """Flag the landings, the targets and the mobility of a stack."""
     cells, axes, seat = g[at.CELLS], g[at.AXES], s[at.CODE + source] - at.STACK
     side, tall, capped = int(seat != s[at.PLAYER]), height(g, s, source), cap_height(g, s, source)
@@ -69,7 +69,7 @@ def mark_stack(g: Table, s: Words, source: int, views: Rows, attackers: Rows, ou
     is_shown = (side == 1) | (obliged == at.NONE) | (obliged == source)
     moves = mobility = 0
     for direction in range(2 * axes):
-        steps, view, cell = step_table(g, direction), views[direction], source
+        steps, view, cell = step_table_offset(g, direction), views[direction], source
         flags, distance, markers, needed = f.REACHED, 0, 0, 0
         for captured in range(2):
             start, attacker = cell, attacker_bit(capped, tall + captured)

@@ -25,7 +25,7 @@ REGION_ROWS = 6
 
 
 @kernel
-def cell_content(g: Table, s: Words, cell: int) -> int:
+def pack_cell_counts(g: Table, s: Words, cell: int) -> int:
     """The content of a cell."""
     seat = s[at.CODE + cell] - at.STACK
     is_stack = (seat > 0) & (seat <= s[at.SEATS])
@@ -42,7 +42,7 @@ def is_claimable(s: Words, content: int) -> bool:
 
 
 @kernel
-def cut_flags(g: Table, s: Words, seat: int, content: int) -> int:
+def cut_point_flags(g: Table, s: Words, seat: int, content: int) -> int:
     """The flags of a cell that cuts off a piece."""
     if content == 0 or not is_claimable(s, content):
         return f.CUT
@@ -54,7 +54,7 @@ def cut_flags(g: Table, s: Words, seat: int, content: int) -> int:
 
 
 @kernel
-def search_region(g: Table, root: int, w: Rows) -> int:
+def find_articulation_points(g: Table, root: int, w: Rows) -> int:
     """Fill the scratch rows for the region of a cell; returns its size."""
     key, low, parent, content, detached, order = w[KEY], w[LOW], w[PARENT], w[CONTENT], w[DETACHED], w[ORDER]
     sides, table, cell, size = g[at.SIDES], g[at.SIDE], root, 1
@@ -79,19 +79,19 @@ def search_region(g: Table, root: int, w: Rows) -> int:
 
 
 @kernel
-def mark_regions(g: Table, s: Words, seat: int, w: Rows, out: Words) -> None:
+def flag_regions(g: Table, s: Words, seat: int, w: Rows, out: Words) -> None:
     """Write the region flags for the markers of a seat to out[cell]."""
     key, low, content, detached, cells = w[KEY], w[LOW], w[CONTENT], w[DETACHED], g[at.CELLS]
     key[cells], open_cells = WALL, 0
     for cell in range(cells):
         is_wall = (s[at.CODE + cell] == seat) | (s[at.CODE + cell] > at.STACK_LAST)
         key[cell], low[cell] = cell + WALL * is_wall, WALL
-        content[cell] = detached[cell] = cell_content(g, s, cell)
+        content[cell] = detached[cell] = pack_cell_counts(g, s, cell)
         open_cells += 1 - is_wall
     for root in range(cells):
         if key[root] > MASK:
             continue
-        size = search_region(g, root, w)
+        size = find_articulation_points(g, root, w)
         flags = f.ENCLOSED * (2 * size <= open_cells) | f.CLAIMABLE * is_claimable(s, content[root])
         out[root] = flags
         for visit in range(1, size):
@@ -99,4 +99,4 @@ def mark_regions(g: Table, s: Words, seat: int, w: Rows, out: Words) -> None:
             above, out[cell] = w[PARENT][cell], flags
             if low[cell] >= key[above] and content[cell] & MASK < size - 1:
                 rest = content[root] - detached[above]
-                out[above] |= cut_flags(g, s, seat, content[cell]) | cut_flags(g, s, seat, rest)
+                out[above] |= cut_point_flags(g, s, seat, content[cell]) | cut_point_flags(g, s, seat, rest)

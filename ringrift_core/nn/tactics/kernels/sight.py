@@ -17,13 +17,13 @@ CARRY = 128  # adding CARRY - n to a counter sets this bit if the counter is at 
 
 
 @kernel
-def step_table(g: Table, direction: int) -> int:
+def step_table_offset(g: Table, direction: int) -> int:
     """Where the next cells in a direction begin in `g`; they lie g[AXES] apart."""
     return g[at.AXIS_NEXT + (direction & 1)] + (direction >> 1)
 
 
 @kernel
-def sweep(g: Table, s: Words, views: Rows, keep: Words, add: Words) -> None:
+def compute_views(g: Table, s: Words, views: Rows, keep: Words, add: Words) -> None:
     """Write views[direction][cell]; `keep` and `add` are scratch."""
     cells, axes, mover = g[at.CELLS], g[at.AXES], s[at.PLAYER]
     following = mover % s[at.SEATS] + 1
@@ -34,23 +34,23 @@ def sweep(g: Table, s: Words, views: Rows, keep: Words, add: Words) -> None:
         add[cell] = is_free * (FREE + run + (code != at.EMPTY) * (OWN if code == mover else FOREIGN))
     for axis in range(axes):
         forward, backward = views[2 * axis], views[2 * axis + 1]
-        ahead, behind = step_table(g, 2 * axis), step_table(g, 2 * axis + 1)
+        ahead, behind = step_table_offset(g, 2 * axis), step_table_offset(g, 2 * axis + 1)
         for low in range(cells):
             high = cells - 1 - low
             after, before = g[ahead + high * axes], g[behind + low * axes]
-            forward[high] = extend(forward[after] & keep[after], add[after])
-            backward[low] = extend(backward[before] & keep[before], add[before])
+            forward[high] = extend_view(forward[after] & keep[after], add[after])
+            backward[low] = extend_view(backward[before] & keep[before], add[before])
 
 
 @kernel
-def extend(view: int, counts: int) -> int:
+def extend_view(view: int, counts: int) -> int:
     """A cell's view with the cell itself in front."""
     is_last = (view - 1) >> 63  # all bits or none
     return view + (counts & ~(is_last & MARKERS))
 
 
 @kernel
-def mark_sight(g: Table, s: Words, views: Rows, low: Words, high: Words, out: Words) -> None:
+def flag_sight_and_lines(g: Table, s: Words, views: Rows, low: Words, high: Words, out: Words) -> None:
     """Write the fields SIGHT and LINE; `low` and `high` are scratch for the carries of two thresholds per counter."""
     cells, length, mover = g[at.CELLS], s[at.LINE_LENGTH], s[at.PLAYER]
     following = mover % s[at.SEATS] + 1

@@ -6,7 +6,7 @@ from managers.deciders.learning_pace import CONTEST_S, NET_S, RUN_OVERHEAD_S, RU
 from managers.state.commands import Complete
 from managers.state.members import CLOCK_SESSION_MIN
 from managers.state.tasks import SelfplayTask, TrainingOutcome, TrainingTask
-from ringrift_core.nn.net_size import WEIGHT_BYTES, weights_of
+from ringrift_core.nn.net_size import WEIGHT_BYTES, count_parameters
 from tests.commanded import GAME, INVITED_PREFIX, OTHER_GAME, A, Commanded
 from tests.game_settings import settings_of
 
@@ -32,7 +32,7 @@ class Learning(Commanded):
         fence = self.running(job)
         self.later(took_s)
         made = TrainingOutcome(
-            candidate=f"{self.state.seq:064x}", size_bytes=WEIGHT_BYTES * weights_of(game, size), arch=size, version=1,
+            candidate=f"{self.state.seq:064x}", size_bytes=WEIGHT_BYTES * count_parameters(game, size), arch=size, version=1,
             steps=steps, samples_total=1, rows=1, evaluations=0,
         )  # fmt: skip
         self.do(Complete(job=job, fence=fence, outcome=made))

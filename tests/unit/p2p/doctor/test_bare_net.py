@@ -13,7 +13,7 @@ from p2p.doctor.gpu.bare_net import (
     compare_with_cpu,
     explain_cuda_error,
     measure_training_speeds,
-    policy,
+    policy_softmax,
     write_random_net,
 )
 from p2p.doctor.gpu.checks import TOLERANCES
@@ -39,7 +39,7 @@ def spec(tmp_path: Path) -> NetBenchmarkSpec:
 
 def test_training_is_timed_in_each_precision(spec: NetBenchmarkSpec, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(bare_net, "MEASURE_S", 0.01)
-    monkeypatch.setattr(cards, "wait_for", lambda _device: None)
+    monkeypatch.setattr(cards, "synchronize", lambda _device: None)
     speeds = measure_training_speeds(spec.model_copy(update={"batch": 2}), load_checkpoint(spec.net).net, CPU)
     assert speeds.keys() == {"fp32", "bf16", "fp16"}
     assert min(speeds.values()) > 0
@@ -54,7 +54,7 @@ def test_a_correct_device_is_within_the_tolerance(spec: NetBenchmarkSpec):
 def test_chances_of_a_position_sum_to_one(spec: NetBenchmarkSpec):
     net = load_checkpoint(spec.net).net
     positions = random_positions(net, 8)
-    chances = policy(NetEvaluator(net).evaluate(positions), positions)
+    chances = policy_softmax(NetEvaluator(net).evaluate(positions), positions)
     assert np.add.reduceat(chances, positions.legal.offsets[:-1]) == pytest.approx(1.0)
 
 
