@@ -23,8 +23,8 @@ from ringrift_core.commands.play import ComputerPlayer
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.play import puzzles
-from ringrift_core.play.review import after, choices_of, review_of
-from ringrift_core.play.thinker import PlayEngine, Snapshot
+from ringrift_core.play.review import game_after_plies, list_chosen_plies, review_game
+from ringrift_core.play.thinker import PlayEngine, PositionSnapshot
 from ringrift_core.players.player import Player
 from ringrift_core.players.roster import agent_of
 
@@ -49,19 +49,19 @@ def played_on(game: Game, player: Player) -> list[str]:
 
 def share_won(start: Game, text: str, player: Player) -> float:
     """The share of games that the player to move wins after a ply."""
-    batch = GameBatch.of(after(start, [text]), PLAYOUTS)
+    batch = GameBatch.of(game_after_plies(start, [text]), PLAYOUTS)
     while len(rows := np.flatnonzero(~batch.over)):
         batch.apply(player.choose(batch, rows), rows)
         batch.advance()
     winners = batch.agent_of_seat[np.arange(PLAYOUTS), batch.winner - 1]
-    return float(np.mean(winners == Snapshot.of(start).agent))
+    return float(np.mean(winners == PositionSnapshot.from_game(start).agent_to_move))
 
 
 def with_blunder(player: Player, rng: np.random.Generator) -> Iterator[tuple[list[str], int, float]]:
     """Games with a planted blunder: their plies, its number, and the share of wins that it costs."""
     while True:
         plies = played_on(Game.start(KEY), player)
-        choices, _ = choices_of(str(KEY), plies)
+        choices, _ = list_chosen_plies(str(KEY), plies)
         played = choices[rng.integers(len(choices) // 2, len(choices))]
         if (good := share_won(played.before, played.text, player)) < BLUNDER:
             continue
@@ -83,7 +83,7 @@ def measure_reviews(games: int, player: Player, rng: np.random.Generator) -> boo
     thinker, marked, marks, seconds = PlayEngine(rng), 0, 0, []
     for plies, number, cost in islice(with_blunder(player, rng), games):
         begun = process_time()
-        mistakes = [it.ply for it in review_of(str(KEY), plies, thinker, lambda _: None).mistakes]
+        mistakes = [it.ply for it in review_game(str(KEY), plies, thinker, lambda _: None).mistakes]
         seconds.append(round(process_time() - begun, 1))
         marked += number in mistakes
         marks += len(mistakes)
@@ -99,10 +99,12 @@ def measure_puzzles(wanted: int, player: Player, rng: np.random.Generator) -> bo
     for games in count(1):
         plies = played_on(Game.start(KEY), player)
         begun = process_time()
-        found = puzzles.puzzles_in(str(KEY), plies, thinker, lambda _: None).puzzles
+        found = puzzles.find_puzzles(str(KEY), plies, thinker, lambda _: None).puzzles
         finding_s += process_time() - begun
         for puzzle in found[: wanted - len(levels)]:
-            chances = puzzles.chances_in(after(Game.start(KEY), plies[: puzzle.ply]), thinker, DEEPER * puzzles.SIMS)
+            chances = puzzles.win_chance_by_ply(
+                game_after_plies(Game.start(KEY), plies[: puzzle.ply]), thinker, DEEPER * puzzles.SIMS
+            )
             solved = chances.pop(puzzle.solution)
             holding += solved > max(chances.values())
             levels.append(puzzle.difficulty)

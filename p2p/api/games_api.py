@@ -36,14 +36,14 @@ from p2p.net.json_answer import (
 from p2p.net.node_calls import CallError
 from ringrift_core.play.games_query import GamesQuery, matches_query
 from ringrift_core.play.records import (
+    GameKind,
     GameRow,
     GamesResponse,
-    Kind,
     LiveGamesResponse,
-    Result,
-    after_cursor,
+    ResultFilter,
     newest_first_key,
-    page_of,
+    paginate_games,
+    parse_cursor,
 )
 
 KINDS = ("selfplay", "gauntlet", "person")
@@ -85,11 +85,11 @@ class GamesApi:
         others = self._rank_game_holders()
         pages = [GamesResponse.model_validate_json(own), *await self._query_nodes(others, request, GamesResponse)]
         ends = (response.next for response in pages if response.next is not None)
-        end = max(ends, key=lambda it: after_cursor(it)[0], default="")  # older games of that node are still missing
+        end = max(ends, key=lambda it: parse_cursor(it)[0], default="")  # older games of that node are still missing
         rows = (
             row for response in pages for row in response.games if matches_query(row, query)
         )  # older nodes filter less
-        return json_response(page_of(deduplicate_games(rows), end, query.limit))
+        return json_response(paginate_games(deduplicate_games(rows), end, query.limit))
 
     async def _list_live_games(self, request: web.Request) -> web.Response:
         make = self._list_local_live_games if SENDER in request else partial(self._list_cluster_live_games, request)
@@ -119,7 +119,7 @@ class GamesApi:
         return raw_json_response(await self.fetch_recording(request.match_info["id"], first, own_only=own_only))
 
     async def fetch_recording(self, game_id: str, first: int = 0, *, own_only: bool = False) -> bytes:
-        """A game as JSON (`Recording`), with its plies from `first` on; RequestError if no node has it."""
+        """A game as JSON (`GameRecording`), with its plies from `first` on; RequestError if no node has it."""
         response = await self._play.request("game", game=game_id, first=first)
         return await self._fall_back_to_holders(response, f"/games/{game_id}?from={first}", (), own_only=own_only)
 
@@ -187,19 +187,19 @@ def parse_games_query(request: web.Request) -> GamesQuery:
     """The games that a request asks for; RequestError if a parameter is not valid."""
     cursor, model = get_query_param(request, "cursor"), get_query_param(request, "model")
     try:
-        after = None if cursor is None else after_cursor(cursor)
+        after = None if cursor is None else parse_cursor(cursor)
     except ValueError:
         raise RequestError(f"invalid cursor {str(cursor)[:20]!r}; use `next` from an earlier response") from None
-    result = parse_choice(request, "result", get_args(Result))
+    result = parse_choice(request, "result", get_args(ResultFilter))
     if result in {"won", "lost"} and model is None:
         raise RequestError(f"the filter result={result} needs a net; add model=DIGEST")
     return GamesQuery(
         game=parse_game_param(request),
-        kind=cast("Kind | None", parse_choice(request, "kind", KINDS)),
+        kind=cast("GameKind | None", parse_choice(request, "kind", KINDS)),
         model=None if model is None else parse_digest_prefix(model),
         after=after,
         limit=parse_limit_param(request),
-        result=cast("Result | None", result),
+        result=cast("ResultFilter | None", result),
         plies_min=parse_int_param(request, "plies_min", 0, PLIES_MAX),
         plies_max=parse_int_param(request, "plies_max", 0, PLIES_MAX, PLIES_MAX),
         surprise_min=parse_int_param(request, "surprise_min", 0, 100),

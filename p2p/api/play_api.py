@@ -22,7 +22,7 @@ from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response, raw_json_response
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.play.records import PlayerRow, PlayersResponse, SeatInfo
+from ringrift_core.play.records import OpponentRow, PlayersResponse, SeatInfo
 from ringrift_core.players.levels import CHAMPION, LEVELS, PREFIX, Level, level_of
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_ELOS, NET_SIMS
 from ringrift_core.search.settings import NEWEST_SEARCH
@@ -131,7 +131,7 @@ class PlayApi:
             raise RequestError("choose a game, for example ?game=hex8_2p")
         nets = sorted(await self._list_nets(ConfigKey.parse(game)), key=lambda net: net.role != CHAMPION)
         rows = [
-            PlayerRow(
+            OpponentRow(
                 who=CHAMPION if net.role == CHAMPION else net.sha256,
                 name=_net_display_name(net),
                 version=net.generation,
@@ -139,13 +139,13 @@ class PlayApi:
             )
             for net in nets[:PLAYERS_MAX]
         ]
-        rows.append(PlayerRow(who=EXPERT, name=EXPERT, version=None, elo=EXPERT_ELOS[game]))
+        rows.append(OpponentRow(who=EXPERT, name=EXPERT, version=None, elo=EXPERT_ELOS[game]))
         rows += [
-            PlayerRow(who=who, name=known.label, version=None, elo=known.elo, searches=who == SEARCHING)
+            OpponentRow(who=who, name=known.label, version=None, elo=known.elo, searches=who == SEARCHING)
             for who, known in reversed(BUILT_IN_PLAYERS.items())
         ]
         rows += [
-            PlayerRow(
+            OpponentRow(
                 who=f"{PREFIX}{level.name}",
                 name=_level_display_name(level),
                 version=None,

@@ -226,9 +226,9 @@ PROPOSE_PARAMS = (
 GAME_ROUTES = (
     get("/games", "recorded games of the cluster, newest first", play.GamesResponse, queries=GAMES),
     get("/games/live", "the live games: one from each running selfplay and gauntlet job", play.LiveGamesResponse),
-    get("/games/live/{id}", "one live game; after it has ended, the recorded game", play.Recording, queries=PLIES),
+    get("/games/live/{id}", "one live game; after it has ended, the recorded game", play.GameRecording, queries=PLIES),
     get("/games/{id}", "a game with each ply's changes and search statistics, from any node that has it",
-        play.Recording, queries=PLIES),
+        play.GameRecording, queries=PLIES),
     get("/models/{sha256}/against/{other}", "positions that decided a net's gauntlet against another net",
         play.DecisivePositionsResponse),
     get("/play/players", "the players available for a configuration on this node", play.PlayersResponse, READERS, GAME),

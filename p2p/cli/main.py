@@ -115,9 +115,9 @@ def learn(
     from rich.console import Console
 
     from ringrift_core.commands.learn import run_tutorial as teach
-    from ringrift_core.play.lessons import lesson_named
+    from ringrift_core.play.lessons import find_lesson
 
-    first = lesson_named(lesson)
+    first = find_lesson(lesson)
     compile_kernels()
     teach(first, Console(), input)
 

@@ -34,7 +34,7 @@ from p2p.cli.node_target import parse_json
 from p2p.cli.report_page import encode_response
 from p2p.net.node_errors import NodeUnreachable
 from ringrift_core.errors import RingriftError
-from ringrift_core.play.records import DecisivePositionsResponse, GamesResponse, LiveGamesResponse, Recording
+from ringrift_core.play.records import DecisivePositionsResponse, GameRecording, GamesResponse, LiveGamesResponse
 
 ROWS_MAX = 1000  # of a list, as the views ask for
 EVENTS_MAX = 8000  # that are looked through; nodes keep some thousand
@@ -141,7 +141,7 @@ def record_games(recorder: ResponseRecorder, decisive: Iterable[str], games: Seq
     """What is played now, the games that decided, and the latest ones of each board; those with search data first."""
     with suppress(RingriftError):
         live = parse_json(LiveGamesResponse, recorder.fetch("/games/live")).games[:LIVE_MAX]
-        shown = [game for game in live if recorder.record(Recording, f"games/live/{game.id}") is not None]
+        shown = [game for game in live if recorder.record(GameRecording, f"games/live/{game.id}") is not None]
         recorder.store_if_fits("games/live", LiveGamesResponse(games=tuple(shown)).model_dump_json().encode())
     chosen = list(decisive)
     for game in games:
@@ -150,7 +150,7 @@ def record_games(recorder: ResponseRecorder, decisive: Iterable[str], games: Seq
             rows = sorted(found, key=lambda row: not row.searched)  # stable: the newest first
             chosen += [row.id for row in rows[: max(1, GAMES_MAX // len(games))]]
     for game_id in list(dict.fromkeys(chosen))[:GAMES_MAX]:
-        recorder.record(Recording, f"games/{game_id}")
+        recorder.record(GameRecording, f"games/{game_id}")
 
 
 def record_jobs(recorder: ResponseRecorder, jobs: Iterable[JobStatusRow]) -> None:

@@ -29,7 +29,7 @@ from p2p.membership.resting import read_node_facts
 from p2p.node.data_folder import ConsensusMode, apply_stored_node_id, detect_consensus_mode, open_stopped_state
 from ringrift_core.errors import RingriftError
 from ringrift_core.play.games_query import GamesQuery
-from ringrift_core.play.shelf import Folders, GameArchive
+from ringrift_core.play.shelf import GameArchive, GameFolders
 from ringrift_core.registry import ModelRegistry
 
 FIRST_NODE = "node-1"  # folder of the first node of `ringrift-p2p up`
@@ -79,9 +79,9 @@ class OfflineNode:
                 )
                 return JobsResponse(jobs=jobs, total=total)
             case ["games"]:
-                return self.games.page(GamesQuery(game=query["game"], limit=int(query["limit"])))
+                return self.games.list_games(GamesQuery(game=query["game"], limit=int(query["limit"])))
             case ["games", game]:
-                return self.games.recording(game)
+                return self.games.get_recording(game)
         raise RingriftError("no node is running, and this information is not stored in its folder")
 
 
@@ -99,7 +99,7 @@ def load_offline_node(data_dir: Path) -> OfflineNode:
         run_coroutine(_load_standalone_state(settings)) if is_alone else _load_member_state(settings, folder)
     )
     compile_kernels()
-    folders = Folders(status.node_id, folder.games, folder.results(""), folder.shards(""), folder.fetched)
+    folders = GameFolders(status.node_id, folder.games, folder.results(""), folder.shards(""), folder.fetched)
     registry = ModelRegistry(folder.models)
     models = list_model_rows(state, registry, tuple(game.game for game in status.games))
     return OfflineNode(state, status, models, registry, GameArchive(folders, now_s), settings, read_spending(folder))

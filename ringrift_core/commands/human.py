@@ -15,8 +15,8 @@ from ringrift_core.game.svg import SEAT_COLOURS
 from ringrift_core.game.text_board import CELL_WIDTH, LEGEND, fit_cell_width, render_text_board
 from ringrift_core.game.typed_ply import match_abbreviation, normalise_ply
 from ringrift_core.game.words import describe_ply, turn_prompt
-from ringrift_core.play.hint import hint_in
-from ringrift_core.play.lessons import LESSONS, Lesson, lessons_about
+from ringrift_core.play.hint import compute_hint
+from ringrift_core.play.lessons import LESSONS, Lesson, lessons_for_plies
 from ringrift_core.play.thinker import PlayEngine
 from ringrift_core.players.names import EXPERT
 from ringrift_core.typed_text import normalize_keyword
@@ -111,7 +111,7 @@ class HumanPlayer:
                 case "rules":
                     return _format_rules(LESSONS)
                 case "hint":
-                    return hint or hint_in(game, self._engine, EXPERT).says
+                    return hint or compute_hint(game, self._engine, EXPERT).says
                 case "svg" | "save":
                     return save_game_file(Path(rest or f"game.{'svg' if command == 'svg' else 'json'}"), command, game)
             if command.lstrip("-")[:1].isdigit():
@@ -142,7 +142,7 @@ def explain_phase(game: Game, prefix: str) -> str:
         of_kind = [ply for ply in plies if ply.split(" ", 1)[0] == letter]
         examples = "; ".join(of_kind[:4]) + ("; ..." if len(of_kind) > 4 else "")
         kinds.append(f"  {letter:4}{PLY_MEANINGS[letter]} ({len(of_kind)}): {examples}")
-    return "\n".join([_format_rules(lessons_about(plies)), *kinds, f"Board: {LEGEND}", HELP])
+    return "\n".join([_format_rules(lessons_for_plies(plies)), *kinds, f"Board: {LEGEND}", HELP])
 
 
 def show_board(console: Console, game: Game) -> None:

@@ -9,7 +9,7 @@ from ringrift_core.commands.play import TerminalGame, make_agents
 from ringrift_core.game import Game
 from ringrift_core.game.text_board import LEGEND
 from ringrift_core.game.words import PASSES, describe_ply
-from ringrift_core.play.attempt import Attempt
+from ringrift_core.play.attempt import LessonAttempt
 from ringrift_core.play.lessons import FIRST_OPPONENT, GAME, LESSONS, Lesson
 
 
@@ -35,11 +35,11 @@ def run_tutorial(first: Lesson, console: Console, read: Callable[[str], str]) ->
 
 def _run_lesson(lesson: Lesson, learner: HumanPlayer, console: Console) -> bool:
     """Ask for plies until the lesson is solved; False if the learner stops."""
-    attempt = Attempt(lesson)
+    attempt = LessonAttempt(lesson)
     while attempt.verdict != "solved":
         game, played = attempt.replay.game, len(attempt.replay.plies)
         hint = f"In one solution, seat 1 {describe_ply(game.board, game.row, attempt.solutions[0])}."
-        choice = learner.choose(game, attempt.says, hint)
+        choice = learner.choose(game, attempt.message, hint)
         if choice is None or choice == RESIGN:
             return False
         if choice != UNDO:
@@ -48,9 +48,9 @@ def _run_lesson(lesson: Lesson, learner: HumanPlayer, console: Console) -> bool:
             if ply.text not in PASSES:
                 print_plain(console, f"Seat {ply.seat} {ply.says}.")
         if attempt.verdict == "wrong":
-            print_plain(console, f"Not quite. {attempt.says} Try again.", "bold")
+            print_plain(console, f"Not quite. {attempt.message} Try again.", "bold")
         if choice == UNDO or attempt.verdict == "wrong":
-            attempt = Attempt(lesson)
+            attempt = LessonAttempt(lesson)
     show_board(console, attempt.replay.game)
-    print_plain(console, f"Correct. {attempt.says}", "bold")
+    print_plain(console, f"Correct. {attempt.message}", "bold")
     return True

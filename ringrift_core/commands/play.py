@@ -14,7 +14,7 @@ from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.words import PASSES, describe_victory
-from ringrift_core.play.tape import limits_of, told
+from ringrift_core.play.tape import game_limits, narrate_ply
 from ringrift_core.players.names import player_name
 from ringrift_core.players.player import Player
 from ringrift_core.players.roster import player_of
@@ -58,7 +58,7 @@ class TerminalGame:
     def run(self) -> None:
         """Play until the game is over or a person stops."""
         if any(isinstance(agent, HumanPlayer) for agent in self.agents):
-            limits = limits_of(self.game)
+            limits = game_limits(self.game)
             print_plain(
                 self.console,
                 f"To win, eliminate {limits.eliminated} rings, or own at least {limits.territory} cells and more than "
@@ -82,7 +82,7 @@ class TerminalGame:
                 continue
             before = self.game.row
             self.game.play(choice)
-            print_plain(self.console, f"Seat {seat} {told(self.game.board, choice, before, self.game.row)}.")
+            print_plain(self.console, f"Seat {seat} {narrate_ply(self.game.board, choice, before, self.game.row)}.")
             if choice == "SW":
                 print_plain(self.console, "The players have swapped seats, along with their rings. Seat 2 moves next.")
         self._print_outcome()
@@ -97,7 +97,8 @@ class TerminalGame:
                 passed.append(f"{PASSES[text]} ({text})")
             else:
                 print_plain(
-                    self.console, f"Seat {seat} {told(game.board, text, before, game.row)} (the only legal move)."
+                    self.console,
+                    f"Seat {seat} {narrate_ply(game.board, text, before, game.row)} (the only legal move).",
                 )
         if passed:
             print_plain(self.console, f"      automatic: {'; '.join(passed)}", "dim")

@@ -18,7 +18,7 @@ from ringrift_core.evaluation.stored_match import MatchAgent, StoredGame, Stored
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.play.game_watch import GameWatch
+from ringrift_core.play.game_watch import GameRecorder
 from ringrift_core.players.player import Player
 from ringrift_core.players.search_player import SearchPlayer
 
@@ -81,7 +81,7 @@ def play_match(
     players: Sequence[Player],
     openings: Sequence[Opening],
     beat: Callable[[], None] = lambda: None,
-    watch: GameWatch | None = None,
+    watch: GameRecorder | None = None,
 ) -> MatchResult:
     """Play one block of games from each opening; `players` has one entry per seat.
 
@@ -130,7 +130,7 @@ class MatchInProgress:
     """Games in progress: for each opening, one game per rotation of the seats."""
 
     def __init__(
-        self, key: str, players: Sequence[Player], openings: Sequence[Opening], watch: GameWatch | None = None
+        self, key: str, players: Sequence[Player], openings: Sequence[Opening], watch: GameRecorder | None = None
     ) -> None:
         seats = len(players)
         self._players = players
@@ -176,7 +176,7 @@ class MatchInProgress:
             self._decisions[row] += forced[i].tolist()
         if self._watch is not None and self._batch.over[0]:
             winner = int(self._batch.agent_of_seat[0, self._batch.winner[0] - 1])
-            self._watch.end(winner=winner, reason=self._batch.reasons()[0], plies=int(self._batch.plies[0]))
+            self._watch.finish_game(winner=winner, reason=self._batch.reasons()[0], plies=int(self._batch.plies[0]))
             self._watch = None
         return active[~self._batch.over[active]]
 
@@ -198,7 +198,7 @@ class MatchInProgress:
             raise RulesError(f"{player.name} chose an illegal move: {error}") from error
         if self._watch is not None and rows[0] == 0:
             if isinstance(player, SearchPlayer) and player.found is not None:
-                self._watch.searched(player.found)
+                self._watch.record_search(player.found)
             self._choices.append(int(chosen[0]))
         for row, decision in zip(rows, chosen, strict=True):
             self._decisions[row].append(int(decision))

@@ -14,7 +14,7 @@ import numpy as np
 from ringrift_core.evaluation.match import MatchGame, MatchResult, play_match, to_stored_match
 from ringrift_core.evaluation.openings import Opening, OpeningBook
 from ringrift_core.evaluation.stored_match import MatchAgent, StoredGame, StoredMatch
-from ringrift_core.play.game_watch import GameWatch
+from ringrift_core.play.game_watch import GameRecorder
 from ringrift_core.play.records import SeatInfo
 from ringrift_core.players.roster import Agent
 
@@ -51,7 +51,7 @@ class SeriesHooks:
 
     store: ChunkStore = NO_CHUNK_STORE
     beat: Callable[[], None] = lambda: None  # called after every lockstep decision; an exception ends the games
-    games: GameWatch | None = None  # keeps the first game of each chunk
+    games: GameRecorder | None = None  # keeps the first game of each chunk
 
 
 NO_HOOKS = SeriesHooks()

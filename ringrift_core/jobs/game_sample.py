@@ -4,18 +4,18 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from ringrift_core.jobs.spec import GauntletSpec, SelfplaySpec
-from ringrift_core.play.game_watch import GameWatch
+from ringrift_core.play.game_watch import GameRecorder
 from ringrift_core.play.records import SeatInfo
 
 
 @contextmanager
-def record_games(spec: SelfplaySpec | GauntletSpec, players: Sequence[SeatInfo] = ()) -> Iterator[GameWatch | None]:
-    """What keeps the games until the block ends; None if none are to be kept. `players`: see GameWatch."""
+def record_games(spec: SelfplaySpec | GauntletSpec, players: Sequence[SeatInfo] = ()) -> Iterator[GameRecorder | None]:
+    """What keeps the games until the block ends; None if none are to be kept. `players`: see GameRecorder."""
     record = spec.record
     if record is None:
         yield None
         return
-    recorder = GameWatch(record.folder, record.bytes_max, spec.game, spec.kind)
+    recorder = GameRecorder(record.folder, record.bytes_max, spec.game, spec.kind)
     recorder.players = players
     try:
         yield recorder

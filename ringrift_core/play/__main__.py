@@ -23,65 +23,68 @@ from pydantic import BaseModel
 from config.environment import disable_openmp_spinning
 from ringrift_core.errors import RingriftError, RulesError
 from ringrift_core.kernel_cache import KernelSet, can_cache, compile_progress, ensure_compiled, is_compiled
-from ringrift_core.play.against import decided, match_of
-from ringrift_core.play.attempt import lesson_state
+from ringrift_core.play.against import find_decisive_positions, find_gauntlet_match
+from ringrift_core.play.attempt import build_lesson_state
 from ringrift_core.play.games_query import GamesQuery
-from ringrift_core.play.lessons import lesson_named
-from ringrift_core.play.records import GamesResponse, LiveGamesResponse, PlayEndResponse, Recording, SeatInfo
-from ringrift_core.play.shelf import Folders, GameArchive, MissingGameError
-from ringrift_core.play.studies import MissingStudyError, Studies
-from ringrift_core.play.tables import ConflictError, MissingTableError, Seated, Tables
+from ringrift_core.play.lessons import find_lesson
+from ringrift_core.play.records import GameRecording, GamesResponse, LiveGamesResponse, PlayEndResponse, SeatInfo
+from ringrift_core.play.shelf import GameArchive, GameFolders, MissingGameError
+from ringrift_core.play.studies import AnalysisQueue, MissingAnalysisError
+from ringrift_core.play.tables import GameStateError, MissingSessionError, PlaySessions, SessionPlayer
 from ringrift_core.play.thinker import PlayEngine
 
 NICE = 10  # as jobs
-STATUSES: Mapping[type[RingriftError], int] = {
-    MissingTableError: 404,
-    MissingStudyError: 404,
-    ConflictError: 409,
+HTTP_STATUS_BY_ERROR: Mapping[type[RingriftError], int] = {
+    MissingSessionError: 404,
+    MissingAnalysisError: 404,
+    GameStateError: 409,
     RulesError: 400,
 }  # all others: 503
-NEEDS = {"games": None, **dict.fromkeys(("live", "game", "lesson"), KernelSet.REPLAY)}  # others need all kernels
+KERNELS_BY_REQUEST = {
+    "games": None,
+    **dict.fromkeys(("live", "game", "lesson"), KernelSet.REPLAY),
+}  # others need all kernels
 
 logger = logging.getLogger(__name__)
 
 
-class RequestHandler:
+class PlayRequestHandler:
     """Answers requests; the methods named `do_...` are what can be asked."""
 
     def __init__(self, settings: Mapping[str, Any]) -> None:
-        folders = Folders(
+        folders = GameFolders(
             settings["node"], *(Path(settings[name]) for name in ("games", "results", "shards", "fetched"))
         )
         self._folders = folders
-        self._archive = GameArchive(folders, wall)
+        self._archive = GameArchive(folders, unix_time)
         engine = PlayEngine(np.random.default_rng())
-        self.tables = Tables(folders.node, folders.games, settings["bytes_max"], engine, wall)
-        self.studies = Studies(PlayEngine(np.random.default_rng()))
+        self.tables = PlaySessions(folders.node, folders.games, settings["bytes_max"], engine, unix_time)
+        self.studies = AnalysisQueue(PlayEngine(np.random.default_rng()))
         self.missing: set[KernelSet] = set()  # kernels that are not compiled yet
 
     def handle(self, request: dict[str, Any]) -> tuple[int, bytes]:
         """The HTTP status and the JSON of the answer."""
         what = request.pop("do")
-        if (needed := NEEDS.get(what, KernelSet.ALL)) is not None and needed in self.missing:
+        if (needed := KERNELS_BY_REQUEST.get(what, KernelSet.ALL)) is not None and needed in self.missing:
             ready, count = compile_progress(needed)
-            return 503, error(
+            return 503, encode_error(
                 f"preparing the game engine, only once on each machine ({ready} of {count} parts are ready); "
                 "try again in a minute"
             )
         try:
             found: BaseModel = getattr(self, f"do_{what}")(**request)
         except MissingGameError as missing:
-            return 404, error(str(missing), stem=missing.stem, node=missing.node)
+            return 404, encode_error(str(missing), stem=missing.stem, node=missing.node)
         except RingriftError as refused:
-            return next((code for kind, code in STATUSES.items() if isinstance(refused, kind)), 503), error(
-                str(refused)
-            )
+            return next(
+                (code for kind, code in HTTP_STATUS_BY_ERROR.items() if isinstance(refused, kind)), 503
+            ), encode_error(str(refused))
         except Exception:
             logger.exception("%s failed", what)
-            return 500, error("internal error: see logs/play.log")
+            return 500, encode_error("internal error: see logs/play.log")
         return 200, found.model_dump_json(by_alias=True).encode()
 
-    def compile(self) -> None:
+    def compile_kernels(self) -> None:
         """Compile the kernels, or wait until another process has."""
         for part in (KernelSet.REPLAY, KernelSet.ALL):
             ensure_compiled(part, lambda line: print(line, file=sys.stderr, flush=True))  # noqa: T201
@@ -91,31 +94,31 @@ class RequestHandler:
 
     def do_games(self, after: list[Any] | None, **wanted: Any) -> GamesResponse:  # noqa: ANN401 - fields of GamesQuery
         """A page of games."""
-        return self._archive.page(GamesQuery(after=None if after is None else (after[0], after[1]), **wanted))
+        return self._archive.list_games(GamesQuery(after=None if after is None else (after[0], after[1]), **wanted))
 
     def do_live(self) -> LiveGamesResponse:
         """The games that jobs play now."""
-        return LiveGamesResponse(games=self._archive.live())
+        return LiveGamesResponse(games=self._archive.list_live_games())
 
-    def do_game(self, game: str, first: int) -> Recording:
+    def do_game(self, game: str, first: int) -> GameRecording:
         """One game, with its plies from `first` on."""
-        return self._archive.recording(game, first)
+        return self._archive.get_recording(game, first)
 
     def do_against(self, new: str, old: str) -> BaseModel:
         """Positions that decided the match of two nets, named by the first digits of their digests."""
-        path = match_of(self._folders.results, new, old)
+        path = find_gauntlet_match(self._folders.results, new, old)
         if path is None:
             raise MissingGameError(f"a gauntlet of {new[:16]} against {old[:16]}")
         if not path.exists():
             raise MissingGameError(f"the match {path.stem}", stem=path.stem)
-        return decided(path)
+        return find_decisive_positions(path)
 
     # ---- games in play ----
 
     def do_begin(self, game: str, agents: list[dict[str, Any]], plies: list[str], hints_by: str) -> BaseModel:
         """Begin a game."""
-        seated = [Seated(it["who"], SeatInfo.model_validate(it["row"])) for it in agents]
-        return self.tables.begin(game, seated, plies, hints_by)
+        participants = [SessionPlayer(it["who"], SeatInfo.model_validate(it["row"])) for it in agents]
+        return self.tables.start_game(game, participants, plies, hints_by)
 
     def do_state(self, table: str, first: int) -> BaseModel:
         """A game in play."""
@@ -147,32 +150,32 @@ class RequestHandler:
 
     def do_end(self, table: str) -> BaseModel:
         """End a game."""
-        return PlayEndResponse(ended=self.tables.end(table))
+        return PlayEndResponse(ended=self.tables.end_game(table))
 
     # ---- learning ----
 
     def do_lesson(self, lesson: str, plies: list[str]) -> BaseModel:
         """A lesson after the plies of a learner."""
-        return lesson_state(lesson_named(lesson), plies)
+        return build_lesson_state(find_lesson(lesson), plies)
 
     def do_study(self, kind: str, game: str, key: str = "", plies: list[str] | None = None) -> BaseModel:
         """The review or the puzzles of a finished game, as far as they are done; with `plies` the work is begun."""
         if plies is not None:
-            self.studies.begin(kind, game, key, plies)
+            self.studies.enqueue(kind, game, key, plies)
         return self.studies.poll(kind, game)
 
 
-def error(message: str, **more: str) -> bytes:
+def encode_error(message: str, **more: str) -> bytes:
     """The JSON of an error."""
     return json.dumps({"message": message, **more}).encode()
 
 
-def wall() -> float:
+def unix_time() -> float:
     """Unix seconds by the clock of this machine, as files have them."""
     return datetime.now(UTC).timestamp()
 
 
-def serve(handler: RequestHandler, requests: BinaryIO, responses: BinaryIO) -> None:
+def serve_requests(handler: PlayRequestHandler, requests: BinaryIO, responses: BinaryIO) -> None:
     """Answer requests until the input ends."""
     for line in requests:
         status, content = handler.handle(json.loads(line))
@@ -180,7 +183,7 @@ def serve(handler: RequestHandler, requests: BinaryIO, responses: BinaryIO) -> N
         responses.flush()
 
 
-def end_process(failure: threading.ExceptHookArgs) -> None:
+def exit_on_thread_error(failure: threading.ExceptHookArgs) -> None:
     """Exit when a thread fails: without it nothing would continue."""
     traceback.print_exception(failure.exc_value)
     os._exit(1)
@@ -193,14 +196,14 @@ def main() -> None:
     numba.set_num_threads(1)
     responses = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # so that nothing else gets between the answers
-    threading.excepthook = end_process
-    handler = RequestHandler(json.loads(sys.argv[1]))
+    threading.excepthook = exit_on_thread_error
+    handler = PlayRequestHandler(json.loads(sys.argv[1]))
     if can_cache() and not is_compiled(KernelSet.ALL):
         handler.missing = {part for part in KernelSet if not is_compiled(part)}
-        threading.Thread(target=handler.compile, daemon=True).start()
-    threading.Thread(target=handler.tables.run, daemon=True).start()
+        threading.Thread(target=handler.compile_kernels, daemon=True).start()
+    threading.Thread(target=handler.tables.run_computer_players, daemon=True).start()
     threading.Thread(target=handler.studies.run, daemon=True).start()
-    serve(handler, sys.stdin.buffer, responses)
+    serve_requests(handler, sys.stdin.buffer, responses)
     os._exit(0)  # without waiting for a search
 
 

@@ -10,14 +10,14 @@ from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gauntlet_result import FOLDER, read_gauntlet
 from ringrift_core.evaluation.stored_match import StoredGame, StoredMatch, read_match
 from ringrift_core.game.words import describe_ply
-from ringrift_core.play.records import Choice, DecidedPosition, DecisivePositionsResponse, short_name
-from ringrift_core.play.tape import GameReplay, cells_in
+from ringrift_core.play.records import DecisivePosition, DecisivePositionsResponse, NetMoveChoice, short_player_name
+from ringrift_core.play.tape import GameReplay, parse_ply_cells
 
 POSITIONS_MAX = 3
 NEW = 0  # the player that a gauntlet tests
 
 
-class Split(NamedTuple):
+class GameDivergence(NamedTuple):
     """Two games of one opening, up to the first decision that differs: there the new net moves in the first game."""
 
     at: int  # number of the decision
@@ -25,7 +25,7 @@ class Split(NamedTuple):
     lost: int
 
 
-def match_of(results: Path, new: str, old: str) -> Path | None:
+def find_gauntlet_match(results: Path, new: str, old: str) -> Path | None:
     """The latest match in which a gauntlet tested the net `new` against `old`; None if no result here names one.
 
     `results` has a folder for each configuration; the nets are named by the first digits of their digests.
@@ -40,14 +40,16 @@ def match_of(results: Path, new: str, old: str) -> Path | None:
     return max(found)[1] if found else None
 
 
-def decided(path: Path) -> DecisivePositionsResponse:
+def find_decisive_positions(path: Path) -> DecisivePositionsResponse:
     """The positions of a stored match, those late in a game first, because openings decide least."""
     match = read_match(path)
-    found = islice((split for split in sorted(splits_of(match), reverse=True) if _decides(match, split)), POSITIONS_MAX)
-    return DecisivePositionsResponse(positions=tuple(_position(path.stem, match, split) for split in found))
+    found = islice(
+        (split for split in sorted(iter_divergences(match), reverse=True) if _is_decisive(match, split)), POSITIONS_MAX
+    )
+    return DecisivePositionsResponse(positions=tuple(_build_position(path.stem, match, split) for split in found))
 
 
-def splits_of(match: StoredMatch) -> Iterator[Split]:
+def iter_divergences(match: StoredMatch) -> Iterator[GameDivergence]:
     """The first differences between the games of each block, where the new net won the first of the two."""
     for first in range(0, len(match.games), match.players):
         for won, lost in permutations(range(first, first + match.players), 2):
@@ -55,31 +57,31 @@ def splits_of(match: StoredMatch) -> Iterator[Split]:
             pairs = enumerate(zip(a.decisions, b.decisions, strict=False))
             at = next((i for i, (x, y) in pairs if x != y), None)
             if at is not None and a.winner == NEW:
-                yield Split(at, won, lost)
+                yield GameDivergence(at, won, lost)
 
 
-def _decides(match: StoredMatch, split: Split) -> bool:
+def _is_decisive(match: StoredMatch, split: GameDivergence) -> bool:
     """Whether the new net is to move in the game that it won, and a net that lost in the other."""
     won, lost = match.games[split.won], match.games[split.lost]
     replay = GameReplay(match.config_key)
-    replay.replay(won.decisions[: split.at], {}, complete=True)
+    replay.play_recorded(won.decisions[: split.at], {}, complete=True)
     agent = replay.game.agent_of_seat[replay.game.player - 1]
-    return player_of(won, agent, match.players) == NEW and (
-        player_of(lost, agent, match.players) not in {NEW, lost.winner}
+    return agent_to_player(won, agent, match.players) == NEW and (
+        agent_to_player(lost, agent, match.players) not in {NEW, lost.winner}
     )
 
 
-def player_of(game: StoredGame, agent: int, players: int) -> int:
+def agent_to_player(game: StoredGame, agent: int, players: int) -> int:
     """The number of the player that is an agent of a game."""
     return (agent - 1 + game.rotation) % players
 
 
-def _position(stem: str, match: StoredMatch, split: Split) -> DecidedPosition:
+def _build_position(stem: str, match: StoredMatch, split: GameDivergence) -> DecisivePosition:
     games = match.games
-    new, old = (_after(match, games[number].decisions, split.at) for number in (split.won, split.lost))
-    players = NEW, player_of(games[split.lost], old.agent, match.players)
-    names = [short_name(match.agents[player].name) for player in players]
-    return DecidedPosition(
+    new, old = (_replay_ply_at(match, games[number].decisions, split.at) for number in (split.won, split.lost))
+    players = NEW, agent_to_player(games[split.lost], old.agent, match.players)
+    names = [short_player_name(match.agents[player].name) for player in players]
+    return DecisivePosition(
         id=f"{stem}.{split.won}",
         ply=new.ply,
         seat=new.seat,
@@ -89,21 +91,21 @@ def _position(stem: str, match: StoredMatch, split: Split) -> DecidedPosition:
     )
 
 
-class _Played(NamedTuple):
+class _ReplayedPly(NamedTuple):
     agent: int
     seat: int
     ply: int
-    choice: Choice
+    choice: NetMoveChoice
     says: str
 
 
-def _after(match: StoredMatch, decisions: Sequence[int], at: int) -> _Played:
+def _replay_ply_at(match: StoredMatch, decisions: Sequence[int], at: int) -> _ReplayedPly:
     """The ply that the decision number `at` begins."""
     replay = GameReplay(match.config_key)
-    replay.replay(decisions[:at], {}, complete=True)
+    replay.play_recorded(decisions[:at], {}, complete=True)
     game, number, state = replay.game, len(replay.plies), replay.game.row
     seat, agent = game.player, game.agent_of_seat[game.player - 1]
-    replay.replay(decisions[at:], {}, complete=True, plies=number + 1)
+    replay.play_recorded(decisions[at:], {}, complete=True, plies=number + 1)
     text = replay.plies[number].text
-    choice = Choice(text=text, cells=cells_in(replay.board, text), values=None)
-    return _Played(agent, seat, number, choice, describe_ply(replay.board, state, text))
+    choice = NetMoveChoice(text=text, cells=parse_ply_cells(replay.board, text), values=None)
+    return _ReplayedPly(agent, seat, number, choice, describe_ply(replay.board, state, text))

@@ -1,4 +1,4 @@
-"""Attempt: a learner's progress through one lesson, judged ply by ply."""
+"""LessonAttempt: a learner's progress through one lesson, judged ply by ply."""
 
 from collections.abc import Sequence
 from fnmatch import fnmatchcase
@@ -9,30 +9,30 @@ from ringrift_core.game import Board, Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.state import initial_state
 from ringrift_core.play.lessons import GAME, Lesson
-from ringrift_core.play.records import LessonState, Verdict
-from ringrift_core.play.tables import legal_ply
-from ringrift_core.play.tape import GameReplay, changes, limits_of, shape_of, standing
+from ringrift_core.play.records import LessonState, LessonVerdict
+from ringrift_core.play.tables import build_legal_ply
+from ringrift_core.play.tape import GameReplay, build_board_shape, changed_cells, game_limits, seat_scores
 
 
-class Attempt:
+class LessonAttempt:
     """Begins at the position of a lesson, and ends with its last task or the first wrong ply."""
 
     def __init__(self, lesson: Lesson) -> None:
-        game = Game.from_state(GAME, state_of(lesson))
+        game = Game.from_state(GAME, lesson_start_state(lesson))
         for text in lesson.before:
             game.play(text)
         game.advance()
         self.lesson = lesson
         self.replay = GameReplay(game)
-        self.verdict: Verdict = "open"
-        self._done = 0  # tasks
+        self.verdict: LessonVerdict = "open"
+        self._tasks_done = 0  # tasks
 
     @property
-    def says(self) -> str:
+    def message(self) -> str:
         """The present task, the help after a wrong ply, or what was achieved."""
         if self.verdict == "solved":
             return self.lesson.success
-        task = self.lesson.tasks[self._done]
+        task = self.lesson.tasks[self._tasks_done]
         return task.prompt if self.verdict == "open" else task.help
 
     @property
@@ -40,7 +40,7 @@ class Attempt:
         """The legal plies that solve the present task."""
         if self.verdict != "open":
             return []
-        right = self.lesson.tasks[self._done].right
+        right = self.lesson.tasks[self._tasks_done].solutions
         return [text for text in self.replay.game.legal_plies() if any(fnmatchcase(text, it) for it in right)]
 
     def play(self, text: str) -> None:
@@ -49,36 +49,38 @@ class Attempt:
             raise PreconditionError("this attempt has ended; start the lesson again")
         solutions, number = self.solutions, len(self.replay.plies)
         self.replay.play(text)
-        self.replay.advance()
+        self.replay.play_forced()
         if self.replay.plies[number].text not in solutions:
             self.verdict = "wrong"
             return
-        self._done += 1
-        if self._done == len(self.lesson.tasks):
+        self._tasks_done += 1
+        if self._tasks_done == len(self.lesson.tasks):
             self.verdict = "solved"
 
 
-def lesson_state(lesson: Lesson, plies: Sequence[str]) -> LessonState:
+def build_lesson_state(lesson: Lesson, plies: Sequence[str]) -> LessonState:
     """A lesson after the plies that a learner has chosen."""
-    attempt = Attempt(lesson)
+    attempt = LessonAttempt(lesson)
     for text in plies:
         attempt.play(text)
     game = attempt.replay.game
     board, state = game.board, game.row
     return LessonState(
-        board=shape_of(board),
-        limits=limits_of(game),
-        cells=changes(board, initial_state(board, game.variant), state),
-        standing=standing(state),
+        board=build_board_shape(board),
+        limits=game_limits(game),
+        cells=changed_cells(board, initial_state(board, game.variant), state),
+        standing=seat_scores(state),
         plies=tuple(attempt.replay.plies),
         verdict=attempt.verdict,
-        says=attempt.says,
-        legal=tuple(legal_ply(board, state, text) for text in game.legal_plies()) if attempt.verdict == "open" else (),
+        says=attempt.message,
+        legal=tuple(build_legal_ply(board, state, text) for text in game.legal_plies())
+        if attempt.verdict == "open"
+        else (),
         solution=next(iter(attempt.solutions), None),
     )
 
 
-def state_of(lesson: Lesson) -> dict[str, Any]:
+def lesson_start_state(lesson: Lesson) -> dict[str, Any]:
     """The position of a lesson as game records have it; rings that are nowhere else are in the hands."""
     supply = Board.of(ConfigKey.parse(GAME).board_type).shape.rings_per_player
     rings = "".join(lesson.stacks.values())

@@ -19,14 +19,14 @@ from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.record import FrozenModel, GameName
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.play.records import Kind, SeatInfo
+from ringrift_core.play.records import GameKind, SeatInfo
 from ringrift_core.storage import TEMP_PREFIX, make_folder, read_bounded
 
 SUFFIX = ".json.gz"
 PACKED_BYTES_MAX = 1 << 24
 UNPACKED_BYTES_MAX = 1 << 26
 TOP_MAX = 8  # decisions of a search that are kept, most visits first
-KINDS: tuple[Kind, ...] = get_args(Kind)
+KINDS: tuple[GameKind, ...] = get_args(GameKind)
 GAME_FORMAT: Literal["ringrift.game/1"] = "ringrift.game/1"
 LIVE = "live"  # subfolder with the games that jobs play now
 
@@ -34,7 +34,7 @@ ActionId = Annotated[int, Field(ge=0, lt=1 << 16)]
 Share = Annotated[float, Field(ge=-1e-3, le=1.001)]
 
 
-class Findings(FrozenModel):
+class SearchSummary(FrozenModel):
     """What a search found before a decision."""
 
     values: Annotated[tuple[Share, ...], Field(min_length=2, max_length=4)]  # chance to win, by agent
@@ -56,14 +56,14 @@ class GameFile(FrozenModel):
     form: Literal["ringrift.game/1"] = GAME_FORMAT
     config_key: GameName
     rules_digest: str = RULES_DIGEST
-    kind: Kind
+    kind: GameKind
     agents: tuple[SeatInfo, ...]
     choices: tuple[ActionId, ...]  # decisions, without the forced ones
-    findings: dict[int, Findings]  # by number of the choice, from 0
+    findings: dict[int, SearchSummary]  # by number of the choice, from 0
     end: GameEnd | None  # None: it is still played
 
     @model_validator(mode="after")
-    def _fits(self) -> "GameFile":
+    def _check_player_count(self) -> "GameFile":
         players = ConfigKey.parse(self.config_key).players
         if len(self.agents) != players or any(len(it.values) != players for it in self.findings.values()):
             raise ValueError(f"{self.config_key} needs {players} agents")
@@ -72,12 +72,12 @@ class GameFile(FrozenModel):
         return self
 
 
-def new_id() -> str:
+def new_game_id() -> str:
     """A random name for a game."""
     return secrets.token_hex(8)
 
 
-def path_of(folder: Path, kind: str, game: str, game_id: str) -> Path:
+def game_file_path(folder: Path, kind: str, game: str, game_id: str) -> Path:
     """The file of a game; `kind` may also be LIVE."""
     return folder / kind / f"{game}-{game_id}{SUFFIX}"
 
@@ -85,10 +85,10 @@ def path_of(folder: Path, kind: str, game: str, game_id: str) -> Path:
 def write_game(path: Path, fields: Mapping[str, object]) -> None:
     """Write a game, whole or not at all; `fields` has the fields of GameFile. StorageError when the disk fails."""
     make_folder(path.parent)
-    aside = path.with_name(f"{TEMP_PREFIX}{path.stem}")  # without the suffix, so that no reader takes it for a game
+    temporary = path.with_name(f"{TEMP_PREFIX}{path.stem}")  # without the suffix, so that no reader takes it for a game
     try:
-        aside.write_bytes(gzip.compress(orjson.dumps(fields, option=orjson.OPT_NON_STR_KEYS), 3, mtime=0))
-        aside.replace(path)
+        temporary.write_bytes(gzip.compress(orjson.dumps(fields, option=orjson.OPT_NON_STR_KEYS), 3, mtime=0))
+        temporary.replace(path)
     except OSError as error:
         raise StorageError(f"{path}: cannot be written ({error.strerror})") from error
 
@@ -110,7 +110,7 @@ def read_game(path: Path) -> GameFile:
     return game
 
 
-def prune(folder: Path, bytes_max: int) -> None:
+def prune_oldest_games(folder: Path, bytes_max: int) -> None:
     """Delete the oldest games of a folder until the others have at most `bytes_max` bytes; disk errors are ignored."""
     found = []
     with suppress(OSError):

@@ -1,4 +1,4 @@
-"""GameWatch: records the games of a job one at a time, with what the search saw, while the job plays many.
+"""GameRecorder: records the games of a job one at a time, with what the search saw, while the job plays many.
 
 The game that is being played is in a file that is replaced at most once a second, and seldom enough to take no
 noticeable time. A game that has ended moves to the recorded ones, of which the oldest are deleted.
@@ -11,19 +11,19 @@ from time import monotonic
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.play.game_file import GAME_FORMAT, LIVE, new_id, path_of, prune, write_game
-from ringrift_core.play.records import Kind, SeatInfo
+from ringrift_core.play.game_file import GAME_FORMAT, LIVE, game_file_path, new_game_id, prune_oldest_games, write_game
+from ringrift_core.play.records import GameKind, SeatInfo
 from ringrift_core.search.findings import RootFindings
 
-EVERY_S = 1.0  # between two writes of the game that is played
-SHARE_MAX = 0.002  # of the time that these writes may take
+WRITE_INTERVAL_S = 1.0  # between two writes of the game that is played
+TIME_SHARE_MAX = 0.002  # of the time that these writes may take
 
 
-class GameWatch:
+class GameRecorder:
     """Writes one game at a time; disks that fail cost only the recording."""
 
     def __init__(
-        self, folder: Path, bytes_max: int, game: str, kind: Kind, clock: Callable[[], float] = monotonic
+        self, folder: Path, bytes_max: int, game: str, kind: GameKind, clock: Callable[[], float] = monotonic
     ) -> None:
         """`bytes_max`: space for all recorded games of this kind in the folder."""
         self._folder = folder
@@ -36,47 +36,47 @@ class GameWatch:
         self.players: Sequence[SeatInfo] = ()  # whose numbers `begin` gets; to be set before
         self._agents: list[dict[str, object]] = []
         self._choices: Sequence[int] = ()
-        self._findings: dict[int, dict[str, object]] = {}
-        self._shown: Path | None = None  # the live file that exists now
+        self._searches: dict[int, dict[str, object]] = {}
+        self._live_path: Path | None = None  # the live file that exists now
 
     def begin(self, players: Sequence[int], choices: Sequence[int]) -> None:
         """Go on with another game; `players` are by agent, `choices` grows with every decision that is not forced."""
-        self._id = new_id()
+        self._id = new_game_id()
         self._agents = [self.players[number].model_dump() for number in players]
         self._choices = choices
-        self._findings = {}
+        self._searches = {}
 
-    def searched(self, found: RootFindings) -> None:
+    def record_search(self, found: RootFindings) -> None:
         """Note what the search found before the next choice."""
-        self._findings[len(self._choices)] = {"values": found.values, "top": found.top}
+        self._searches[len(self._choices)] = {"values": found.values, "top": found.top}
         now = self._clock()
         if now >= self._due:
-            self._show(None)
-            self._due = self._clock() + max(EVERY_S, (self._clock() - now) / SHARE_MAX)
+            self._write_live_file(None)
+            self._due = self._clock() + max(WRITE_INTERVAL_S, (self._clock() - now) / TIME_SHARE_MAX)
 
-    def end(self, *, winner: int, reason: str, plies: int) -> None:
+    def finish_game(self, *, winner: int, reason: str, plies: int) -> None:
         """Keep the game, which has ended; `winner` is an agent."""
         end = {"winner": winner, "reason": reason, "plies": plies}
-        self._show(end)
-        path = path_of(self._folder, self._kind, self._game, self._id)
+        self._write_live_file(end)
+        path = game_file_path(self._folder, self._kind, self._game, self._id)
         with suppress(StorageError):
             write_game(path, self._to_dict(end))
-            prune(path.parent, self._bytes_max)
+            prune_oldest_games(path.parent, self._bytes_max)
 
     def close(self) -> None:
         """Remove the file of the game in progress, because the job is ending."""
-        if self._shown is not None:
+        if self._live_path is not None:
             with suppress(OSError):
-                self._shown.unlink(missing_ok=True)
-            self._shown = None
+                self._live_path.unlink(missing_ok=True)
+            self._live_path = None
 
-    def _show(self, end: dict[str, object] | None) -> None:
-        path = path_of(self._folder, LIVE, self._game, self._id)
+    def _write_live_file(self, end: dict[str, object] | None) -> None:
+        path = game_file_path(self._folder, LIVE, self._game, self._id)
         with suppress(StorageError):
             write_game(path, self._to_dict(end))
-        if self._shown != path:
+        if self._live_path != path:
             self.close()
-            self._shown = path
+            self._live_path = path
 
     def _to_dict(self, end: dict[str, object] | None) -> dict[str, object]:
         return {
@@ -86,6 +86,6 @@ class GameWatch:
             "kind": self._kind,
             "agents": self._agents,
             "choices": list(self._choices),
-            "findings": self._findings,
+            "findings": self._searches,
             "end": end,
         }

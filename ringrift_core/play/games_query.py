@@ -2,18 +2,18 @@
 
 from typing import NamedTuple
 
-from ringrift_core.play.records import GameRow, Kind, Result, newest_first_key
+from ringrift_core.play.records import GameKind, GameRow, ResultFilter, newest_first_key
 
 
 class GamesQuery(NamedTuple):
     """Which games to list; None: any."""
 
     game: str | None = None
-    kind: Kind | None = None
+    kind: GameKind | None = None
     model: str | None = None  # first digits of a digest
     after: tuple[float, str] | None = None  # time and id of the last game of the page before
     limit: int = 50
-    result: Result | None = None  # won or lost by `model`, or what decided the game
+    result: ResultFilter | None = None  # won or lost by `model`, or what decided the game
     plies_min: int = 0
     plies_max: int | None = None
     surprise_min: int = 0  # above 0, games whose surprise is not known are left out
@@ -26,10 +26,10 @@ def matches_query(row: GameRow, query: GamesQuery) -> bool:
     is_later = query.after is None or newest_first_key(row) > (-query.after[0], query.after[1])
     is_of_length = query.plies_min <= row.plies and (query.plies_max is None or row.plies <= query.plies_max)
     is_surprising = (row.surprise or 0) >= query.surprise_min
-    return is_of_model and is_later and is_of_length and is_surprising and _has_result(row, query)
+    return is_of_model and is_later and is_of_length and is_surprising and _matches_result(row, query)
 
 
-def _has_result(row: GameRow, query: GamesQuery) -> bool:
+def _matches_result(row: GameRow, query: GamesQuery) -> bool:
     """A net that played against itself has both won and lost."""
     if query.result in {"won", "lost"}:
         seats = (seat for number, seat in enumerate(row.seats, 1) if (number == row.winner) == (query.result == "won"))

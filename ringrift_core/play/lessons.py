@@ -14,11 +14,11 @@ FIRST_OPPONENT = "beginner"
 
 
 @dataclass(frozen=True, slots=True)
-class Task:
+class LessonTask:
     """A move to find."""
 
     prompt: str
-    right: tuple[str, ...]  # plies in notation, with the wildcards of fnmatch
+    solutions: tuple[str, ...]  # plies in notation, with the wildcards of fnmatch
     help: str  # after a wrong move
 
 
@@ -30,7 +30,7 @@ class Lesson:
     title: str
     rule: str
     letters: tuple[str, ...]  # during a game the rule is shown when a legal ply begins with one of these
-    tasks: tuple[Task, ...]
+    tasks: tuple[LessonTask, ...]
     success: str
     stacks: Mapping[str, str]  # owners of the rings from bottom to top, by cell
     markers: Mapping[str, int] = field(default_factory=dict)
@@ -57,7 +57,7 @@ LESSONS = (
         hand=0,
         before=(),
         tasks=(
-            Task(
+            LessonTask(
                 "You have eliminated 17 rings and need one more. Land your ring on the marker on 1,0.",
                 ("M -2,0>1,0",),
                 "Only landing on the marker eliminates a ring. Stop exactly on 1,0.",
@@ -75,7 +75,7 @@ LESSONS = (
         stacks={"0,0": "111", "0,2": "2222"},
         territory={"-2,0": 2},
         tasks=(
-            Task(
+            LessonTask(
                 "Move your stack of 3 the shortest distance that is allowed.",
                 ("M 0,0>3,0", "M 0,0>3,-3", "M 0,0>0,-3", "M 0,0>-3,3"),
                 "That was 4 cells. A stack of 3 needs to move only 3.",
@@ -94,12 +94,12 @@ LESSONS = (
         markers={"2,0": 2},
         before=(),
         tasks=(
-            Task(
+            LessonTask(
                 "On 0,0, place the tallest stack that can then land on the marker two cells away.",
                 ("P 0,0 2",),
                 "Place on 0,0. A stack of 3 would have to pass the marker, and 1 ring is not the most you can use.",
             ),
-            Task("Now land the stack on the marker.", ("M 0,0>2,0",), "The marker is on 2,0."),
+            LessonTask("Now land the stack on the marker.", ("M 0,0>2,0",), "The marker is on 2,0."),
         ),
         success="The stack lost its top ring on the marker, which scores one ring for you.",
     ),
@@ -113,7 +113,7 @@ LESSONS = (
         stacks={"0,0": "22", "-3,1": "1"},
         before=(),
         tasks=(
-            Task(
+            LessonTask(
                 "Take control of your opponent's stack.",
                 ("P 0,0 1",),
                 "Place your ring on top of the stack on 0,0.",
@@ -130,7 +130,7 @@ LESSONS = (
         stacks={"0,0": "1", "1,-3": "22"},
         markers={"1,0": 1, "2,0": 1, "-1,0": 2, "-2,0": 2},
         tasks=(
-            Task(
+            LessonTask(
                 "Gain two cells of territory with one move.",
                 ("M 0,0>3,0", "M 0,0>4,0"),
                 "Only your own markers become territory, and only if you pass over them. Go beyond 2,0.",
@@ -148,7 +148,7 @@ LESSONS = (
         letters=("C",),
         stacks={"0,0": "11", "1,0": "222", "-1,0": "1112"},
         tasks=(
-            Task(
+            LessonTask(
                 "Your cap is 2. Capture a ring from the stack whose cap is low enough.",
                 ("C 0,0*-1,0>*",),
                 "The cap matters, not the height. The stack on -1,0 has four rings but a cap of 1: jump over it.",
@@ -164,12 +164,12 @@ LESSONS = (
         letters=("K",),
         stacks={"-2,0": "1", "-1,0": "2", "1,1": "2"},
         tasks=(
-            Task(
+            LessonTask(
                 "Capture both rings. Jump over -1,0 and land in line with the ring on 1,1.",
                 ("C -2,0*-1,0>[12],0",),
                 "Jump over -1,0 and land on 1,0 or 2,0: from there a straight line leads over 1,1.",
             ),
-            Task(
+            LessonTask(
                 "Now you must capture again. Land as close as your stack of 2 allows.",
                 ("K 1,0*1,1>1,2", "K 2,0*1,1>0,2"),
                 "That captures too, but a stack of 2 may land right behind the ring, two cells from its start.",
@@ -187,12 +187,12 @@ LESSONS = (
         stacks={"1,0": "11", "-4,4": "21", "0,-4": "22"},
         markers={"-2,0": 1, "-1,0": 1, "0,0": 1},
         tasks=(
-            Task(
+            LessonTask(
                 "Complete a line. Remember that a stack leaves a marker where it starts.",
                 ("M 1,0>[1-4],*", "M 1,0>-?,[234]"),
                 "Move the stack on 1,0 away, but not across your three markers.",
             ),
-            Task(
+            LessonTask(
                 "Pay for the line, and keep control of both your stacks.",
                 ("EL [1-4],*", "EL -[1-3],*"),
                 "Under your ring on -4,4 lies one of your opponent's. Pay with the stack that has two of your rings.",
@@ -210,7 +210,7 @@ LESSONS = (
         markers={"-2,0": 1, "-1,0": 1, "1,0": 1, "2,0": 1},
         before=("SP", "M 0,0>0,2"),
         tasks=(
-            Task(
+            LessonTask(
                 "You have a line of five and only one ring on the board. Take territory and keep the ring.",
                 ("O2 *",),
                 "All five markers cost you your only ring on the board. Choose just four of them.",
@@ -229,12 +229,12 @@ LESSONS = (
         stacks={"2,-2": "11", "4,-4": "222", "-4,0": "2"},
         markers=CORNER_WALL,
         tasks=(
-            Task(
+            LessonTask(
                 "Your markers almost cut off the corner at the top right. Close the gap by moving out of it.",
                 ("M 2,-2>[0-]*", "M 2,-2>2,[012]"),
                 "Move the stack away from the corner, without crossing your markers.",
             ),
-            Task("Claim the corner.", ("T 3,-4 *",), "Choose a cell of the corner, such as 4,-4."),
+            LessonTask("Claim the corner.", ("T 3,-4 *",), "Choose a cell of the corner, such as 4,-4."),
         ),
         success="Four cells and five markers became territory. The three rings inside and the two you paid all scored.",
     ),
@@ -250,7 +250,7 @@ LESSONS = (
         hand=0,
         before=("NP", "M 2,-2>1,-1", "NL", "T 3,-4 3,-3 4,-4 4,-3"),
         tasks=(
-            Task(
+            LessonTask(
                 "You have 15 of 18 rings and must pay for a region. Pay so that you win.",
                 ("ET -3,0",),
                 "That makes only 16. Here the higher price is better: pay with the cap of 3.",
@@ -271,7 +271,7 @@ LESSONS = (
         hand=0,
         before=(),
         tasks=(
-            Task(
+            LessonTask(
                 "Your hand is empty and both your stacks are blocked. Give up the cap that scores more.",
                 ("F -4,0",),
                 "That stack is taller, but its cap is only 1. The stack on -4,0 has a cap of 3.",
@@ -289,7 +289,7 @@ LESSONS = (
         stacks={"2,-4": "122"},
         markers={"-2,0": 1, "-1,0": 1, "0,0": 1, "1,1": 1},
         tasks=(
-            Task(
+            LessonTask(
                 "Slide a marker to complete a line.",
                 ("RL1 1,1>1,0 *",),
                 "Slide the marker on 1,1 to 1,0.",
@@ -300,7 +300,7 @@ LESSONS = (
 )
 
 
-def lesson_named(name: str) -> Lesson:
+def find_lesson(name: str) -> Lesson:
     """The lesson with an id, or with a number from 1; InvalidArgumentError if there is none."""
     for number, lesson in enumerate(LESSONS, 1):
         if name in {lesson.id, str(number)}:
@@ -310,7 +310,7 @@ def lesson_named(name: str) -> Lesson:
     )
 
 
-def lessons_about(legal: Iterable[str]) -> list[Lesson]:
+def lessons_for_plies(legal: Iterable[str]) -> list[Lesson]:
     """The lessons whose rules apply to a choice among these plies."""
     letters = {text.partition(" ")[0] for text in legal}
     return [lesson for lesson in LESSONS if letters.intersection(lesson.letters)]

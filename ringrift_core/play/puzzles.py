@@ -9,85 +9,93 @@ from collections.abc import Sequence
 
 from ringrift_core.game import Game
 from ringrift_core.game.words import turn_prompt
-from ringrift_core.play.records import Difficulty, Puzzle, PuzzlesResponse, PuzzleTry
-from ringrift_core.play.review import Played, Progress, after, choices_of, values_of
-from ringrift_core.play.tables import legal_ply
-from ringrift_core.play.tape import GameReplay, narrate_plies, turn_along
-from ringrift_core.play.thinker import Assessment, PlayEngine, Snapshot
+from ringrift_core.play.records import Difficulty, Puzzle, PuzzleOption, PuzzlesResponse
+from ringrift_core.play.review import ChosenPly, ProgressCallback, evaluate_games, game_after_plies, list_chosen_plies
+from ringrift_core.play.tables import build_legal_ply
+from ringrift_core.play.tape import GameReplay, narrate_plies, preview_turn
+from ringrift_core.play.thinker import PlayEngine, PositionAnalysis, PositionSnapshot
 
-PLIES = range(4, 25)  # legal ones in a puzzle: fewer can be guessed, more take too long to check
+LEGAL_PLY_COUNTS = range(4, 25)  # legal ones in a puzzle: fewer can be guessed, more take too long to check
 POSITIONS_MAX = 24  # the last of a game that have this many plies: games are decided late
 CHECKED_MAX = 4  # positions of a game
 SIMS = 256  # for the position after each ply, in the check
-SHORTER = 4  # times fewer simulations in the searches before it
-WINNING = 0.85  # chance to win after the solution, at least
-GAP = 0.3  # between the solution and the next best ply, at least
+PRESCREEN_DIVISOR = 4  # times fewer simulations in the searches before it
+WIN_CHANCE_MIN = 0.85  # chance to win after the solution, at least
+GAP_MIN = 0.3  # between the solution and the next best ply, at least
 EASY_PRIOR = 0.4
 HARD_PRIOR = 0.1
 
 
-def puzzles_in(key: str, plies: Sequence[str], engine: PlayEngine, note: Progress, sims: int = SIMS) -> PuzzlesResponse:
+def find_puzzles(
+    key: str, plies: Sequence[str], engine: PlayEngine, note: ProgressCallback, sims: int = SIMS
+) -> PuzzlesResponse:
     """The puzzles of a game; RulesError if a ply is not legal."""
-    choices = [it for it in choices_of(key, plies)[0] if _is_simple(it.before)][-POSITIONS_MAX:]
-    found = engine.assess([Snapshot.of(it.before) for it in choices], sims // 2)
-    promising = [pair for pair in zip(choices, found, strict=True) if _is_clear(list(pair[1].chances.values()), 0.1)]
+    choices = [it for it in list_chosen_plies(key, plies)[0] if _is_puzzle_candidate(it.before)][-POSITIONS_MAX:]
+    found = engine.analyse([PositionSnapshot.from_game(it.before) for it in choices], sims // 2)
+    promising = [
+        pair for pair in zip(choices, found, strict=True) if _has_clear_winner(list(pair[1].chances.values()), 0.1)
+    ]
     promising.sort(key=lambda pair: pair[1].priors[pair[1].line[0]])  # hard ones are rare, so they come first
     puzzles: dict[Difficulty, Puzzle] = {}  # one of each: within a game the same idea often wins turn after turn
     for number, (played, first) in enumerate(promising[:CHECKED_MAX], 1):
         note(number / (CHECKED_MAX + 1))
-        if _difficulty(first.priors[first.line[0]]) in puzzles:
+        if _rate_difficulty(first.priors[first.line[0]]) in puzzles:
             continue
-        if not _is_clear(list(chances_in(played.before, engine, sims // SHORTER).values()), 0.05):
+        if not _has_clear_winner(
+            list(win_chance_by_ply(played.before, engine, sims // PRESCREEN_DIVISOR).values()), 0.05
+        ):
             continue
-        chances = chances_in(played.before, engine, sims)
-        if _is_clear(list(chances.values())):
-            puzzle = _puzzle(played, chances, first, engine, sims)
+        chances = win_chance_by_ply(played.before, engine, sims)
+        if _has_clear_winner(list(chances.values())):
+            puzzle = _build_puzzle(played, chances, first, engine, sims)
             puzzles[puzzle.difficulty] = puzzle
     return PuzzlesResponse(progress=1, puzzles=tuple(puzzles.values()))
 
 
-def chances_in(game: Game, engine: PlayEngine, sims: int) -> dict[str, float]:
+def win_chance_by_ply(game: Game, engine: PlayEngine, sims: int) -> dict[str, float]:
     """The chance of the player to move after each legal ply."""
-    legal, agent = game.legal_plies(), Snapshot.of(game).agent
-    values = values_of([after(game, [text]) for text in legal], engine, sims)
+    legal, agent = game.legal_plies(), PositionSnapshot.from_game(game).agent_to_move
+    values = evaluate_games([game_after_plies(game, [text]) for text in legal], engine, sims)
     return {text: it[agent - 1] for text, it in zip(legal, values, strict=True)}
 
 
-def _is_simple(game: Game) -> bool:
+def _is_puzzle_candidate(game: Game) -> bool:
     """Whether there are neither too few nor too many plies, and each is one decision."""
     count = len(game.legal_decisions())
-    return count in PLIES and all(len(ids) == 1 for ids in game.legal().values())
+    return count in LEGAL_PLY_COUNTS and all(len(ids) == 1 for ids in game.legal().values())
 
 
-def _is_clear(chances: Sequence[float], slack: float = 0.0) -> bool:
+def _has_clear_winner(chances: Sequence[float], slack: float = 0.0) -> bool:
     """Whether one chance wins and stands out; short searches get some `slack`."""
     best, second, *_ = *sorted(chances, reverse=True), 0.0
-    return best >= WINNING - slack and best - second >= GAP - 2 * slack
+    return best >= WIN_CHANCE_MIN - slack and best - second >= GAP_MIN - 2 * slack
 
 
-def _puzzle(played: Played, chances: dict[str, float], first: Assessment, engine: PlayEngine, sims: int) -> Puzzle:
+def _build_puzzle(
+    played: ChosenPly, chances: dict[str, float], first: PositionAnalysis, engine: PlayEngine, sims: int
+) -> Puzzle:
     game, solution = played.before, max(chances, key=chances.__getitem__)
-    (decision,), solved = game.ids_of(solution), after(game, [solution])
-    line = [] if solved.over else next(engine.assess([Snapshot.of(solved)], sims)).line
+    (decision,), solved = game.ids_of(solution), game_after_plies(game, [solution])
+    line = [] if solved.over else next(engine.analyse([PositionSnapshot.from_game(solved)], sims)).line
     return Puzzle(
         ply=played.number,
         seat=game.player,
-        difficulty=_difficulty(first.priors[decision]),
+        difficulty=_rate_difficulty(first.priors[decision]),
         asks=turn_prompt(game, chances),
         solution=solution,
-        says=narrate_plies(turn_along(game, [decision, *line])),
-        tries=tuple(try_of(game, text, chance) for text, chance in chances.items()),
+        says=narrate_plies(preview_turn(game, [decision, *line])),
+        tries=tuple(build_puzzle_option(game, text, chance) for text, chance in chances.items()),
     )
 
 
-def _difficulty(prior: float) -> Difficulty:
+def _rate_difficulty(prior: float) -> Difficulty:
     return "easy" if prior >= EASY_PRIOR else "hard" if prior < HARD_PRIOR else "medium"
 
 
-def try_of(game: Game, text: str, chance: float) -> PuzzleTry:
+def build_puzzle_option(game: Game, text: str, chance: float) -> PuzzleOption:
     """A legal ply with what it changes."""
     replay = GameReplay(game)
     replay.play(text)
     (played,) = replay.plies
-    ply = legal_ply(game.board, game.row, text)
-    return PuzzleTry(ply=ply, changes=played.changes, standing=played.standing, chance=round(chance, 3))
+    ply = build_legal_ply(game.board, game.row, text)
+    return PuzzleOption(ply=ply, changes=played.changes, standing=played.standing, chance=round(chance, 3))

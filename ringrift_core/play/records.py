@@ -10,30 +10,30 @@ from typing import Annotated, Literal
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
-Kind = Literal["selfplay", "gauntlet", "person"]
+GameKind = Literal["selfplay", "gauntlet", "person"]
 Phase = Literal["place", "move", "capture", "line", "region"]
 PlyKind = Literal["place", "swap", "move", "capture", "slide", "line", "region", "pay", "pass"]
-Verdict = Literal["open", "wrong", "solved"]
+LessonVerdict = Literal["open", "wrong", "solved"]
 Difficulty = Literal["easy", "medium", "hard"]
-Result = Literal["won", "lost", "ring", "territory", "other"]
+ResultFilter = Literal["won", "lost", "ring", "territory", "other"]
 RESIGNED = "resigned"  # the reason of a game that a person gave up
 
 
-class PlayRecord(BaseModel):
+class PlayApiModel(BaseModel):
     """Base of these records; fields that a later version adds are ignored."""
 
     model_config = ConfigDict(frozen=True, extra="ignore", allow_inf_nan=False, populate_by_name=True)
 
 
-def short_name(label: str) -> str:
+def short_player_name(label: str) -> str:
     """The name in a label of a job or a match, without the digest of a net's file and the number of simulations."""
     return re.sub("^[0-9a-f]{64} |:[0-9]+$", "", label)
 
 
-class SeatInfo(PlayRecord):
+class SeatInfo(PlayApiModel):
     """Who sits somewhere: a person, a net or a built-in player."""
 
-    name: Annotated[str, AfterValidator(short_name)]
+    name: Annotated[str, AfterValidator(short_player_name)]
     sha256: str | None = None  # None: a person
     version: int | None = None  # of a net
     sims: int | None = None  # simulations per decision
@@ -41,12 +41,12 @@ class SeatInfo(PlayRecord):
     search: Annotated[int, Field(exclude_if=lambda version: version == 1)] = 1  # version of the search
 
 
-class GameMetadata(PlayRecord):
+class GameMetadata(PlayApiModel):
     """What lists and recordings tell of a game."""
 
     id: str
     game: str  # the configuration
-    kind: Kind
+    kind: GameKind
     node: str
     at: float  # when it was stored or, while it is played, when its last ply was
     seats: tuple[SeatInfo, ...]
@@ -63,20 +63,20 @@ class GameRow(GameMetadata):
     surprise: int | None = None  # 100 minus the winner's lowest chance in percent; None: no chances were recorded
 
 
-class GamesResponse(PlayRecord):
+class GamesResponse(PlayApiModel):
     """Games, newest first; `next` is the cursor of the next page."""
 
     games: tuple[GameRow, ...]
     next: str | None
 
 
-class LiveGamesResponse(PlayRecord):
+class LiveGamesResponse(PlayApiModel):
     """One game of each running job."""
 
     games: tuple[GameRow, ...]
 
 
-class BoardShape(PlayRecord):
+class BoardShape(PlayApiModel):
     """The cells of a board with their coordinates and names."""
 
     shape: Literal["square", "hexagonal"]
@@ -84,7 +84,7 @@ class BoardShape(PlayRecord):
     names: tuple[str, ...]
 
 
-class Limits(PlayRecord):
+class GameLimits(PlayApiModel):
     """Rings that each seat begins with, what wins, and the length of a line."""
 
     rings: int
@@ -93,7 +93,7 @@ class Limits(PlayRecord):
     line: int
 
 
-class Standing(PlayRecord):
+class SeatScore(PlayApiModel):
     """The counts of a seat."""
 
     eliminated: int
@@ -101,7 +101,7 @@ class Standing(PlayRecord):
     hand: int
 
 
-class SearchedPly(PlayRecord):
+class SearchedPly(PlayApiModel):
     """A ply that the search looked at."""
 
     text: str
@@ -110,7 +110,7 @@ class SearchedPly(PlayRecord):
     visits: int
 
 
-class PlyDetails(PlayRecord):
+class PlyDetails(PlayApiModel):
     """A ply and what it changed."""
 
     seat: int
@@ -119,23 +119,23 @@ class PlyDetails(PlayRecord):
     text: str
     says: str  # what was done, to follow the name of the player
     changes: dict[int, str]  # the new states of cells
-    standing: tuple[Standing, ...]  # after the ply
+    standing: tuple[SeatScore, ...]  # after the ply
     values: tuple[float, ...] | None  # chance to win of each seat before the ply; None: not searched
     searched: tuple[SearchedPly, ...] | None  # most visits first
     forced: bool = False  # no other ply was legal
 
 
-class Recording(GameMetadata):
+class GameRecording(GameMetadata):
     """A game to be replayed; with the query `from` its plies begin there."""
 
     board: BoardShape
-    limits: Limits
+    limits: GameLimits
     ending: str = ""  # how it was won, to follow the winner's name; "" while it is played
     start: dict[int, str]  # cells that are not empty before the first ply
     plies: tuple[PlyDetails, ...]
 
 
-class LegalPly(PlayRecord):
+class LegalPly(PlayApiModel):
     """A ply that may be played now."""
 
     text: str
@@ -147,7 +147,7 @@ class LegalPly(PlayRecord):
     cells: tuple[int, ...]  # of a line or region; of a slide that costs a ring: the stack that gives it up
 
 
-class PlayState(Recording):
+class PlayState(GameRecording):
     """A game in play."""
 
     to_move: int | None  # None: it is over
@@ -160,7 +160,7 @@ class PlayState(Recording):
     changes: int  # of the game so far: an answer with fewer is older
 
 
-class HintResponse(PlayRecord):
+class HintResponse(PlayApiModel):
     """What a search finds in the present position."""
 
     values: tuple[float, ...]
@@ -169,13 +169,13 @@ class HintResponse(PlayRecord):
     plies: tuple[str, ...]  # the same in notation
 
 
-class PlayEndResponse(PlayRecord):
+class PlayEndResponse(PlayApiModel):
     """Whether there was such a game."""
 
     ended: bool
 
 
-class PlayerRow(PlayRecord):
+class OpponentRow(PlayApiModel):
     """An opponent."""
 
     who: str  # to be named in `POST /play`
@@ -185,14 +185,14 @@ class PlayerRow(PlayRecord):
     searches: bool = True  # False: `sims` and `seconds` do not change how it plays
 
 
-class PlayersResponse(PlayRecord):
+class PlayersResponse(PlayApiModel):
     """Who can play a configuration here, the champion first."""
 
-    players: tuple[PlayerRow, ...]
+    players: tuple[OpponentRow, ...]
     games: tuple[str, ...] = ()  # all configurations that can be played
 
 
-class LessonRow(PlayRecord):
+class LessonRow(PlayApiModel):
     """A lesson and the rule that it teaches."""
 
     id: str
@@ -201,7 +201,7 @@ class LessonRow(PlayRecord):
     letters: tuple[str, ...]  # the rule applies when a legal ply begins with one of these
 
 
-class LessonsResponse(PlayRecord):
+class LessonsResponse(PlayApiModel):
     """The lessons in their order, and the first game to play after them."""
 
     lessons: tuple[LessonRow, ...]
@@ -209,21 +209,21 @@ class LessonsResponse(PlayRecord):
     opponent: str
 
 
-class LessonState(PlayRecord):
+class LessonState(PlayApiModel):
     """A lesson after some plies of the learner, who has seat 1."""
 
     board: BoardShape
-    limits: Limits
+    limits: GameLimits
     cells: dict[int, str]  # those that are not empty now
-    standing: tuple[Standing, ...]
+    standing: tuple[SeatScore, ...]
     plies: tuple[PlyDetails, ...]  # with the forced ones
-    verdict: Verdict
+    verdict: LessonVerdict
     says: str  # the task, the help after a wrong ply, or what was achieved
     legal: tuple[LegalPly, ...]  # empty unless the verdict is open
     solution: str | None  # one ply that solves the task
 
 
-class Mistake(PlayRecord):
+class Mistake(PlayApiModel):
     """A ply that lowered its player's chance to win, and a better one."""
 
     ply: int
@@ -236,7 +236,7 @@ class Mistake(PlayRecord):
     better_plies: tuple[PlyDetails, ...] = ()  # the turn that `better_says` describes
 
 
-class ReviewResponse(PlayRecord):
+class ReviewResponse(PlayApiModel):
     """The review of a finished game."""
 
     progress: float  # 0 to 1; the other fields are empty before 1
@@ -244,16 +244,16 @@ class ReviewResponse(PlayRecord):
     mistakes: tuple[Mistake, ...] = ()  # the worst ones, in the order of the game
 
 
-class PuzzleTry(PlayRecord):
+class PuzzleOption(PlayApiModel):
     """A legal ply of a puzzle, and where it leads."""
 
     ply: LegalPly
     changes: dict[int, str]
-    standing: tuple[Standing, ...]
+    standing: tuple[SeatScore, ...]
     chance: float  # to win afterwards
 
 
-class Puzzle(PlayRecord):
+class Puzzle(PlayApiModel):
     """A position of a game in which one ply wins and no other comes close."""
 
     ply: int
@@ -262,17 +262,17 @@ class Puzzle(PlayRecord):
     asks: str
     solution: str
     says: str  # the solution and the rest of its turn, to follow the name of a player
-    tries: tuple[PuzzleTry, ...]
+    tries: tuple[PuzzleOption, ...]
 
 
-class PuzzlesResponse(PlayRecord):
+class PuzzlesResponse(PlayApiModel):
     """The puzzles in a finished game."""
 
     progress: float  # 0 to 1; `puzzles` is empty before 1
     puzzles: tuple[Puzzle, ...] = ()
 
 
-class Choice(PlayRecord):
+class NetMoveChoice(PlayApiModel):
     """What one of two nets played."""
 
     text: str
@@ -280,21 +280,21 @@ class Choice(PlayRecord):
     values: tuple[float, ...] | None  # chance to win of each seat afterwards; None: not known
 
 
-class DecidedPosition(PlayRecord):
+class DecisivePosition(PlayApiModel):
     """A position in which two nets chose differently; the new one went on to win from this seat, the old one lost."""
 
     id: str  # the game that the new net won
     ply: int
     seat: int
-    new: Choice
-    old: Choice
+    new: NetMoveChoice
+    old: NetMoveChoice
     says: str
 
 
-class DecisivePositionsResponse(PlayRecord):
+class DecisivePositionsResponse(PlayApiModel):
     """Positions that decided the match of two nets."""
 
-    positions: tuple[DecidedPosition, ...]
+    positions: tuple[DecisivePosition, ...]
 
 
 def newest_first_key(row: GameMetadata) -> tuple[float, str]:
@@ -302,23 +302,23 @@ def newest_first_key(row: GameMetadata) -> tuple[float, str]:
     return -row.at, row.id
 
 
-def cursor_at(at: float, game_id: str) -> str:
+def format_cursor(at: float, game_id: str) -> str:
     """The cursor of the page that begins after a game; with an empty id, with the games of that time."""
     return f"{at!r}_{game_id}"
 
 
-def after_cursor(cursor: str) -> tuple[float, str]:
+def parse_cursor(cursor: str) -> tuple[float, str]:
     """The time and the id in a cursor; ValueError if it is none."""
     at, _, game_id = cursor.partition("_")
     return float(at), game_id
 
 
-def page_of(rows: Iterable[GameRow], end: str, limit: int) -> GamesResponse:
+def paginate_games(rows: Iterable[GameRow], end: str, limit: int) -> GamesResponse:
     """The first `limit` of some rows that are complete up to the cursor `end`; "": no more rows follow."""
     found = sorted(rows, key=newest_first_key)
     if end:
-        at, game_id = after_cursor(end)
+        at, game_id = parse_cursor(end)
         found = [row for row in found if newest_first_key(row) <= (-at, game_id)]
     if len(found) > limit:
-        end = cursor_at(found[limit - 1].at, found[limit - 1].id)
+        end = format_cursor(found[limit - 1].at, found[limit - 1].id)
     return GamesResponse(games=tuple(found[:limit]), next=end or None)

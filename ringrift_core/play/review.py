@@ -14,13 +14,13 @@ from typing import NamedTuple
 
 from ringrift_core.game import Game
 from ringrift_core.play.records import Mistake, PlyDetails, ReviewResponse
-from ringrift_core.play.tape import GameReplay, narrate_plies, turn_along
-from ringrift_core.play.thinker import Assessment, PlayEngine, Snapshot
+from ringrift_core.play.tape import GameReplay, narrate_plies, preview_turn
+from ringrift_core.play.thinker import PlayEngine, PositionAnalysis, PositionSnapshot
 
 SMALL_CELLS = 100
 SIMS = 192  # for each position of a small board
 LARGE_SIMS = 16  # large boards have ten times as many positions, and each takes longer
-LONGER = 4  # times as many simulations for the plies that are suspected
+RECHECK_FACTOR = 4  # times as many simulations for the plies that are suspected
 SUSPECTS_MAX = 12
 LOSS_MIN = 0.15  # of the chance to win
 MISTAKES_MAX = 6
@@ -31,10 +31,10 @@ PLAYOUT_LOSS_MIN = 0.25  # four standard errors of the second round
 FIRST_SHARE = 0.25  # of the work, in the search of every position
 SEARCH_SHARE = 0.55  # in all searches
 
-Progress = Callable[[float], None]  # gets the share of the work that is done
+ProgressCallback = Callable[[float], None]  # gets the share of the work that is done
 
 
-class Played(NamedTuple):
+class ChosenPly(NamedTuple):
     """A ply that was chosen among several."""
 
     number: int
@@ -42,35 +42,35 @@ class Played(NamedTuple):
     before: Game
 
 
-class Step(NamedTuple):
+class EvaluatedPly(NamedTuple):
     """A ply as the short search sees it."""
 
-    played: Played
+    played: ChosenPly
     chance: float  # of its player before it
     next_chance: float
-    liking: float  # its prior, as a share of the highest one
+    relative_prior: float  # its prior, as a share of the highest one
     best: Sequence[PlyDetails]  # the search's choice, and the rest of that turn
 
 
-def review_of(
-    key: str, plies: Sequence[str], engine: PlayEngine, note: Progress, sims: int | None = None
+def review_game(
+    key: str, plies: Sequence[str], engine: PlayEngine, note: ProgressCallback, sims: int | None = None
 ) -> ReviewResponse:
     """The review of a game; RulesError if a ply is not legal."""
-    choices, end = choices_of(key, plies)
+    choices, end = list_chosen_plies(key, plies)
     is_small = end.board.cell_count <= SMALL_CELLS
     sims = sims or (SIMS if is_small else LARGE_SIMS)
     searched = []
-    for found in engine.assess([Snapshot.of(it.before) for it in choices], sims):
+    for found in engine.analyse([PositionSnapshot.from_game(it.before) for it in choices], sims):
         searched.append(found)
         note(FIRST_SHARE * len(searched) / len(choices))
-    values = [*(it.values for it in searched), *values_of([end], engine, sims)]
-    steps = [_step(played, searched[i], values[i + 1]) for i, played in enumerate(choices)]
+    values = [*(it.values for it in searched), *evaluate_games([end], engine, sims)]
+    steps = [_evaluate_ply(played, searched[i], values[i + 1]) for i, played in enumerate(choices)]
     suspects = sorted(steps, key=lambda it: it.next_chance - it.chance)[:SUSPECTS_MAX]
-    mistakes = _searched_mistakes([it.played for it in suspects], engine, LONGER * sims, note)
+    mistakes = _find_mistakes_by_search([it.played for it in suspects], engine, RECHECK_FACTOR * sims, note)
     if is_small:
         marked = {it.ply for it in mistakes}
         unsure = _select_for_playouts([it for it in steps if it.played.number not in marked])
-        mistakes += _played_out_mistakes(unsure, engine, max(1, sims // SIMS_PER_PLAYOUT), note)
+        mistakes += _find_mistakes_by_playout(unsure, engine, max(1, sims // SIMS_PER_PLAYOUT), note)
     worst = sorted(mistakes, key=lambda it: it.chance - it.better_chance)[:MISTAKES_MAX]
     curve: list[tuple[float, ...]] = []
     for number, by_agent in zip([*(it.number for it in choices), len(plies)], values, strict=True):
@@ -79,17 +79,17 @@ def review_of(
     return ReviewResponse(progress=1, values=tuple(curve), mistakes=tuple(sorted(worst, key=lambda it: it.ply)))
 
 
-def choices_of(key: str, plies: Sequence[str]) -> tuple[list[Played], Game]:
+def list_chosen_plies(key: str, plies: Sequence[str]) -> tuple[list[ChosenPly], Game]:
     """The plies of a game that were not forced, and its last position."""
     game, choices = Game.start(key), []
     for number, text in enumerate(plies):
         if len(game.legal_decisions()) > 1:
-            choices.append(Played(number, text, GameReplay(game).game))
+            choices.append(ChosenPly(number, text, GameReplay(game).game))
         game.play(text)
-    return choices, after(game, ())
+    return choices, game_after_plies(game, ())
 
 
-def after(start: Game, plies: Iterable[str]) -> Game:
+def game_after_plies(start: Game, plies: Iterable[str]) -> Game:
     """A new game at the next choice after some plies, or at its end."""
     game = GameReplay(start).game
     for text in plies:
@@ -98,9 +98,9 @@ def after(start: Game, plies: Iterable[str]) -> Game:
     return game
 
 
-def values_of(games: Sequence[Game], engine: PlayEngine, sims: int) -> list[Sequence[float]]:
+def evaluate_games(games: Sequence[Game], engine: PlayEngine, sims: int) -> list[Sequence[float]]:
     """The chances by agent in games that are at a choice or over."""
-    searched = engine.assess([Snapshot.of(it) for it in games if not it.over], sims)
+    searched = engine.analyse([PositionSnapshot.from_game(it) for it in games if not it.over], sims)
     return [
         next(searched).values
         if (outcome := game.outcome) is None
@@ -109,31 +109,35 @@ def values_of(games: Sequence[Game], engine: PlayEngine, sims: int) -> list[Sequ
     ]
 
 
-def _step(played: Played, found: Assessment, next_values: Sequence[float]) -> Step:
-    agent = Snapshot.of(played.before).agent - 1
-    liking = found.priors[played.before.ids_of(played.text)[0]] / max(found.priors.values())
-    return Step(played, found.values[agent], next_values[agent], liking, turn_along(played.before, found.line))
+def _evaluate_ply(played: ChosenPly, found: PositionAnalysis, next_values: Sequence[float]) -> EvaluatedPly:
+    agent = PositionSnapshot.from_game(played.before).agent_to_move - 1
+    prior = found.priors[played.before.ids_of(played.text)[0]] / max(found.priors.values())
+    return EvaluatedPly(played, found.values[agent], next_values[agent], prior, preview_turn(played.before, found.line))
 
 
-def _searched_mistakes(suspects: Sequence[Played], engine: PlayEngine, sims: int, note: Progress) -> list[Mistake]:
-    found = engine.assess([Snapshot.of(it.before) for it in suspects], sims)
-    turns = ((played, turn_along(played.before, it.line)) for played, it in zip(suspects, found, strict=True))
+def _find_mistakes_by_search(
+    suspects: Sequence[ChosenPly], engine: PlayEngine, sims: int, report: ProgressCallback
+) -> list[Mistake]:
+    found = engine.analyse([PositionSnapshot.from_game(it.before) for it in suspects], sims)
+    turns = ((played, preview_turn(played.before, it.line)) for played, it in zip(suspects, found, strict=True))
     differing = [(played, turn) for played, turn in turns if turn[0].text != played.text]
-    note((FIRST_SHARE + SEARCH_SHARE) / 2)
-    ends = [after(played.before, [text]) for played, turn in differing for text in (played.text, turn[0].text)]
-    values = values_of(ends, engine, sims)
+    report((FIRST_SHARE + SEARCH_SHARE) / 2)
+    ends = [
+        game_after_plies(played.before, [text]) for played, turn in differing for text in (played.text, turn[0].text)
+    ]
+    values = evaluate_games(ends, engine, sims)
     mistakes = []
     for (played, turn), worse, better in zip(differing, values[::2], values[1::2], strict=True):
-        agent = Snapshot.of(played.before).agent - 1
+        agent = PositionSnapshot.from_game(played.before).agent_to_move - 1
         if better[agent] - worse[agent] >= LOSS_MIN:
-            mistakes.append(_mistake(played, worse[agent], turn, better[agent]))
+            mistakes.append(_build_mistake(played, worse[agent], turn, better[agent]))
     return mistakes
 
 
-def _select_for_playouts(steps: Sequence[Step]) -> list[Step]:
+def _select_for_playouts(steps: Sequence[EvaluatedPly]) -> list[EvaluatedPly]:
     """The plies that the net likes least, and those that cost the most in odds, which still move near 0 and 100 %."""
     differing = [it for it in steps if it.best[0].text != it.played.text]
-    unlikely = sorted(differing, key=lambda it: it.liking)
+    unlikely = sorted(differing, key=lambda it: it.relative_prior)
     costly = sorted(unlikely[PLAYOUT_PLIES_MAX:], key=lambda it: _log_odds(it.next_chance) - _log_odds(it.chance))
     return unlikely[:PLAYOUT_PLIES_MAX] + costly[:PLAYOUT_PLIES_MAX]
 
@@ -142,25 +146,29 @@ def _log_odds(chance: float) -> float:
     return log((chance + 0.005) / (1.005 - chance))  # finite in games that are decided
 
 
-def _played_out_mistakes(unsure: Sequence[Step], engine: PlayEngine, games: int, note: Progress) -> list[Mistake]:
-    def shares(step: Step, count: int) -> list[float]:
+def _find_mistakes_by_playout(
+    unsure: Sequence[EvaluatedPly], engine: PlayEngine, games: int, report: ProgressCallback
+) -> list[Mistake]:
+    def shares(step: EvaluatedPly, count: int) -> list[float]:
         start, texts = step.played.before, (step.played.text, step.best[0].text)
-        agent = Snapshot.of(start).agent
-        return [engine.share_won(after(start, [text]), agent, PLAYOUT_LEVEL, count) for text in texts]
+        agent = PositionSnapshot.from_game(start).agent_to_move
+        return [engine.playout_win_rate(game_after_plies(start, [text]), agent, PLAYOUT_LEVEL, count) for text in texts]
 
     mistakes = []
     for number, step in enumerate(unsure):
-        note(SEARCH_SHARE + (1 - SEARCH_SHARE) * number / len(unsure))
+        report(SEARCH_SHARE + (1 - SEARCH_SHARE) * number / len(unsure))
         worse, better = shares(step, games)
         if better - worse < LOSS_MIN:
             continue
         worse, better = shares(step, 3 * games)  # the first round has selected for luck, so it does not count
         if better - worse >= PLAYOUT_LOSS_MIN:
-            mistakes.append(_mistake(step.played, worse, step.best, better, PLAYOUT_LEVEL))
+            mistakes.append(_build_mistake(step.played, worse, step.best, better, PLAYOUT_LEVEL))
     return mistakes
 
 
-def _mistake(played: Played, chance: float, turn: Sequence[PlyDetails], better: float, level: str = "") -> Mistake:
+def _build_mistake(
+    played: ChosenPly, chance: float, turn: Sequence[PlyDetails], better: float, level: str = ""
+) -> Mistake:
     return Mistake(
         ply=played.number,
         seat=played.before.player,

@@ -17,19 +17,19 @@ from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch, read_match
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.state import END_REASONS
-from ringrift_core.play.game_file import KINDS, LIVE, SUFFIX, Findings, GameFile, read_game
+from ringrift_core.play.game_file import KINDS, LIVE, SUFFIX, GameFile, SearchSummary, read_game
 from ringrift_core.play.games_query import GamesQuery, matches_query
 from ringrift_core.play.records import (
     RESIGNED,
     GameMetadata,
+    GameRecording,
     GameRow,
     GamesResponse,
-    Recording,
     SeatInfo,
-    cursor_at,
-    page_of,
+    format_cursor,
+    paginate_games,
 )
-from ringrift_core.play.tape import GameReplay, ending_of, limits_of, shape_of
+from ringrift_core.play.tape import GameReplay, build_board_shape, describe_ending, game_limits
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, MANIFEST_BYTES_MAX, Manifest
 from ringrift_core.selfplay.played_game import FULL
 from ringrift_core.selfplay.shard import Shard, read_shard
@@ -38,7 +38,7 @@ from ringrift_core.storage import is_read_error, read_bounded
 PER_FILE = 8  # games of a shard or match in lists that are not about one net
 CACHED_FILES_MAX = 128  # whose rows stay in memory
 FILES_READ_MAX = 100  # for one page; a shard takes some 10 ms
-LIVE_S = 300.0  # without a change after which a live game belongs to a process that was killed
+LIVE_TIMEOUT_S = 300.0  # without a change after which a live game belongs to a process that was killed
 LIVE_MAX = 16
 CACHED_REPLAYS_MAX = 16
 NET = re.compile(r".* v([0-9]{1,9})")  # how jobs name nets
@@ -46,7 +46,7 @@ GAME_ID = re.compile(r"([0-9a-f]{16})(?:\.([0-9]{1,6})|~([A-Za-z0-9._-]{1,64}))"
 
 
 @dataclass(frozen=True, slots=True)
-class Folders:
+class GameFolders:
     """Where a node keeps games; each folder but `games` has a subfolder for each configuration."""
 
     node: str
@@ -56,47 +56,47 @@ class Folders:
     fetched: Path  # shards of other nodes, which list them themselves
 
 
-class Source(NamedTuple):
+class GameSourceFile(NamedTuple):
     """A file with games."""
 
     at: float
     path: Path
     game: str
-    read: Callable[["GameArchive", "Source"], tuple[GameRow, ...]]
+    read: Callable[["GameArchive", "GameSourceFile"], tuple[GameRow, ...]]
 
 
 class GameArchive:
     """Lists and replays games; it reads the disk at each call, and keeps what it made of the latest files."""
 
-    def __init__(self, folders: Folders, wall: Callable[[], float]) -> None:
+    def __init__(self, folders: GameFolders, wall: Callable[[], float]) -> None:
         """`wall`: unix seconds, as the times of files."""
         self._folders = folders
         self._wall = wall
         self._row_cache: dict[Path, tuple[float, tuple[GameRow, ...]]] = {}
-        self._tapes: dict[str, GameReplay] = {}  # by file name, which a live game keeps when it is recorded
+        self._replays: dict[str, GameReplay] = {}  # by file name, which a live game keeps when it is recorded
 
     # ---- lists ----
 
-    def page(self, query: GamesQuery) -> GamesResponse:
+    def list_games(self, query: GamesQuery) -> GamesResponse:
         """A page of games, newest first; it is short if FILES_READ_MAX files had too few."""
         found: list[GameRow] = []
         end, unread = "", FILES_READ_MAX
-        for source in sorted(self._sources(query), key=lambda it: -it.at):
+        for source in sorted(self._iter_source_files(query), key=lambda it: -it.at):
             if query.after is not None and source.at > query.after[0]:
                 continue
             if unread == 0 or (len(found) > query.limit and source.at < found[-1].at):
-                end = cursor_at(source.at, "")
+                end = format_cursor(source.at, "")
                 break
             unread -= source.path not in self._row_cache
-            found += self._rows_of(source, query)
-        return page_of(found, end, query.limit)
+            found += self._matching_rows(source, query)
+        return paginate_games(found, end, query.limit)
 
-    def live(self) -> tuple[GameRow, ...]:
+    def list_live_games(self) -> tuple[GameRow, ...]:
         """The games that jobs of this node play now, with their plies so far."""
         rows = []
         for path in self._live_files()[:LIVE_MAX]:
             with suppress(StorageError):
-                rows.append(row_of(*self._filed(path)))
+                rows.append(build_game_row(*self._replay_file(path)))
         return tuple(rows)
 
     def _live_files(self) -> list[Path]:
@@ -104,29 +104,29 @@ class GameArchive:
         for path in (self._folders.games / LIVE).glob("*"):
             with suppress(OSError):
                 at = path.stat().st_mtime
-                if self._wall() - at > LIVE_S:
+                if self._wall() - at > LIVE_TIMEOUT_S:
                     path.unlink(missing_ok=True)
                 elif path.name.endswith(SUFFIX):
                     found.append((at, path))
         return [path for _, path in sorted(found, reverse=True)]
 
-    def _sources(self, query: GamesQuery) -> Iterator[Source]:
+    def _iter_source_files(self, query: GamesQuery) -> Iterator[GameSourceFile]:
         """The files to list.
 
         Shards and matches count only if all games of a net are asked for, or if there are none with search data.
         """
         folders = self._folders
         for kind in KINDS if query.kind is None else (query.kind,):
-            recorded = list(_files(folders.games / kind, SUFFIX, None, GameArchive._list_game_file))
+            recorded = list(_scan_folder(folders.games / kind, SUFFIX, None, GameArchive._list_game_file))
             yield from recorded
             sampled = set() if query.model else {source.game for source in recorded}
             for game in map(str, CONFIG_KEYS) if query.game is None else (query.game,):
                 if kind == "gauntlet" and game not in sampled:
-                    yield from _files(folders.results / game, MANIFEST, game, GameArchive._list_match_games)
+                    yield from _scan_folder(folders.results / game, MANIFEST, game, GameArchive._list_match_games)
                 if kind == "selfplay" and game not in sampled:
-                    yield from _files(folders.shards / game, MANIFEST, game, GameArchive._list_shard_games)
+                    yield from _scan_folder(folders.shards / game, MANIFEST, game, GameArchive._list_shard_games)
 
-    def _rows_of(self, source: Source, query: GamesQuery) -> tuple[GameRow, ...]:
+    def _matching_rows(self, source: GameSourceFile, query: GamesQuery) -> tuple[GameRow, ...]:
         if query.game not in {None, source.game}:
             return ()
         at, rows = self._row_cache.pop(source.path, (-1.0, ()))
@@ -142,23 +142,23 @@ class GameArchive:
             del self._row_cache[next(iter(self._row_cache))]
         return tuple(row for row in (rows if query.model else rows[-PER_FILE:]) if matches_query(row, query))
 
-    def _list_game_file(self, source: Source) -> tuple[GameRow, ...]:
+    def _list_game_file(self, source: GameSourceFile) -> tuple[GameRow, ...]:
         game = read_game(source.path)
         end = game.end
         if end is None:
             return ()
         meta = self._file_metadata(source.path, game, source.at)
         chances = (it.values[end.winner - 1] for it in game.findings.values())
-        return (GameRow(**dict(meta), plies=end.plies, surprise=_surprise(chances)),)
+        return (GameRow(**dict(meta), plies=end.plies, surprise=_upset_score(chances)),)
 
-    def _list_match_games(self, source: Source) -> tuple[GameRow, ...]:
+    def _list_match_games(self, source: GameSourceFile) -> tuple[GameRow, ...]:
         match = read_match(source.path)
         return tuple(
             GameRow(**dict(self._match_metadata(match, number, source)), plies=game.plies)
             for number, game in enumerate(match.games)
         )
 
-    def _list_shard_games(self, source: Source) -> tuple[GameRow, ...]:
+    def _list_shard_games(self, source: GameSourceFile) -> tuple[GameRow, ...]:
         shard = read_shard(source.path)
         columns = shard.columns
         searched = np.cumsum(np.append(0, columns.flags & FULL != 0))  # before each choice
@@ -167,77 +167,77 @@ class GameArchive:
             GameRow(
                 **dict(self._shard_metadata(shard, number, source.at)),
                 plies=plies,
-                surprise=_surprise(values[number][:, columns.winners[number] - 1].tolist()),
+                surprise=_upset_score(values[number][:, columns.winners[number] - 1].tolist()),
             )
             for number, plies in enumerate(columns.plies.tolist())
         )
 
     # ---- one game ----
 
-    def open(self, game_id: str) -> tuple[GameMetadata, GameReplay]:
+    def replay_game(self, game_id: str) -> tuple[GameMetadata, GameReplay]:
         """Replay a game; RulesError for an id of another form, StorageError if the game is not here or damaged."""
-        stem, number, node = parts_of(game_id)
+        stem, number, node = parse_game_id(game_id)
         if number is None:
-            return self._open_file(stem, node)
+            return self._find_and_replay_file(stem, node)
         for game in map(str, CONFIG_KEYS):
             for parent in (self._folders.shards, self._folders.fetched):
                 path = parent / game / f"{stem}{ARRAYS}"
                 if path.exists():
-                    return self._open_in_shard(path, number)
+                    return self._replay_from_shard(path, number)
             path = self._folders.results / game / f"{stem}.json"
             if path.exists():
-                return self._open_in_match(path, number)
-        if (merged := next(self._merged_with(stem), None)) is not None:
+                return self._replay_from_match(path, number)
+        if (merged := next(self._find_merged_shard(stem), None)) is not None:
             path, first = merged
-            return self._open_in_shard(path, first + number)
+            return self._replay_from_shard(path, first + number)
         raise MissingGameError(f"the game {game_id}", stem=stem)
 
-    def recording(self, game_id: str, first: int = 0) -> Recording:
+    def get_recording(self, game_id: str, first: int = 0) -> GameRecording:
         """A game with its plies from `first` on; errors as `open`."""
-        meta, replay = self.open(game_id)
-        return Recording(
+        meta, replay = self.replay_game(game_id)
+        return GameRecording(
             **dict(meta),
-            board=shape_of(replay.board),
-            limits=limits_of(replay.game),
-            ending=ending_of(replay.game, meta.reason),
+            board=build_board_shape(replay.board),
+            limits=game_limits(replay.game),
+            ending=describe_ending(replay.game, meta.reason),
             start={},
             plies=tuple(replay.plies[first:]),
         )
 
-    def _open_file(self, stem: str, node: str) -> tuple[GameMetadata, GameReplay]:
+    def _find_and_replay_file(self, stem: str, node: str) -> tuple[GameMetadata, GameReplay]:
         if node == self._folders.node:
             for kind in (LIVE, *KINDS):
                 for path in (self._folders.games / kind).glob(f"*-{stem}{SUFFIX}"):
                     try:
-                        return self._filed(path)
+                        return self._replay_file(path)
                     except (StorageError, OSError):
                         if path.exists():  # else it is recorded by now, or deleted
                             raise
         raise MissingGameError(f"the game {stem}~{node}", node=node)
 
-    def _filed(self, path: Path) -> tuple[GameMetadata, GameReplay]:
+    def _replay_file(self, path: Path) -> tuple[GameMetadata, GameReplay]:
         """A game in its own file; one that was replayed before is only continued."""
-        at, game = _changed_at(path), read_game(path)
-        replay = self._tapes.pop(path.name, None)
-        if replay is None or tuple(it.id for it in replay.made) != game.choices[: len(replay.made)]:
+        at, game = _mtime(path), read_game(path)
+        replay = self._replays.pop(path.name, None)
+        if replay is None or tuple(it.id for it in replay.choices) != game.choices[: len(replay.choices)]:
             replay = GameReplay(game.config_key)
-        replay.replay(game.choices[len(replay.made) :], game.findings, complete=False)
-        self._tapes[path.name] = replay
-        while len(self._tapes) > CACHED_REPLAYS_MAX:
-            del self._tapes[next(iter(self._tapes))]
+        replay.play_recorded(game.choices[len(replay.choices) :], game.findings, complete=False)
+        self._replays[path.name] = replay
+        while len(self._replays) > CACHED_REPLAYS_MAX:
+            del self._replays[next(iter(self._replays))]
         meta = self._file_metadata(path, game, at)
-        return _checked(meta, replay, None if game.end is None else game.end.plies)
+        return _verify_replay(meta, replay, None if game.end is None else game.end.plies)
 
-    def _open_in_match(self, path: Path, number: int) -> tuple[GameMetadata, GameReplay]:
-        at, match = _changed_at(path), read_match(path)
+    def _replay_from_match(self, path: Path, number: int) -> tuple[GameMetadata, GameReplay]:
+        at, match = _mtime(path), read_match(path)
         if number >= len(match.games):
             raise MissingGameError(f"the game {path.stem}.{number}")
         played, replay = match.games[number], GameReplay(match.config_key)
-        replay.replay(played.decisions, {}, complete=True)
-        source = Source(at, path, match.config_key, GameArchive._list_match_games)
-        return _checked(self._match_metadata(match, number, source), replay, played.plies)
+        replay.play_recorded(played.decisions, {}, complete=True)
+        source = GameSourceFile(at, path, match.config_key, GameArchive._list_match_games)
+        return _verify_replay(self._match_metadata(match, number, source), replay, played.plies)
 
-    def _merged_with(self, stem: str) -> Iterator[tuple[Path, int]]:
+    def _find_merged_shard(self, stem: str) -> Iterator[tuple[Path, int]]:
         """The merged shard that has the games of a former one, and the number of its first game there."""
         for game in map(str, CONFIG_KEYS):
             for parent in (self._folders.shards, self._folders.fetched):
@@ -250,8 +250,8 @@ class GameArchive:
                             if stem in stems:
                                 yield path, sum(part.games for part in parts[: stems.index(stem)])
 
-    def _open_in_shard(self, path: Path, number: int) -> tuple[GameMetadata, GameReplay]:
-        at, shard = _changed_at(path.with_suffix(MANIFEST)), read_shard(path)
+    def _replay_from_shard(self, path: Path, number: int) -> tuple[GameMetadata, GameReplay]:
+        at, shard = _mtime(path.with_suffix(MANIFEST)), read_shard(path)
         if number >= len(shard):
             raise MissingGameError(f"the game {path.stem}.{number}")
         meta, columns = shard.manifest.header, shard.columns
@@ -260,10 +260,10 @@ class GameArchive:
         full = np.flatnonzero(columns.flags[chosen] & FULL)
         sample = int((columns.flags[:first] & FULL != 0).sum())
         values = columns.root_values[sample : sample + len(full)].astype(float).tolist()
-        findings = {int(at): Findings(values=tuple(it)) for at, it in zip(full, values, strict=True)}
+        findings = {int(at): SearchSummary(values=tuple(it)) for at, it in zip(full, values, strict=True)}
         replay = GameReplay(meta.config_key, swap=meta.swap)
-        replay.replay(columns.choices[chosen].tolist(), findings, complete=False)
-        return _checked(self._shard_metadata(shard, number, at), replay, int(columns.plies[number]))
+        replay.play_recorded(columns.choices[chosen].tolist(), findings, complete=False)
+        return _verify_replay(self._shard_metadata(shard, number, at), replay, int(columns.plies[number]))
 
     # ---- heads: seats are those of the start, and the winner is an agent, until a replay has seen a swap ----
 
@@ -281,7 +281,7 @@ class GameArchive:
             searched=any(it.top for it in game.findings.values()),
         )
 
-    def _match_metadata(self, match: StoredMatch, number: int, source: Source) -> GameMetadata:
+    def _match_metadata(self, match: StoredMatch, number: int, source: GameSourceFile) -> GameMetadata:
         game, players = match.games[number], match.players
         return GameMetadata(
             id=f"{source.path.stem}.{number}",
@@ -289,7 +289,7 @@ class GameArchive:
             kind="gauntlet",
             node=self._folders.node,
             at=source.at,
-            seats=tuple(seat_of(match.agents[(agent + game.rotation) % players]) for agent in range(players)),
+            seats=tuple(agent_seat_info(match.agents[(agent + game.rotation) % players]) for agent in range(players)),
             winner=(game.winner - game.rotation) % players + 1,
             reason=game.reason,
             turns=None,
@@ -304,7 +304,7 @@ class GameArchive:
             kind="selfplay",
             node=self._folders.node,
             at=at,
-            seats=_players(manifest, columns.players[number].tolist()),
+            seats=_shard_seat_infos(manifest, columns.players[number].tolist()),
             winner=int(columns.winners[number]),
             reason=END_REASONS[columns.reasons[number]],
             turns=None,
@@ -321,7 +321,7 @@ class MissingGameError(StorageError):
         self.node = node
 
 
-def parts_of(game_id: str) -> tuple[str, int | None, str]:
+def parse_game_id(game_id: str) -> tuple[str, int | None, str]:
     """The name of the file, the number of the game in it and the node that has it; RulesError for another text.
 
     Either the number is None, or the node is "": any node that has the file.
@@ -333,17 +333,17 @@ def parts_of(game_id: str) -> tuple[str, int | None, str]:
     return stem, None if number is None else int(number), node or ""
 
 
-def row_of(meta: GameMetadata, replay: GameReplay) -> GameRow:
+def build_game_row(meta: GameMetadata, replay: GameReplay) -> GameRow:
     """The row of a game that was replayed."""
     return GameRow(**dict(meta), plies=len(replay.plies))
 
 
-def seat_of(agent: MatchAgent) -> SeatInfo:
+def agent_seat_info(agent: MatchAgent) -> SeatInfo:
     """An agent of a match."""
     return SeatInfo(name=agent.name, sha256=agent.sha256, version=agent.version, sims=agent.sims, search=agent.search)
 
 
-def _players(manifest: Manifest, players: list[int]) -> tuple[SeatInfo, ...]:
+def _shard_seat_infos(manifest: Manifest, players: list[int]) -> tuple[SeatInfo, ...]:
     sims, search = manifest.header.search.get("sims"), manifest.header.search.get("search_version")
     table = manifest.header.players
     versions = [NET.fullmatch(player.name) for player in table]
@@ -359,7 +359,7 @@ def _players(manifest: Manifest, players: list[int]) -> tuple[SeatInfo, ...]:
     )
 
 
-def _changed_at(path: Path) -> float:
+def _mtime(path: Path) -> float:
     """When a file was last changed; StorageError if it is gone. Ask before reading it: it may be deleted meanwhile."""
     try:
         return path.stat().st_mtime
@@ -367,22 +367,22 @@ def _changed_at(path: Path) -> float:
         raise StorageError(f"{path}: cannot be read: {error.strerror}") from error
 
 
-def _files(
-    folder: Path, suffix: str, game: str | None, read: Callable[[GameArchive, Source], tuple[GameRow, ...]]
-) -> Iterator[Source]:
+def _scan_folder(
+    folder: Path, suffix: str, game: str | None, read: Callable[[GameArchive, GameSourceFile], tuple[GameRow, ...]]
+) -> Iterator[GameSourceFile]:
     """The files of a folder; without `game` their names begin with it."""
     for path in folder.glob(f"*{suffix}"):
         with suppress(OSError):
-            yield Source(path.stat().st_mtime, path, game or path.name.partition("-")[0], read)
+            yield GameSourceFile(path.stat().st_mtime, path, game or path.name.partition("-")[0], read)
 
 
-def _surprise(chances: Iterable[float]) -> int | None:
+def _upset_score(chances: Iterable[float]) -> int | None:
     """`GameRow.surprise`, from the winner's chances in the positions that were searched."""
     least = min(chances, default=None)
     return None if least is None else round(100 * (1 - least))
 
 
-def _checked(meta: GameMetadata, replay: GameReplay, plies: int | None) -> tuple[GameMetadata, GameReplay]:
+def _verify_replay(meta: GameMetadata, replay: GameReplay, plies: int | None) -> tuple[GameMetadata, GameReplay]:
     """The head with what the replay shows; StorageError if the game ends otherwise than recorded."""
     outcome, agents = replay.game.outcome, replay.game.agent_of_seat
     winner, reason = (None, None) if outcome is None else (outcome.winner_agent, outcome.reason)

@@ -14,8 +14,8 @@ from ringrift_core.game.notation import Position, format_ply, iter_legal_plies
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.state import StateVector, rings_at, seat_values
 from ringrift_core.game.words import PASSES, describe_gains, describe_ply, describe_victory
-from ringrift_core.play.game_file import Findings
-from ringrift_core.play.records import RESIGNED, BoardShape, Limits, Phase, PlyDetails, SearchedPly, Standing
+from ringrift_core.play.game_file import SearchSummary
+from ringrift_core.play.records import RESIGNED, BoardShape, GameLimits, Phase, PlyDetails, SearchedPly, SeatScore
 
 PHASES: Mapping[str, Phase] = {
     "ring_placement": "place",
@@ -29,12 +29,12 @@ PHASES: Mapping[str, Phase] = {
 
 
 @dataclass(frozen=True, slots=True)
-class Made:
+class RecordedChoice:
     """A decision that was not forced."""
 
     ply: int  # number of the ply that it belongs to
     id: int
-    findings: Findings | None
+    findings: SearchSummary | None
 
 
 class GameReplay:
@@ -47,27 +47,27 @@ class GameReplay:
         else:
             self.game = Game.start(start, swap=swap)
         self.plies: list[PlyDetails] = []
-        self.made: list[Made] = []
+        self.choices: list[RecordedChoice] = []
         self._state = self.game.row  # before the unfinished ply
-        self._findings: Findings | None = None  # of its first decision
-        self._is_open = False  # the last decision has completed no ply
+        self._findings: SearchSummary | None = None  # of its first decision
+        self._is_mid_ply = False  # the last decision has completed no ply
 
     @property
     def board(self) -> Board:
         """The board."""
         return self.game.board
 
-    def decide(self, action_id: int, findings: Findings | None = None, *, forced: bool = False) -> None:
+    def decide(self, action_id: int, findings: SearchSummary | None = None, *, forced: bool = False) -> None:
         """Play a legal decision; `findings` is what a search found before it."""
         if not forced:
-            self.made.append(Made(len(self.plies), action_id, findings))
+            self.choices.append(RecordedChoice(len(self.plies), action_id, findings))
         self._findings = self._findings or findings
         game = self.game
         seat, phase, turn = game.player, game.phase, game.turn
         game.decide_legal(action_id)
         after = game.row
-        self._is_open = bool(after[at.PLY] == self._state[at.PLY])
-        if self._is_open:
+        self._is_mid_ply = bool(after[at.PLY] == self._state[at.PLY])
+        if self._is_mid_ply:
             return
         text, found, before = game.plies[-1], self._findings, self._state
         self.plies.append(
@@ -76,17 +76,19 @@ class GameReplay:
                 phase=PHASES[phase],
                 turn=turn,
                 text=text,
-                says=told(self.board, text, before, after),
-                changes=changes(self.board, before, after),
-                standing=standing(after),
-                values=None if found is None else by_seat(before, found),
-                searched=searched(Position(self.board, before), found) if found is not None and found.top else None,
-                forced=not self.made or self.made[-1].ply != len(self.plies),
+                says=narrate_ply(self.board, text, before, after),
+                changes=changed_cells(self.board, before, after),
+                standing=seat_scores(after),
+                values=None if found is None else win_chance_by_seat(before, found),
+                searched=searched_plies(Position(self.board, before), found)
+                if found is not None and found.top
+                else None,
+                forced=not self.choices or self.choices[-1].ply != len(self.plies),
             )
         )
         self._state, self._findings = after, None
 
-    def advance(self) -> None:
+    def play_forced(self) -> None:
         """Play forced decisions up to the next choice or the end."""
         while len(legal := self.game.legal_decisions()) == 1:
             self.decide(legal[0], forced=True)
@@ -96,20 +98,20 @@ class GameReplay:
         for action_id in self.game.ids_of(text):
             self.decide(action_id, forced=len(self.game.legal_decisions()) == 1)
 
-    def cut(self, plies: int) -> None:
+    def rewind_to_ply(self, plies: int) -> None:
         """Take back all plies from this number on, and an unfinished one."""
-        if self._is_open:
+        if self._is_mid_ply:
             self.game.undo()
-            self._is_open = False
+            self._is_mid_ply = False
         while len(self.plies) > plies:
             self.game.undo()
             self.plies.pop()
-        while self.made and self.made[-1].ply >= plies:
-            self.made.pop()
+        while self.choices and self.choices[-1].ply >= plies:
+            self.choices.pop()
         self._state, self._findings = self.game.row, None
 
-    def replay(
-        self, decisions: Iterable[int], findings: Mapping[int, Findings], *, complete: bool, plies: float = inf
+    def play_recorded(
+        self, decisions: Iterable[int], findings: Mapping[int, SearchSummary], *, complete: bool, plies: float = inf
     ) -> None:
         """Play recorded decisions, until the game has `plies` plies; StorageError names the first illegal one.
 
@@ -123,10 +125,10 @@ class GameReplay:
                 return
             if action_id not in legal:
                 raise StorageError(f"the recorded game has an illegal decision after ply {len(self.plies)}")
-            self.decide(action_id, None if forced else findings.get(len(self.made)), forced=forced)
+            self.decide(action_id, None if forced else findings.get(len(self.choices)), forced=forced)
 
 
-def cell_state(board: Board, state: StateVector, cell: int) -> str:
+def encode_cell(board: Board, state: StateVector, cell: int) -> str:
     """The state of a cell as records.py describes it."""
     code = int(state[at.CODE + cell])
     if code == at.EMPTY:
@@ -136,26 +138,26 @@ def cell_state(board: Board, state: StateVector, cell: int) -> str:
     return f"s{rings_at(board, state, cell)}" if code <= at.STACK_LAST else f"c{code - at.COLLAPSED}"
 
 
-def changes(board: Board, before: StateVector, after: StateVector) -> dict[int, str]:
+def changed_cells(board: Board, before: StateVector, after: StateVector) -> dict[int, str]:
     """The new states of the cells that differ."""
     count, first = board.cell_count, at.CODE + 1
     codes = before[first - 1 : first - 1 + count] != after[first - 1 : first - 1 + count]
     stacks = before[first + count : first + 5 * count] != after[first + count : first + 5 * count]
     differ = codes | stacks.reshape(4, count).any(axis=0)
-    return {int(cell): cell_state(board, after, int(cell)) for cell in np.flatnonzero(differ)}
+    return {int(cell): encode_cell(board, after, int(cell)) for cell in np.flatnonzero(differ)}
 
 
-def told(board: Board, text: str, before: StateVector, after: StateVector) -> str:
+def narrate_ply(board: Board, text: str, before: StateVector, after: StateVector) -> str:
     """What a ply did and what it gained, to follow the name of its player."""
-    return describe_ply(board, before, text) + describe_gains(text, *gains(int(before[at.PLAYER]), before, after))
+    return describe_ply(board, before, text) + describe_gains(text, *score_gains(int(before[at.PLAYER]), before, after))
 
 
-def turn_along(start: Game, line: Iterable[int]) -> list[PlyDetails]:
+def preview_turn(start: Game, line: Iterable[int]) -> list[PlyDetails]:
     """The plies of the present turn that do something, as far as a line of a search (search/lines.py) shows them."""
     replay = GameReplay(start)
     for action_id in line:
         replay.decide(action_id)
-        replay.advance()
+        replay.play_forced()
         is_swapped = replay.game.agent_of_seat != start.agent_of_seat  # the turn continues, but with the other player
         if replay.game.over or replay.game.turn != start.turn or is_swapped:
             break
@@ -170,62 +172,62 @@ def narrate_plies(plies: Iterable[PlyDetails]) -> str:
     return ", then ".join(ply.says for ply in plies)
 
 
-def gains(seat: int, before: StateVector, after: StateVector) -> tuple[int, int]:
+def score_gains(seat: int, before: StateVector, after: StateVector) -> tuple[int, int]:
     """The cells of territory and the eliminated rings that a seat gained between two states."""
     territory, eliminated = (int(after[block + seat] - before[block + seat]) for block in (at.TERRITORY, at.ELIMINATED))
     return territory, eliminated
 
 
-def standing(state: StateVector) -> tuple[Standing, ...]:
+def seat_scores(state: StateVector) -> tuple[SeatScore, ...]:
     """The counts of all seats."""
     columns = (seat_values(state, block) for block in (at.ELIMINATED, at.TERRITORY, at.HAND))
-    return tuple(Standing(eliminated=e, territory=t, hand=h) for e, t, h in zip(*columns, strict=True))
+    return tuple(SeatScore(eliminated=e, territory=t, hand=h) for e, t, h in zip(*columns, strict=True))
 
 
-def searched(position: Position, findings: Findings) -> tuple[SearchedPly, ...]:
+def searched_plies(position: Position, findings: SearchSummary) -> tuple[SearchedPly, ...]:
     """The plies that a search looked at in a position, most visits first."""
-    texts = (text_of(position, id_) for id_, _, _ in findings.top)
+    texts = (decision_to_ply_text(position, id_) for id_, _, _ in findings.top)
     return tuple(
-        SearchedPly(text=text, cells=cells_in(position.board, text), prior=prior, visits=visits)
+        SearchedPly(text=text, cells=parse_ply_cells(position.board, text), prior=prior, visits=visits)
         for text, (_, prior, visits) in zip(texts, findings.top, strict=True)
     )
 
 
-def by_seat(state: StateVector, findings: Findings) -> tuple[float, ...]:
+def win_chance_by_seat(state: StateVector, findings: SearchSummary) -> tuple[float, ...]:
     """The chance of each seat to win."""
     return tuple(findings.values[agent - 1] for agent in seat_values(state, at.AGENT))
 
 
-def text_of(position: Position, action_id: int) -> str:
+def decision_to_ply_text(position: Position, action_id: int) -> str:
     """The text of the ply that a decision begins; of several, which differ in later decisions, the first."""
     if not position.leaves_ply_open(action_id):
         return format_ply(position, (action_id,))
     return format_ply(position, next(ids for ids in iter_legal_plies(position) if ids[0] == action_id))
 
 
-def cells_in(board: Board, text: str) -> tuple[int, ...]:
+def parse_ply_cells(board: Board, text: str) -> tuple[int, ...]:
     """The numbers of the cells that the text of a ply names, in its order."""
     words = text.replace(">", " ").replace("*", " ").replace("@", " ").split()
     return tuple(board.parse_cell(word) for word in words if "," in word)
 
 
-def ending_of(game: Game, reason: str | None) -> str:
+def describe_ending(game: Game, reason: str | None) -> str:
     """How a game was won, to follow the winner's name; `reason` is the recorded one."""
     return "by resignation" if reason == RESIGNED else describe_victory(game)
 
 
 @cache
-def shape_of(board: Board) -> BoardShape:
+def build_board_shape(board: Board) -> BoardShape:
     """The cells of a board."""
     return BoardShape(
         shape="hexagonal" if board.shape.hexagonal else "square", cells=board.cells, names=board.cell_text
     )
 
 
-def limits_of(game: Game) -> Limits:
+def game_limits(game: Game) -> GameLimits:
     """What a seat begins with and what it needs to win."""
     board, players = game.board, game.variant.players
-    return Limits(
+    return GameLimits(
         rings=board.shape.rings_per_player,
         eliminated=board.rings_to_win(players),
         territory=board.territory_to_win(players),

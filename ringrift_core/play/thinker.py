@@ -16,8 +16,8 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.game.state import GameVariant, StateVector
-from ringrift_core.play.game_file import Findings
-from ringrift_core.play.winning_line import complete_line
+from ringrift_core.play.game_file import SearchSummary
+from ringrift_core.play.winning_line import extend_winning_line
 from ringrift_core.players.level_player import level_player
 from ringrift_core.players.levels import PREFIX, level_of
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_V1
@@ -33,11 +33,11 @@ CACHED_EVALUATORS_MAX = 4
 SETTINGS = PuctSettings(early_stop=0)  # people see the chances, which still improve when the best decision is clear
 SEARCHED_CELLS_MAX = 1 << 20  # simulations times cells of the searches of one call, which take up to 100 MB
 SLOTS_MAX = 32  # positions that are searched side by side; on a CPU larger batches are no faster
-ONLY = np.zeros(1, np.int64)  # the number of the only game of a batch, and of the only slot of a search
+ONLY_INDEX = np.zeros(1, np.int64)  # the number of the only game of a batch, and of the only slot of a search
 
 
 @dataclass(frozen=True, slots=True)
-class Snapshot:
+class PositionSnapshot:
     """A position with a choice, which stays the same while its game continues."""
 
     board: Board
@@ -45,34 +45,34 @@ class Snapshot:
     state: StateVector
 
     @staticmethod
-    def of(game: Game) -> "Snapshot":
+    def from_game(game: Game) -> "PositionSnapshot":
         """The present position of a game."""
-        return Snapshot(game.board, game.variant, game.row)
+        return PositionSnapshot(game.board, game.variant, game.row)
 
     def to_batch(self) -> GameBatch:
         """A new batch of one game in this position."""
         return GameBatch(self.board, self.variant, self.state[None].copy())
 
     @property
-    def key(self) -> ConfigKey:
+    def config_key(self) -> ConfigKey:
         """The configuration."""
         return ConfigKey(self.board.board_type, self.variant.players)
 
     @property
-    def agent(self) -> int:
+    def agent_to_move(self) -> int:
         """The agent to move."""
         return int(self.state[at.AGENT + self.state[at.PLAYER]])
 
 
-class Found(NamedTuple):
+class EngineMove(NamedTuple):
     """A decision, and what the search found, if there was one."""
 
     decision: int
-    findings: Findings | None
+    findings: SearchSummary | None
     line: Sequence[int] = ()  # the decision and those that the search expects after it
 
 
-class Assessment(NamedTuple):
+class PositionAnalysis(NamedTuple):
     """What a search thinks of a position."""
 
     values: Sequence[float]  # chance to win by agent, after the best decision
@@ -89,50 +89,59 @@ class PlayEngine:
         self._evaluators: dict[tuple[str, ConfigKey], NamedEvaluator] = {}
         self._loading = Lock()
 
-    def choose(self, position: Snapshot, who: str, sims: int | None, seconds: float | None = None) -> Found:
+    def choose_move(
+        self, position: PositionSnapshot, who: str, sims: int | None, seconds: float | None = None
+    ) -> EngineMove:
         """The decision of a player, which is a built-in one, a level or the path of a net.
 
         It searches with `sims` simulations or for `seconds`; if both are None, a built-in player does not search.
         RulesError or StorageError if the player is unknown.
         """
         if sims is None and seconds is None and (who in BUILT_IN_PLAYERS or who.startswith(PREFIX)):
-            return Found(int(self._player(who, position.key, self._rng).choose(position.to_batch(), ONLY)[0]), None)
-        loaded = self._load_evaluator(who, position.key)
+            return EngineMove(
+                int(
+                    self._create_player(who, position.config_key, self._rng).choose(position.to_batch(), ONLY_INDEX)[0]
+                ),
+                None,
+            )
+        loaded = self._load_evaluator(who, position.config_key)
         search = create_search(position.board, position.variant.players, 1, SETTINGS)
         seeds = self._rng.integers(1, LEHMER_MODULUS, 1)
         most = sims or 0 if seconds is None else SEARCHED_CELLS_MAX // position.board.cell_count
-        roots = SearchLimit(most, seconds).run(search, loaded.evaluator, ONLY, position.state[None], seeds)
+        roots = SearchLimit(most, seconds).run(search, loaded.evaluator, ONLY_INDEX, position.state[None], seeds)
         found = findings_at(search, roots, 0, 0)
-        findings = Findings(values=tuple(found.values), top=tuple(found.top))
-        return Found(int(roots.best[0]), findings, _assessment(search, roots, 0, position).line)
+        findings = SearchSummary(values=tuple(found.values), top=tuple(found.top))
+        return EngineMove(int(roots.best[0]), findings, _build_analysis(search, roots, 0, position).line)
 
-    def assess(self, positions: Sequence[Snapshot], sims: int) -> Iterator[Assessment]:
+    def analyse(self, positions: Sequence[PositionSnapshot], sims: int) -> Iterator[PositionAnalysis]:
         """Search positions of one game side by side with the expert's net; equal calls give equal results."""
         if not positions:
             return
         first = positions[0]
-        evaluator = self._load_evaluator(EXPERT, first.key).evaluator
+        evaluator = self._load_evaluator(EXPERT, first.config_key).evaluator
         slots = max(1, min(len(positions), SLOTS_MAX, SEARCHED_CELLS_MAX // (sims * first.board.cell_count)))
         search = create_search(first.board, first.variant.players, slots, SETTINGS)
         for begin in range(0, len(positions), slots):
             part = positions[begin : begin + slots]
             states, seeds = np.stack([it.state for it in part]), np.ones(len(part), np.int64)
             roots = SearchLimit(sims).run(search, evaluator, np.arange(len(part)), states, seeds)
-            yield from (_assessment(search, roots, slot, it) for slot, it in enumerate(part))
+            yield from (_build_analysis(search, roots, slot, it) for slot, it in enumerate(part))
 
-    def share_won(self, start: Game, agent: int, level: str, games: int) -> float:
+    def playout_win_rate(self, start: Game, agent: int, level: str, games: int) -> float:
         """How often an agent wins when a level plays a game out for all seats; equal calls give equal results.
 
         `start` is at a choice, or over.
         """
-        player = self._player(PREFIX + level, Snapshot.of(start).key, np.random.default_rng(games))
+        player = self._create_player(
+            PREFIX + level, PositionSnapshot.from_game(start).config_key, np.random.default_rng(games)
+        )
         batch = GameBatch.of(start, games)
         while len(rows := np.flatnonzero(~batch.over)):
             batch.apply(player.choose(batch, rows), rows)
             batch.advance()
         return float(np.mean(batch.agent_of_seat[np.arange(games), batch.winner - 1] == agent))
 
-    def _player(self, who: str, key: ConfigKey, rng: np.random.Generator) -> Player:
+    def _create_player(self, who: str, key: ConfigKey, rng: np.random.Generator) -> Player:
         if who in BUILT_IN_PLAYERS:
             return player_of(who, key, rng)
         return level_player(
@@ -150,13 +159,13 @@ class PlayEngine:
             return loaded
 
 
-def _assessment(search: BatchedSearch, roots: Roots, slot: int, position: Snapshot) -> Assessment:
+def _build_analysis(search: BatchedSearch, roots: Roots, slot: int, position: PositionSnapshot) -> PositionAnalysis:
     ids, best = roots.legal[slot].tolist(), int(roots.best[slot])
     branches = search.branches(slot)
     chosen = branches.get(best)
-    return Assessment(
+    return PositionAnalysis(
         values=roots.values[slot].tolist() if chosen is None else chosen.values,
-        line=[best] if chosen is None else complete_line(position.to_batch(), chosen),
+        line=[best] if chosen is None else extend_winning_line(position.to_batch(), chosen),
         priors=dict(zip(ids, search.prior(slot).tolist(), strict=True)),
-        chances={decision: it.values[position.agent - 1] for decision, it in branches.items()},
+        chances={decision: it.values[position.agent_to_move - 1] for decision, it in branches.items()},
     )

@@ -12,7 +12,7 @@ from ringrift_core.search.turn_solver import can_win
 EFFORT_DIVISORS = (256, 16, 1)  # low efforts come first: they are fast, and find the short wins
 
 
-def complete_line(root: GameBatch, branch: Branch) -> list[int]:
+def extend_winning_line(root: GameBatch, branch: Branch) -> list[int]:
     """The line of a branch from the only game of `root`, with the winner's last turn if its result is proven."""
     line = list(branch.line)
     if max(branch.values) < 1:

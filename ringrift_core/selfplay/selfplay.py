@@ -14,7 +14,7 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
-from ringrift_core.play.game_watch import GameWatch
+from ringrift_core.play.game_watch import GameRecorder
 from ringrift_core.search.batched import Roots
 from ringrift_core.search.evaluator import Evaluator, Float32Array
 from ringrift_core.search.findings import findings_at
@@ -148,7 +148,7 @@ class Selfplay:
         *,
         slots: int,
         seed: int,
-        watch: GameWatch | None = None,
+        watch: GameRecorder | None = None,
     ) -> None:
         """`judges` is the table of players: the learner, then one opponent for each entry of `opponent_shares`.
 
@@ -296,7 +296,7 @@ class Selfplay:
         if self._settings.find_wins:
             roots = with_wins(roots, self._batch, slots)
         if self._watch is not None and slots[0] == 0:
-            self._watch.searched(findings_at(self.search, roots, 0, 0))
+            self._watch.record_search(findings_at(self.search, roots, 0, 0))
         chosen = np.array(
             self._choose_and_record([self._game(slot) for slot in slots.tolist()], roots, learner=learner)
         )
@@ -355,7 +355,7 @@ class Selfplay:
         for slot, game in zip(slots, games, strict=True):
             self._games[slot] = None
             if self._watch is not None and slot == 0:
-                self._watch.end(winner=game.ending.winner, reason=game.ending.reason, plies=game.ending.plies)
+                self._watch.finish_game(winner=game.ending.winner, reason=game.ending.reason, plies=game.ending.plies)
         self.tally.games += len(games)
         return games
 

@@ -16,9 +16,9 @@ from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.state import PHASE_CODES
 from ringrift_core.game.words import describe_ply, describe_victory, turn_prompt
-from ringrift_core.play.tables import legal_ply
-from ringrift_core.play.tape import PHASES, shape_of
-from ringrift_core.play.winning_line import complete_line
+from ringrift_core.play.tables import build_legal_ply
+from ringrift_core.play.tape import PHASES, build_board_shape
+from ringrift_core.play.winning_line import extend_winning_line
 from ringrift_core.players.level_player import plausible_ids
 from ringrift_core.players.roster import NamedEvaluator
 from ringrift_core.search.limit import FIRST_SIMS
@@ -55,12 +55,12 @@ def describe_position(start: Game) -> PositionResponse:
     return PositionResponse(
         **_continuation(game, game.plies),
         game=str(game.config_key),
-        board=shape_of(game.board),
+        board=build_board_shape(game.board),
         state=game.state() | {"p": game.player, "f": PHASE_CODES[state[at.PHASE]]},
         turn=game.turn,
         phase=PHASES[game.phase],
         asks=turn_prompt(game, legal),
-        legal=tuple(legal_ply(game.board, state, text) for text in legal),
+        legal=tuple(build_legal_ply(game.board, state, text) for text in legal),
     )
 
 
@@ -142,7 +142,7 @@ def _ranked(found: SearchResult, count: int) -> list[int]:
 def _considered(start: Game, found: SearchResult, decision: int, played: Game | None = None) -> ConsideredPly:
     """A decision as a ply with its line; `played` is the game after that ply, if it was chosen."""
     branch, game = found.branches.get(decision), copy_of(start)
-    for action_id in [decision] if branch is None else complete_line(GameBatch.of(start, 1), branch):
+    for action_id in [decision] if branch is None else extend_winning_line(GameBatch.of(start, 1), branch):
         game.advance()
         game.decide_legal(action_id)
     game.advance()

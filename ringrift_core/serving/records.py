@@ -10,7 +10,7 @@ from pydantic import BaseModel, ConfigDict, Field, model_validator
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.record import GameRecord, parse_header
-from ringrift_core.play.records import BoardShape, LegalPly, Phase, PlayRecord
+from ringrift_core.play.records import BoardShape, LegalPly, Phase, PlayApiModel
 from ringrift_core.players.levels import LevelName
 from ringrift_core.search.settings import NEWEST_SEARCH
 
@@ -89,7 +89,7 @@ class MoveRequest(PositionRequest):
         return self
 
 
-class ServedPlayer(PlayRecord):
+class ServedPlayer(PlayApiModel):
     """A level or a player."""
 
     name: str
@@ -98,7 +98,7 @@ class ServedPlayer(PlayRecord):
     elo: float | None = None  # without `sims` and `ms`; None: not rated
 
 
-class Ply(PlayRecord):
+class Ply(PlayApiModel):
     """A ply as text and as action ids."""
 
     text: str
@@ -114,7 +114,7 @@ class ConsideredPly(Ply):
     line: tuple[str, ...]  # the expected plies, beginning with this one
 
 
-class GameResult(PlayRecord):
+class GameResult(PlayApiModel):
     """How a game has ended."""
 
     winner: int  # seat
@@ -122,7 +122,7 @@ class GameResult(PlayRecord):
     ranks: tuple[int, ...]
 
 
-class Continuation(PlayRecord):
+class Continuation(PlayApiModel):
     """The forced plies, and who is to move after them."""
 
     forced: tuple[str, ...]
@@ -158,14 +158,14 @@ class PositionResponse(Continuation):
     legal: tuple[LegalPly, ...]
 
 
-class GamePlayers(PlayRecord):
+class GamePlayers(PlayApiModel):
     """Who plays a game."""
 
     champion: ServedPlayer | None  # None: the game has no champion here
     levels: tuple[ServedPlayer, ...]  # the weakest first
 
 
-class ServedPlayersResponse(PlayRecord):
+class ServedPlayersResponse(PlayApiModel):
     """The rules of the server, and its players by game."""
 
     rules: str

@@ -12,29 +12,29 @@ from pydantic import BaseModel
 from p2p.api.learning_api import COURSE
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.notation import Position
-from ringrift_core.play.attempt import lesson_state
-from ringrift_core.play.game_file import Findings
-from ringrift_core.play.lessons import lesson_named
+from ringrift_core.play.attempt import build_lesson_state
+from ringrift_core.play.game_file import SearchSummary
+from ringrift_core.play.lessons import find_lesson
 from ringrift_core.play.records import (
-    Choice,
-    DecidedPosition,
+    DecisivePosition,
     DecisivePositionsResponse,
     GameMetadata,
+    GameRecording,
     GameRow,
     GamesResponse,
     LiveGamesResponse,
+    NetMoveChoice,
+    OpponentRow,
     PlayEndResponse,
-    PlayerRow,
     PlayersResponse,
     PuzzlesResponse,
-    Recording,
     ReviewResponse,
     SeatInfo,
 )
-from ringrift_core.play.shelf import Folders, GameArchive
-from ringrift_core.play.tables import PERSON, Seated, Tables
-from ringrift_core.play.tape import GameReplay, limits_of, shape_of
-from ringrift_core.play.thinker import Found, Snapshot
+from ringrift_core.play.shelf import GameArchive, GameFolders
+from ringrift_core.play.tables import PERSON, PlaySessions, SessionPlayer
+from ringrift_core.play.tape import GameReplay, build_board_shape, game_limits
+from ringrift_core.play.thinker import EngineMove, PositionSnapshot
 
 GAMES = ("hex8_2p", "square8_3p", "square8_2p", "hex8_4p", "square19_2p", "hexagonal_2p")
 PLIES_MAX = 160  # of a recorded game; longer ones are cut there
@@ -43,10 +43,10 @@ ROUTES = ("/games", "/play", "/lessons", "/reviews", "/puzzles")  # how the path
 STUDIES = {"reviews": ReviewResponse, "puzzles": PuzzlesResponse}
 RUNNING = "now"  # the id of the game that is played now
 PLAYERS = (
-    PlayerRow(who="champion", name="v14", version=14, elo=1482.0),
-    PlayerRow(who="heuristic", name="heuristic", version=None, elo=1200.0),
-    PlayerRow(who="beginner", name="beginner", version=None, elo=775.0, searches=False),
-    PlayerRow(who="random", name="random", version=None, elo=None, searches=False),
+    OpponentRow(who="champion", name="v14", version=14, elo=1482.0),
+    OpponentRow(who="heuristic", name="heuristic", version=None, elo=1200.0),
+    OpponentRow(who="beginner", name="beginner", version=None, elo=775.0, searches=False),
+    OpponentRow(who="random", name="random", version=None, elo=None, searches=False),
 )
 
 
@@ -56,37 +56,39 @@ class RandomSearcher:
     def __init__(self, seed: int = 1) -> None:
         self._rng = np.random.default_rng(seed)
 
-    def choose(self, position: Snapshot, _who: str, _sims: int | None, _seconds: float | None = None) -> Found:
+    def choose(
+        self, position: PositionSnapshot, _who: str, _sims: int | None, _seconds: float | None = None
+    ) -> EngineMove:
         """A legal decision with made-up findings."""
         some = self._rng.permutation(Position(position.board, position.state.copy()).legal_decisions())[:SEARCHED]
         shares = np.sort(self._rng.dirichlet(np.ones(len(some))))[::-1]
         values = self._rng.dirichlet(np.full(position.variant.players, 8.0))
         top = tuple((int(it), float(share), int(96 * share)) for it, share in zip(some, shares, strict=True))
-        return Found(int(some[0]), Findings(values=tuple(map(float, values)), top=top))
+        return EngineMove(int(some[0]), SearchSummary(values=tuple(map(float, values)), top=top))
 
 
 @cache
-def recording(game: str) -> Recording:
+def recording(game: str) -> GameRecording:
     """A game to its end, the same in each run."""
     tape, chance = GameReplay(game), RandomSearcher()
     while len(tape.plies) < PLIES_MAX:
-        tape.advance()
+        tape.play_forced()
         if tape.game.over:
             break
-        found = chance.choose(Snapshot.of(tape.game), "", None)
+        found = chance.choose(PositionSnapshot.from_game(tape.game), "", None)
         tape.decide(found.decision, found.findings)
     return recorded(tape, f"{game}-recorded")
 
 
-def recorded(tape: GameReplay, name: str) -> Recording:
+def recorded(tape: GameReplay, name: str) -> GameRecording:
     """A game up to now as a recorded one."""
     game = str(tape.game.config_key)
     outcome, players = tape.game.outcome, tape.game.variant.players
     seats = [SeatInfo(name=f"v{it}", sha256=f"{it:x}" * 64, version=it, sims=96) for it in range(14, 14 - players, -1)]
-    return Recording(
+    return GameRecording(
         id=name, game=game, kind="gauntlet", node="node-011", at=time.time() - 600, seats=tuple(seats),
         winner=outcome and outcome.winner, reason=outcome and outcome.reason, turns=tape.game.turn, searched=True,
-        board=shape_of(tape.board), limits=limits_of(tape.game), start={}, plies=tuple(tape.plies),
+        board=build_board_shape(tape.board), limits=game_limits(tape.game), start={}, plies=tuple(tape.plies),
     )  # fmt: skip
 
 
@@ -95,14 +97,14 @@ class Played:
 
     def __init__(self, folder: Path) -> None:
         self.running = 60  # plies of the game that is played now
-        self.more: dict[str, Recording] = {}  # recorded games beside the usual ones
+        self.more: dict[str, GameRecording] = {}  # recorded games beside the usual ones
         self.studied: dict[str, BaseModel] = {}  # reviews and puzzles by path; other games have none
         self.queries: list[dict[str, str]] = []  # of the lists of games
         self._archive = GameArchive(
-            Folders("node-004", folder, folder, folder, folder), time.time
+            GameFolders("node-004", folder, folder, folder, folder), time.time
         )  # has the saved games
-        self._tables = Tables("node-004", folder, 1 << 30, RandomSearcher(), time.time)
-        threading.Thread(target=self._tables.run, daemon=True).start()
+        self._tables = PlaySessions("node-004", folder, 1 << 30, RandomSearcher(), time.time)
+        threading.Thread(target=self._tables.run_computer_players, daemon=True).start()
 
     def answer(
         self, method: str, path: str, query: Mapping[str, str], body: dict, *, is_empty: bool
@@ -114,7 +116,7 @@ class Played:
         if first == "games":
             return self._recorded(rest, query, is_empty=is_empty)
         if first == "lessons":
-            return lesson_state(lesson_named(rest[0]), body["plies"]) if rest else COURSE
+            return build_lesson_state(find_lesson(rest[0]), body["plies"]) if rest else COURSE
         if first in {"reviews", "puzzles"}:
             return self.studied.get(path, STUDIES[first](progress=1))
         try:
@@ -136,19 +138,19 @@ class Played:
             case "POST", [table, ("undo" | "takeback" | "resign" | "hint" | "save") as order]:
                 return getattr(tables, order)(table)
             case "DELETE", [table]:
-                return PlayEndResponse(ended=tables.end(table))
+                return PlayEndResponse(ended=tables.end_game(table))
         raise RingriftError(f"there is no {method} {rest}")
 
     def _begin(self, body: dict) -> BaseModel:
         agents = [
-            Seated(PERSON, SeatInfo(name="person"))
+            SessionPlayer(PERSON, SeatInfo(name="person"))
             if seat["who"] == PERSON
-            else Seated(seat["who"], SeatInfo(name=seat["who"], sha256="e" * 64, sims=seat.get("sims")))
+            else SessionPlayer(seat["who"], SeatInfo(name=seat["who"], sha256="e" * 64, sims=seat.get("sims")))
             for seat in body["seats"]
         ]
         start = body["from"]
         plies = self._recording(start["id"]).plies[: start["ply"]] if start else ()
-        return self._tables.begin(body["game"], agents, [ply.text for ply in plies], "champion")
+        return self._tables.start_game(body["game"], agents, [ply.text for ply in plies], "champion")
 
     def _recorded(self, rest: list[str], query: Mapping[str, str], *, is_empty: bool) -> BaseModel | None:
         running = recording(GAMES[0]).model_copy(
@@ -165,9 +167,9 @@ class Played:
                 return running.model_copy(update={"plies": running.plies[int(query.get("from", "0")) : self.running]})
         return self._recording(rest[0])
 
-    def _recording(self, name: str) -> Recording | None:
+    def _recording(self, name: str) -> GameRecording | None:
         if "~" in name:
-            return self._archive.recording(name)
+            return self._archive.get_recording(name)
         game = name.removesuffix("-recorded")
         return recording(game) if game in GAMES else self.more.get(name)
 
@@ -178,12 +180,12 @@ def decided() -> DecisivePositionsResponse:
     moves = [(number, ply) for number, ply in enumerate(game.plies) if ply.text.startswith("M") and ply.searched]
     return DecisivePositionsResponse(
         positions=tuple(
-            DecidedPosition(
+            DecisivePosition(
                 id=game.id,
                 ply=number,
                 seat=ply.seat,
-                new=Choice(text=ply.text, cells=(), values=None),
-                old=Choice(text=ply.searched[-1].text, cells=(), values=None),
+                new=NetMoveChoice(text=ply.text, cells=(), values=None),
+                old=NetMoveChoice(text=ply.searched[-1].text, cells=(), values=None),
                 says="The new net completes a line. The old one runs away.",
             )
             for number, ply in moves[10:13]
@@ -191,7 +193,7 @@ def decided() -> DecisivePositionsResponse:
     )
 
 
-def row_of(game: Recording) -> GameRow:
+def row_of(game: GameRecording) -> GameRow:
     """A recording in a list."""
     head = {name: getattr(game, name) for name in GameMetadata.model_fields}
     return GameRow(**head, plies=len(game.plies), surprise=92 if game.game == GAMES[0] else 50)

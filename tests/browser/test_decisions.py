@@ -37,7 +37,7 @@ def reached() -> dict[str, GameReplay]:
     for seed in SEEDS:
         tape, chance = GameReplay(GAME), np.random.default_rng(seed)
         while found.keys() != DECISIONS.keys():
-            tape.advance()
+            tape.play_forced()
             if tape.game.over:
                 break
             legal = tape.game.legal_plies()

@@ -4,12 +4,12 @@ import json
 from xml.etree.ElementTree import fromstring
 
 from ringrift_core.game import Game
-from ringrift_core.play.attempt import Attempt
-from ringrift_core.play.lessons import LESSONS, lesson_named
-from ringrift_core.play.puzzles import try_of
+from ringrift_core.play.attempt import LessonAttempt
+from ringrift_core.play.lessons import LESSONS, find_lesson
+from ringrift_core.play.puzzles import build_puzzle_option
 from ringrift_core.play.records import Mistake, Puzzle, PuzzlesResponse, ReviewResponse
-from ringrift_core.play.review import after
-from ringrift_core.play.tables import legal_ply
+from ringrift_core.play.review import game_after_plies
+from ringrift_core.play.tables import build_legal_ply
 from ringrift_core.play.tape import GameReplay
 from tests.browser.chromium import Page
 from tests.browser.played import recorded, recording
@@ -39,7 +39,7 @@ def shows(text: str, where: str = "main") -> str:
 
 async def choose(page: Page, game: Game, text: str) -> None:
     """Play a ply with the mouse."""
-    ply, names = legal_ply(game.board, game.row, text), game.board.cell_text
+    ply, names = build_legal_ply(game.board, game.row, text), game.board.cell_text
     if ply.from_ is not None and ply.to is not None:
         await page.until(f"{cell(names[ply.from_])} || {cell(names[ply.to])}")
         if await page.js(f"Boolean({cell(names[ply.from_])})"):
@@ -64,17 +64,17 @@ def test_all_lessons_are_solved_with_the_mouse_and_lead_to_a_game_with_the_same_
         await page.until(shows(f"Not quite. {LESSONS[0].tasks[0].help}"))
         await page.press("Enter")
         for lesson in LESSONS:
-            attempt = Attempt(lesson)
+            attempt = LessonAttempt(lesson)
             while attempt.verdict == "open":
-                await page.until(shows(attempt.says, ".task"))
+                await page.until(shows(attempt.message, ".task"))
                 await choose(page, attempt.replay.game, attempt.solutions[0])
                 attempt.play(attempt.solutions[0])
             await page.until(f"{shows(f'Correct. {lesson.success}')} && document.activeElement.matches('.task .p')")
             await page.press("Enter")
-        await page.until(f"{YOUR_TURN} && {shows(lesson_named('place').rule, '.rules')}")
+        await page.until(f"{YOUR_TURN} && {shows(find_lesson('place').rule, '.rules')}")
         assert await page.js(shows("beginner", ".beside"))
         await choose(page, Game.start(GAME), "P 0,0 2")
-        await page.until(shows(lesson_named("move").rule, ".rules"))
+        await page.until(shows(find_lesson("move").rule, ".rules"))
         await page.open(f"{prepared.url}#games/learn")
         await page.until(f"document.querySelectorAll('[aria-label=solved]').length === {len(LESSONS)}")
 
@@ -134,7 +134,7 @@ def studied(prepared: Prepared) -> None:
     for text in OPENING:
         tape.play(text)
     prepared.played.more["short"] = recorded(tape, "short").model_copy(update={"winner": 1, "searched": True})
-    better = GameReplay(after(Game.start(GAME), OPENING[:4]))
+    better = GameReplay(game_after_plies(Game.start(GAME), OPENING[:4]))
     for text in (OPENING[4], "M 2,2>2,0"):
         better.play(text)
     mistake = Mistake(ply=5, seat=2, chance=0.1, better="M 2,2>2,0", better_chance=0.7, better_says="moves up")
@@ -146,8 +146,8 @@ def studied(prepared: Prepared) -> None:
     ]
     prepared.played.studied["/reviews/short"] = ReviewResponse(progress=1, values=[(0.235, 0.765)] * 7, mistakes=both)
     first, move = (it.text for it in recording(GAME).plies[:2])
-    game = after(Game.start(GAME), [first])
-    tries = [try_of(game, text, 0.95 if text == move else 0.2) for text in game.legal_plies()]
+    game = game_after_plies(Game.start(GAME), [first])
+    tries = [build_puzzle_option(game, text, 0.95 if text == move else 0.2) for text in game.legal_plies()]
     puzzle = Puzzle(ply=1, seat=1, difficulty="hard", asks="Move.", solution=move, says="runs", tries=tries)
     prepared.played.studied[f"/puzzles/{name}"] = PuzzlesResponse(progress=1, puzzles=[puzzle])
 

@@ -159,7 +159,7 @@ def test_a_list_that_cannot_be_read_is_no_empty_list(cloud: Cloud):
 @pytest.mark.parametrize("name", SERVERS)
 def test_many_machines_are_listed_in_pages(name):
     cloud = Cloud(name, hosts=60)
-    cloud.server.page = 25
+    cloud.server.list_games = 25
     for host in cloud.market.hosts:
         cloud.market.rent(host, ORDER)
 

@@ -114,7 +114,7 @@ and its log there begins at byte 0. `ended`: the job has ended and all lines hav
 With `Accept: text/event-stream` the same objects come as server-sent events, even when the job moves. `event: end`
 ends the stream, and a client should not connect again. Such streams count with those of `GET /events`.
 """
-PLAY_ROWS = (play.PlyDetails, play.SearchedPly, play.LegalPly, play.PlayerRow, play.DecidedPosition)
+PLAY_ROWS = (play.PlyDetails, play.SearchedPly, play.LegalPly, play.OpponentRow, play.DecisivePosition)
 MOVE_ROWS = (serving.Ply, serving.ConsideredPly, serving.GameResult, serving.ServedPlayer, serving.GamePlayers)
 ROWS = (
     Headline,

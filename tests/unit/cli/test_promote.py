@@ -546,7 +546,7 @@ def test_the_daemon_without_a_loop_is_a_node_that_judges(tmp_path):
 def test_a_net_without_a_named_game_is_promoted_in_its_own(monkeypatch, tmp_path):
     asked, key = [], ConfigKey.parse("square8_2p")
     monkeypatch.setattr(
-        promotion_command, "promote_net", lambda _settings, request, **_: asked.append(request.key) or 0
+        promotion_command, "promote_net", lambda _settings, request, **_: asked.append(request.config_key) or 0
     )
     net = saved_net(tmp_path, 1, key=key).path
     assert CliRunner().invoke(app, ["promote", "--candidate", str(net), "--data-dir", str(tmp_path)]).exit_code == 0

@@ -5,7 +5,7 @@ import io
 from rich.console import Console
 
 from ringrift_core.commands.learn import run_tutorial
-from ringrift_core.play.lessons import LESSONS, lesson_named
+from ringrift_core.play.lessons import LESSONS, find_lesson
 
 SOLUTIONS = (
     "1,0", "3,0", "0,0 2 / 2,0", "0,0 1", "3,0", "-2,0", "1,0 / 1,2", "1,0 3,0 / 3,0", "2", "0,0 / 4,-4", "-3,0",
@@ -15,7 +15,7 @@ SOLUTIONS = (
 
 def session(first: str, lines: list[str]) -> str:
     out, typed = io.StringIO(), iter([*lines, "quit"])
-    run_tutorial(lesson_named(first), Console(file=out, width=1000, color_system=None), lambda _: next(typed))
+    run_tutorial(find_lesson(first), Console(file=out, width=1000, color_system=None), lambda _: next(typed))
     return out.getvalue()
 
 

@@ -19,7 +19,7 @@ from ringrift_core.database import connect
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint import load_checkpoint
-from ringrift_core.play.game_file import prune
+from ringrift_core.play.game_file import prune_oldest_games
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import ModelFiles
 from ringrift_core.selfplay.shard_folder import leftovers
@@ -96,7 +96,7 @@ def test_cleanup_leaves_them_alone(folder):
     before = snapshot(folder)
     with pytest.raises(StorageError, match="original AI service"):
         check_and_quarantine(folder)
-    prune(folder, 0)
+    prune_oldest_games(folder, 0)
     assert snapshot(folder) == before
 
 

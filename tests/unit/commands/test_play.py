@@ -14,8 +14,8 @@ from ringrift_core.commands.play import TerminalGame, make_agents
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.play.attempt import state_of
-from ringrift_core.play.lessons import LESSONS, lesson_named
+from ringrift_core.play.attempt import lesson_start_state
+from ringrift_core.play.lessons import LESSONS, find_lesson
 
 
 def session(game: Game, names: list[str], lines: list[str]) -> str:
@@ -169,7 +169,7 @@ def test_a_move_is_chosen_by_its_cells_or_by_its_number_in_a_list():
 
 @pytest.mark.parametrize("line", ["T 4,-3", "t 4,-3 3,-4", "4,-4", "2"])
 def test_a_region_is_claimed_by_any_of_its_cells(line: str):
-    game = Game.from_state("hex8_2p", state_of(lesson_named("region")))
+    game = Game.from_state("hex8_2p", lesson_start_state(find_lesson("region")))
     shown = session(game, ["human", "human"], ["SP", "2,-2 0,0", line])
     assert "T 3,-4 3,-3 4,-4 4,-3" in game.plies
     assert "Seat 1 pays for the region with the cap of the stack on 0,0 (2 rings) (the only legal move)." in shown
@@ -184,6 +184,6 @@ def test_the_aim_the_rules_and_a_hint_are_at_hand_and_a_person_may_resign():
 
 
 def test_the_end_says_who_won_by_what_and_for_whom_the_last_ring_scored():
-    shown = session(Game.from_state("hex8_2p", state_of(lesson_named("aim"))), ["human"], ["1,0"])
+    shown = session(Game.from_state("hex8_2p", lesson_start_state(find_lesson("aim"))), ["human"], ["1,0"])
     assert "landing on a marker eliminates the top ring, which scores for the mover." in shown
     assert "You win by eliminating 18 rings" in shown

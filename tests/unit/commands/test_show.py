@@ -7,7 +7,7 @@ import pytest
 
 from ringrift_core.commands.show import parse_position_target, show_position
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.play.game_file import path_of, write_game
+from ringrift_core.play.game_file import game_file_path, write_game
 from tests.played_games import played_games
 from tests.unit.play.test_shelf import form
 
@@ -27,7 +27,7 @@ def test_a_recorded_game_is_shown_at_any_ply(tmp_path):
 
 def test_a_game_with_search_data_is_shown(tmp_path):
     (game,) = played_games("hex8_2p", 1)
-    path = path_of(tmp_path, "selfplay", "hex8_2p", "0" * 16)
+    path = game_file_path(tmp_path, "selfplay", "hex8_2p", "0" * 16)
     write_game(path, form(game))
     assert f"won by {game.ending.reason}" in show_position(str(path), None)
     assert "ply 7" in show_position(f"{path}::7", None)

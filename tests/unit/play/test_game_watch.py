@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from ringrift_core.errors import StorageError
-from ringrift_core.play.game_file import SUFFIX, path_of, prune, read_game, write_game
-from ringrift_core.play.game_watch import GameWatch
+from ringrift_core.play.game_file import SUFFIX, game_file_path, prune_oldest_games, read_game, write_game
+from ringrift_core.play.game_watch import GameRecorder
 from ringrift_core.play.records import SeatInfo
 from ringrift_core.search.findings import RootFindings
 
@@ -21,14 +21,14 @@ class Watched:
         self.now = 0.0
         self.folder = folder
         self.choices: list[int] = []
-        self.watch = GameWatch(folder, 1 << 20, "hex8_2p", "selfplay", lambda: self.now)
+        self.watch = GameRecorder(folder, 1 << 20, "hex8_2p", "selfplay", lambda: self.now)
         self.watch.players = [SeatInfo(name="net"), SeatInfo(name="other")]
 
     def live(self) -> list[Path]:
         return sorted((self.folder / "live").glob(f"*{SUFFIX}"))
 
     def choose(self, choice: int) -> None:
-        self.watch.searched(FOUND)
+        self.watch.record_search(FOUND)
         self.choices.append(choice)
 
 
@@ -51,14 +51,14 @@ def test_a_game_that_has_ended_is_kept_under_its_name_and_shown_until_the_next_o
     watched.watch.begin([0, 1], watched.choices)
     watched.choose(7)
     (live,) = watched.live()
-    watched.watch.end(winner=2, reason="ring", plies=3)
+    watched.watch.finish_game(winner=2, reason="ring", plies=3)
     kept = read_game(tmp_path / "selfplay" / live.name)
     assert kept == read_game(live)
     assert (kept.end.winner, kept.choices) == (2, (7,))  # type: ignore[union-attr]
     watched.watch.begin([0, 1], [])
     assert watched.live() == [live]
     watched.now = 9.0
-    watched.watch.searched(FOUND)
+    watched.watch.record_search(FOUND)
     (after,) = watched.live()
     assert after != live
     watched.watch.close()
@@ -66,17 +66,17 @@ def test_a_game_that_has_ended_is_kept_under_its_name_and_shown_until_the_next_o
 
 
 def test_the_oldest_games_are_deleted_first(tmp_path: Path):
-    paths = [path_of(tmp_path, "person", "hex8_2p", f"{number:016x}") for number in range(4)]
+    paths = [game_file_path(tmp_path, "person", "hex8_2p", f"{number:016x}") for number in range(4)]
     for number, path in enumerate(paths):
         write_game(path, {"any": "thing"})
         os.utime(path, (number, number))
     size = paths[0].stat().st_size
-    prune(tmp_path / "person", 2 * size)
+    prune_oldest_games(tmp_path / "person", 2 * size)
     assert [path.exists() for path in paths] == [False, False, True, True]
 
 
 def test_a_damaged_game_is_an_error_that_names_it(tmp_path: Path):
-    path = path_of(tmp_path, "person", "hex8_2p", "0" * 16)
+    path = game_file_path(tmp_path, "person", "hex8_2p", "0" * 16)
     write_game(path, {"config_key": "hex8_2p"})
     with pytest.raises(StorageError, match="not a recorded game"):
         read_game(path)

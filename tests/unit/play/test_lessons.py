@@ -8,8 +8,8 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game import Game
 from ringrift_core.game.explain import PLY_MEANINGS
 from ringrift_core.game.words import PASSES
-from ringrift_core.play.attempt import Attempt, lesson_state
-from ringrift_core.play.lessons import LESSONS, Lesson, lesson_named, lessons_about
+from ringrift_core.play.attempt import LessonAttempt, build_lesson_state
+from ringrift_core.play.lessons import LESSONS, Lesson, find_lesson, lessons_for_plies
 
 
 def gained(game: Game) -> tuple[int, int]:
@@ -48,9 +48,9 @@ ACHIEVED: dict[str, Callable[[Game], bool]] = {  # what the tasks ask for and th
 }
 
 
-def ends(lesson: Lesson, plies: tuple[str, ...] = ()) -> Iterator[Attempt]:
+def ends(lesson: Lesson, plies: tuple[str, ...] = ()) -> Iterator[LessonAttempt]:
     """Every way in which an attempt can end."""
-    attempt = Attempt(lesson)
+    attempt = LessonAttempt(lesson)
     for text in plies:
         attempt.play(text)
     if attempt.verdict != "open":
@@ -69,16 +69,16 @@ def test_exactly_the_right_plies_achieve_what_a_lesson_asks_for(lesson: Lesson):
 
 def test_every_kind_of_choice_has_a_rule():
     alone = PLY_MEANINGS.keys() - PASSES.keys() - {"RL1", "RL2", "RF", "RS"} | {"SR"}  # slides come with SR
-    assert [letter for letter in alone if not lessons_about([letter])] == []
+    assert [letter for letter in alone if not lessons_for_plies([letter])] == []
 
 
 def test_a_wrong_ply_is_shown_with_help_and_ends_the_attempt():
-    lesson = lesson_named("place")
-    begun, wrong = lesson_state(lesson, []), lesson_state(lesson, ["p 0,0 3"])
+    lesson = find_lesson("place")
+    begun, wrong = build_lesson_state(lesson, []), build_lesson_state(lesson, ["p 0,0 3"])
     assert (begun.verdict, begun.solution, sorted(begun.cells.values())) == ("open", "P 0,0 2", ["m2", "s22"])
     assert (wrong.verdict, wrong.says, wrong.legal) == ("wrong", lesson.tasks[0].help, ())
     assert "s111" in wrong.cells.values()
     with pytest.raises(RulesError, match="start the lesson again"):
-        lesson_state(lesson, ["P 0,0 3", "M 0,0>3,0"])
+        build_lesson_state(lesson, ["P 0,0 3", "M 0,0>3,0"])
     with pytest.raises(RulesError, match="unknown lesson 'x'; choose 1 to 13"):
-        lesson_named("x")
+        find_lesson("x")

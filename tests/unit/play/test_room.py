@@ -7,16 +7,16 @@ from typing import Any
 import pytest
 
 from ringrift_core.kernel_cache import KernelSet
-from ringrift_core.play.__main__ import RequestHandler
+from ringrift_core.play.__main__ import PlayRequestHandler
 
 
-def room_in(folder: Path) -> RequestHandler:
-    return RequestHandler(
+def room_in(folder: Path) -> PlayRequestHandler:
+    return PlayRequestHandler(
         {"node": "n1", "bytes_max": 1, **dict.fromkeys(("games", "results", "shards", "fetched"), str(folder))}
     )
 
 
-def asked(room: RequestHandler, what: str, **arguments: object) -> tuple[int, dict[str, Any]]:
+def asked(room: PlayRequestHandler, what: str, **arguments: object) -> tuple[int, dict[str, Any]]:
     status, content = room.handle({"do": what, **arguments})
     return status, json.loads(content)
 

@@ -8,10 +8,10 @@ import pytest
 
 from ringrift_core.errors import StorageError
 from ringrift_core.play import shelf as shelf_module
-from ringrift_core.play.game_file import GAME_FORMAT, LIVE, path_of, write_game
+from ringrift_core.play.game_file import GAME_FORMAT, LIVE, game_file_path, write_game
 from ringrift_core.play.games_query import GamesQuery
-from ringrift_core.play.records import GameRow, SeatInfo, after_cursor, cursor_at, page_of
-from ringrift_core.play.shelf import LIVE_S, Folders, GameArchive, MissingGameError
+from ringrift_core.play.records import GameRow, SeatInfo, format_cursor, paginate_games, parse_cursor
+from ringrift_core.play.shelf import LIVE_TIMEOUT_S, GameArchive, GameFolders, MissingGameError
 from ringrift_core.selfplay import merge
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard import read_shard, write_shard
@@ -22,7 +22,7 @@ STEM = "0123456789abcdef"
 
 def shelf_in(folder: Path, now: float = 0.0) -> GameArchive:
     names = (folder / name for name in ("games", "results", "shards", "fetched"))
-    return GameArchive(Folders("n1", *names), lambda: now)
+    return GameArchive(GameFolders("n1", *names), lambda: now)
 
 
 def form(game: PlayedGame, choices: int | None = None, **changes: object) -> dict[str, object]:
@@ -42,21 +42,21 @@ def form(game: PlayedGame, choices: int | None = None, **changes: object) -> dic
 
 def test_a_live_game_goes_on_and_keeps_its_id_when_it_is_recorded(tmp_path: Path):
     shelf, (game,) = shelf_in(tmp_path), played_games("hex8_2p", 1)
-    live = path_of(tmp_path / "games", LIVE, "hex8_2p", STEM)
+    live = game_file_path(tmp_path / "games", LIVE, "hex8_2p", STEM)
     seen = 0
     for choices in (5, 9, len(game.choices) - 1):
         write_game(live, form(game, choices))
-        head, tape = shelf.open(f"{STEM}~n1")
+        head, tape = shelf.replay_game(f"{STEM}~n1")
         assert (head.winner, head.turns) == (None, tape.game.turn)
         assert len(tape.plies) > seen
         seen = len(tape.plies)
-        assert shelf.live()[0].plies == seen
-    write_game(path_of(tmp_path / "games", "selfplay", "hex8_2p", STEM), form(game))
+        assert shelf.list_live_games()[0].plies == seen
+    write_game(game_file_path(tmp_path / "games", "selfplay", "hex8_2p", STEM), form(game))
     live.unlink()
-    head, tape = shelf.open(f"{STEM}~n1")
+    head, tape = shelf.replay_game(f"{STEM}~n1")
     assert (len(tape.plies), head.reason) == (game.ending.plies, game.ending.reason)
     assert tape.game.hash() == game.ending.hash
-    assert shelf.live() == ()
+    assert shelf.list_live_games() == ()
 
 
 def test_the_surprise_of_a_game_is_how_far_behind_its_winner_was(tmp_path: Path):
@@ -64,12 +64,12 @@ def test_the_surprise_of_a_game_is_how_far_behind_its_winner_was(tmp_path: Path)
     end = {"winner": 2, "reason": "ring", "plies": 99}
     for number, chances in enumerate(([0.5, 0.08, 1.0], [0.5, 0.97], [])):
         findings = {at: {"values": [1 - it, it]} for at, it in enumerate(chances)}
-        path = path_of(tmp_path / "games", "gauntlet", "hex8_2p", f"{number:016x}")
+        path = game_file_path(tmp_path / "games", "gauntlet", "hex8_2p", f"{number:016x}")
         write_game(path, form(games[0], kind="gauntlet", findings=findings, end=end))
     write_shard(tmp_path / "shards" / "hex8_2p", games, shard_metadata())
 
     def surprises(**wanted: object) -> list[int | None]:
-        return [it.surprise for it in sorted(shelf.page(GamesQuery(**wanted)).games, key=lambda it: it.id)]
+        return [it.surprise for it in sorted(shelf.list_games(GamesQuery(**wanted)).games, key=lambda it: it.id)]
 
     assert surprises(kind="gauntlet") == [92, 50, None]
     assert surprises(kind="gauntlet", surprise_min=92) == [92]
@@ -79,7 +79,7 @@ def test_the_surprise_of_a_game_is_how_far_behind_its_winner_was(tmp_path: Path)
 
 def test_a_live_game_that_ends_while_it_is_read_is_listed_or_left_out(tmp_path: Path, monkeypatch):
     shelf, (game,) = shelf_in(tmp_path), played_games("hex8_2p", 1)
-    live = path_of(tmp_path / "games", LIVE, "hex8_2p", STEM)
+    live = game_file_path(tmp_path / "games", LIVE, "hex8_2p", STEM)
     write_game(live, form(game, 5))
     read = shelf_module.read_game
 
@@ -89,8 +89,8 @@ def test_a_live_game_that_ends_while_it_is_read_is_listed_or_left_out(tmp_path: 
         return found
 
     monkeypatch.setattr(shelf_module, "read_game", read_the_last_time)
-    assert [it.id for it in shelf.live()] == [f"{STEM}~n1"]
-    assert shelf.live() == ()
+    assert [it.id for it in shelf.list_live_games()] == [f"{STEM}~n1"]
+    assert shelf.list_live_games() == ()
 
 
 def test_a_shard_that_is_deleted_while_somebody_opens_a_game_of_it_is_missing(tmp_path: Path, monkeypatch):
@@ -105,18 +105,18 @@ def test_a_shard_that_is_deleted_while_somebody_opens_a_game_of_it_is_missing(tm
 
     monkeypatch.setattr(shelf_module, "read_shard", read_the_last_time)
     shelf = shelf_in(tmp_path)
-    assert shelf.open(f"{manifest.stem}.0")[0].id == f"{manifest.stem}.0"
+    assert shelf.replay_game(f"{manifest.stem}.0")[0].id == f"{manifest.stem}.0"
     with pytest.raises(StorageError):
-        shelf.open(f"{manifest.stem}.0")
+        shelf.replay_game(f"{manifest.stem}.0")
 
 
 def test_the_live_game_of_a_killed_job_is_deleted(tmp_path: Path):
     (game,) = played_games("hex8_2p", 1)
-    live = path_of(tmp_path / "games", LIVE, "hex8_2p", STEM)
+    live = game_file_path(tmp_path / "games", LIVE, "hex8_2p", STEM)
     write_game(live, form(game, 5))
     written = live.stat().st_mtime
-    assert len(shelf_in(tmp_path, written + LIVE_S - 1).live()) == 1
-    assert shelf_in(tmp_path, written + LIVE_S + 1).live() == ()
+    assert len(shelf_in(tmp_path, written + LIVE_TIMEOUT_S - 1).list_live_games()) == 1
+    assert shelf_in(tmp_path, written + LIVE_TIMEOUT_S + 1).list_live_games() == ()
     assert not live.exists()
 
 
@@ -124,12 +124,12 @@ def test_games_with_search_data_are_listed_in_place_of_shards_unless_all_games_o
     games = played_games("hex8_2p", 20)
     write_shard(tmp_path / "shards" / "hex8_2p", games, shard_metadata())
     shelf = shelf_in(tmp_path)
-    assert len(shelf.page(GamesQuery()).games) == 8
-    write_game(path_of(tmp_path / "games", "selfplay", "hex8_2p", STEM), form(games[0]))
-    assert [it.id for it in shelf.page(GamesQuery()).games] == [f"{STEM}~n1"]
-    assert shelf.page(GamesQuery(game="square8_2p")).games == ()
+    assert len(shelf.list_games(GamesQuery()).games) == 8
+    write_game(game_file_path(tmp_path / "games", "selfplay", "hex8_2p", STEM), form(games[0]))
+    assert [it.id for it in shelf.list_games(GamesQuery()).games] == [f"{STEM}~n1"]
+    assert shelf.list_games(GamesQuery(game="square8_2p")).games == ()
     with_net = sum(1 in game.players for game in games)
-    assert len(shelf.page(GamesQuery(model="ab" * 8)).games) == with_net
+    assert len(shelf.list_games(GamesQuery(model="ab" * 8)).games) == with_net
 
 
 @pytest.mark.parametrize(
@@ -143,7 +143,7 @@ def test_people_see_the_short_name_of_a_player(label: str, name: str):
 def test_a_search_through_many_files_goes_on_at_the_next_page(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(shelf_module, "FILES_READ_MAX", 3)
     for number, game in enumerate(played_games("hex8_2p", 8)):
-        path = path_of(tmp_path / "games", "person", "hex8_2p", f"{number:016x}")
+        path = game_file_path(tmp_path / "games", "person", "hex8_2p", f"{number:016x}")
         write_game(
             path, form(game, kind="person", agents=[{"name": "a", "sha256": f"{number % 2}" * 64}, {"name": "b"}])
         )
@@ -151,9 +151,9 @@ def test_a_search_through_many_files_goes_on_at_the_next_page(tmp_path: Path, mo
     shelf, after, ids = shelf_in(tmp_path), None, []
     pages = 0
     while pages == 0 or after is not None:
-        page = shelf.page(GamesQuery(model="0" * 8, after=after, limit=2))
+        page = shelf.list_games(GamesQuery(model="0" * 8, after=after, limit=2))
         ids += [int(it.id[:16], 16) for it in page.games]
-        after, pages = None if page.next is None else after_cursor(page.next), pages + 1
+        after, pages = None if page.next is None else parse_cursor(page.next), pages + 1
     assert ids == [6, 4, 2, 0]
     assert pages < 6
 
@@ -167,22 +167,22 @@ def test_pages_of_several_nodes_leave_nothing_out():
         )  # fmt: skip
 
     busy, idle = [row(9, "a"), row(8, "a")], [row(5, "b")]
-    page = page_of(busy + idle, cursor_at(7, ""), 10)  # node a has read its files down to 7 only
-    assert ([it.at for it in page.games], page.next) == ([9, 8], cursor_at(7, ""))
-    assert [it.at for it in page_of(busy + idle, "", 10).games] == [9, 8, 5]
+    page = paginate_games(busy + idle, format_cursor(7, ""), 10)  # node a has read its files down to 7 only
+    assert ([it.at for it in page.games], page.next) == ([9, 8], format_cursor(7, ""))
+    assert [it.at for it in paginate_games(busy + idle, "", 10).games] == [9, 8, 5]
 
 
 def test_a_game_that_does_not_replay_is_an_error(tmp_path: Path):
     first, second = played_games("hex8_2p", 2)
-    path = path_of(tmp_path / "games", "selfplay", "hex8_2p", STEM)
+    path = game_file_path(tmp_path / "games", "selfplay", "hex8_2p", STEM)
     write_game(path, form(first, end=form(second)["end"]))
     with pytest.raises(StorageError, match="does not end as recorded"):
-        shelf_in(tmp_path).open(f"{STEM}~n1")
+        shelf_in(tmp_path).replay_game(f"{STEM}~n1")
     write_game(path, {**form(first), "choices": [1, 1, 1]})
     with pytest.raises(StorageError):
-        shelf_in(tmp_path).open(f"{STEM}~n1")
+        shelf_in(tmp_path).replay_game(f"{STEM}~n1")
     with pytest.raises(MissingGameError):
-        shelf_in(tmp_path).open(f"{STEM}~n2")
+        shelf_in(tmp_path).replay_game(f"{STEM}~n2")
 
 
 def test_a_game_is_found_by_its_old_id_after_its_shard_was_merged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
@@ -192,7 +192,7 @@ def test_a_game_is_found_by_its_old_id_after_its_shard_was_merged(tmp_path: Path
     paths = [write_shard(folder, games[2 * it : 2 * it + 2], shard_metadata(seed=it)) for it in range(4)]
     shelf = shelf_in(tmp_path)
     ends = {
-        f"{path.stem}.{number}": shelf.open(f"{path.stem}.{number}")[1].game.hash()
+        f"{path.stem}.{number}": shelf.replay_game(f"{path.stem}.{number}")[1].game.hash()
         for path in paths
         for number in (0, 1)
     }
@@ -200,4 +200,4 @@ def test_a_game_is_found_by_its_old_id_after_its_shard_was_merged(tmp_path: Path
     for part in read_shard(merged).manifest.parts:
         (folder / f"{part.stem}.npz").unlink()
         (folder / f"{part.stem}.json").unlink()
-    assert {game: shelf.open(game)[1].game.hash() for game in ends} == ends
+    assert {game: shelf.replay_game(game)[1].game.hash() for game in ends} == ends

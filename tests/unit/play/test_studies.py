@@ -8,10 +8,10 @@ import pytest
 
 from ringrift_core.errors import StorageError
 from ringrift_core.play import review
-from ringrift_core.play.puzzles import puzzles_in
-from ringrift_core.play.review import review_of
-from ringrift_core.play.studies import WAITING_MAX, MissingStudyError, Studies
-from ringrift_core.play.tables import BusyError
+from ringrift_core.play.puzzles import find_puzzles
+from ringrift_core.play.review import review_game
+from ringrift_core.play.studies import WAITING_MAX, AnalysisQueue, MissingAnalysisError
+from ringrift_core.play.tables import PlayBusyError
 from ringrift_core.play.thinker import PlayEngine
 
 GAME = "hex8_2p"
@@ -33,7 +33,7 @@ RACE = [*(text for first, second in BOTH for text in first + second), "NP"]
 
 def test_a_review_marks_the_ply_that_threw_the_game_away_and_names_the_one_that_won():
     plies, progress = [*RACE, BLUNDER, "NL", "NT", "NP", REPLY, "NL", "NT"], []
-    found = review_of(GAME, plies, THINKER, progress.append, sims=16)
+    found = review_game(GAME, plies, THINKER, progress.append, sims=16)
     worst = found.mistakes[-1]
     assert (worst.ply, worst.seat, worst.better) == (len(RACE), 1, WINS)
     assert worst.better_chance - worst.chance > 0.7
@@ -46,9 +46,11 @@ def test_a_review_marks_the_ply_that_threw_the_game_away_and_names_the_one_that_
 
 def test_a_blunder_in_a_game_that_the_expert_has_given_up_is_found_by_playing_it_out(monkeypatch: pytest.MonkeyPatch):
     plies = Path(__file__).with_name("lost_for_the_expert.txt").read_text().strip().split("; ")
-    choices, end = review.choices_of(GAME, plies)
-    monkeypatch.setattr(review, "choices_of", lambda *_: (choices[-1:], end))  # the earlier plies would only cost time
-    found = review_of(GAME, plies, THINKER, lambda _: None)
+    choices, end = review.list_chosen_plies(GAME, plies)
+    monkeypatch.setattr(
+        review, "list_chosen_plies", lambda *_: (choices[-1:], end)
+    )  # the earlier plies would only cost time
+    found = review_game(GAME, plies, THINKER, lambda _: None)
     (mistake,) = found.mistakes
     assert found.values[-2][mistake.seat - 1] < review.LOSS_MIN, "the search sees nothing left to lose"
     assert (mistake.ply, mistake.level) == (len(plies) - 1, "intermediate")
@@ -57,8 +59,8 @@ def test_a_blunder_in_a_game_that_the_expert_has_given_up_is_found_by_playing_it
 
 def test_a_ply_that_wins_is_not_a_mistake_and_as_the_only_one_it_is_a_puzzle():
     plies = [*RACE, WINS, "NL", "NT"]
-    assert len(RACE) not in [it.ply for it in review_of(GAME, plies, THINKER, lambda _: None, sims=4).mistakes]
-    puzzles = puzzles_in(GAME, plies, THINKER, lambda _: None, sims=32).puzzles
+    assert len(RACE) not in [it.ply for it in review_game(GAME, plies, THINKER, lambda _: None, sims=4).mistakes]
+    puzzles = find_puzzles(GAME, plies, THINKER, lambda _: None, sims=32).puzzles
     assert puzzles
     assert len({it.difficulty for it in puzzles}) == len(puzzles)
     for puzzle in puzzles:
@@ -66,14 +68,14 @@ def test_a_ply_that_wins_is_not_a_mistake_and_as_the_only_one_it_is_a_puzzle():
 
 
 def test_studies_wait_in_a_bounded_queue_and_one_that_fails_can_be_begun_again():
-    studies = Studies(THINKER)
+    studies = AnalysisQueue(THINKER)
     for number in (0, *range(WAITING_MAX)):
-        studies.begin("review", str(number), GAME, ["P 9,9 1"])
-    with pytest.raises(BusyError):
-        studies.begin("puzzles", "0", GAME, [])
+        studies.enqueue("review", str(number), GAME, ["P 9,9 1"])
+    with pytest.raises(PlayBusyError):
+        studies.enqueue("puzzles", "0", GAME, [])
     assert studies.poll("review", "0").progress == 0
     studies.compute_next()
     with pytest.raises(StorageError, match="cannot be analysed"):
         studies.poll("review", "0")
-    with pytest.raises(MissingStudyError):
+    with pytest.raises(MissingAnalysisError):
         studies.poll("review", "0")

@@ -5,12 +5,15 @@ from pathlib import Path
 import pytest
 
 from ringrift_core.play.records import SeatInfo
-from ringrift_core.play.shelf import Folders, GameArchive
-from ringrift_core.play.tables import PERSON, ConflictError, Seated, Tables
-from ringrift_core.play.tape import GameReplay, turn_along
+from ringrift_core.play.shelf import GameArchive, GameFolders
+from ringrift_core.play.tables import PERSON, GameStateError, PlaySessions, SessionPlayer
+from ringrift_core.play.tape import GameReplay, preview_turn
 from tests.browser.played import RandomSearcher
 
-SEATS = [Seated("random", SeatInfo(name="random", sha256="e" * 64)), Seated(PERSON, SeatInfo(name=PERSON))]
+SEATS = [
+    SessionPlayer("random", SeatInfo(name="random", sha256="e" * 64)),
+    SessionPlayer(PERSON, SeatInfo(name=PERSON)),
+]
 
 
 @pytest.mark.parametrize("swaps", [False, True])
@@ -20,15 +23,15 @@ def test_who_plays_on_from_a_recorded_game_gets_the_seat_that_was_chosen(tmp_pat
     while "SW" not in (legal := tape.game.legal_plies()):
         tape.play(legal[0])
     tape.play("SW" if swaps else legal[0])
-    found = Tables("n1", tmp_path, 1, RandomSearcher(), lambda: 0.0).begin(
+    found = PlaySessions("n1", tmp_path, 1, RandomSearcher(), lambda: 0.0).start_game(
         "hex8_2p", SEATS, [it.text for it in tape.plies], ""
     )
     assert [it.name for it in found.seats] == ["random", PERSON]
 
 
-def two_people(folder: Path, game: str = "hex8_2p") -> tuple[Tables, str]:
-    tables = Tables("n1", folder, 1 << 20, RandomSearcher(), lambda: 0.0)
-    return tables, tables.begin(game, SEATS[1:] * int(game[-2]), [], "").id
+def two_people(folder: Path, game: str = "hex8_2p") -> tuple[PlaySessions, str]:
+    tables = PlaySessions("n1", folder, 1 << 20, RandomSearcher(), lambda: 0.0)
+    return tables, tables.start_game(game, SEATS[1:] * int(game[-2]), [], "").id
 
 
 def test_turns_are_taken_back_one_by_one_to_the_start(tmp_path: Path):
@@ -40,7 +43,7 @@ def test_turns_are_taken_back_one_by_one_to_the_start(tmp_path: Path):
     assert [it.text for it in tables.state(table, 0).plies] == ["P 0,0 1", "M 0,0>1,0", "NL", "NT"]
     assert not tables.takeback(table).may_take_back
     assert tables.state(table, 0).plies == ()
-    with pytest.raises(ConflictError, match="there is no turn to take back"):
+    with pytest.raises(GameStateError, match="there is no turn to take back"):
         tables.takeback(table)
 
 
@@ -56,9 +59,9 @@ def test_a_resigned_game_is_won_by_the_best_of_the_others_and_can_be_saved(tmp_p
     ended = tables.resign(table)
     assert (ended.winner, ended.ending, ended.to_move, ended.legal) == (winner, "by resignation", None, ())
     for refused in (tables.resign, tables.takeback, tables.undo, tables.hint):
-        with pytest.raises(ConflictError):
+        with pytest.raises(GameStateError):
             refused(table)
-    saved = GameArchive(Folders("n1", *[tmp_path] * 4), lambda: 0.0).recording(tables.save(table).id)
+    saved = GameArchive(GameFolders("n1", *[tmp_path] * 4), lambda: 0.0).get_recording(tables.save(table).id)
     assert (saved.winner, saved.ending, saved.plies) == (winner, "by resignation", tables.state(table, 0).plies)
 
 
@@ -74,4 +77,4 @@ def test_advice_to_swap_sides_leaves_out_what_the_other_player_does_then():
     for text in ("P 0,0 1", "M 0,0>1,0", "NL", "NT"):
         tape.play(text)
     swap, place = (tape.game.ids_of(text)[0] for text in ("SW", "P 2,2 1"))
-    assert [it.text for it in turn_along(tape.game, [swap, place])] == ["SW"]
+    assert [it.text for it in preview_turn(tape.game, [swap, place])] == ["SW"]

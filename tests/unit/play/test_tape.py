@@ -4,8 +4,8 @@ import numpy as np
 
 from ringrift_core.game import Game
 from ringrift_core.game.notation import Position
-from ringrift_core.play.game_file import Findings
-from ringrift_core.play.tape import GameReplay, searched
+from ringrift_core.play.game_file import SearchSummary
+from ringrift_core.play.tape import GameReplay, searched_plies
 
 
 def slide(seed: int) -> tuple[GameReplay, list[int]]:
@@ -23,15 +23,15 @@ def slide(seed: int) -> tuple[GameReplay, list[int]]:
 
 def test_an_unfinished_ply_is_taken_back_with_those_before_it():
     tape, ids = slide(1)
-    plies, state, made = list(tape.plies), tape.game.state(), list(tape.made)
+    plies, state, made = list(tape.plies), tape.game.state(), list(tape.choices)
     tape.decide(ids[0])
     assert tape.plies == plies
-    tape.cut(len(plies))
-    assert (tape.plies, tape.game.state(), tape.made) == (plies, state, made)
+    tape.rewind_to_ply(len(plies))
+    assert (tape.plies, tape.game.state(), tape.choices) == (plies, state, made)
     tape.decide(ids[0])
-    tape.cut(3)
+    tape.rewind_to_ply(3)
     assert tape.game.plies == [ply.text for ply in plies[:3]]
-    assert all(it.ply < 3 for it in tape.made)
+    assert all(it.ply < 3 for it in tape.choices)
     tape.play(plies[3].text)
     assert tape.plies == plies[:4]
 
@@ -39,8 +39,8 @@ def test_an_unfinished_ply_is_taken_back_with_those_before_it():
 def test_a_slide_is_one_ply_with_the_findings_of_its_first_decision():
     tape, ids = slide(2)
     position = Position(tape.board, tape.game.row)
-    findings = Findings(values=(0.25, 0.75), top=((ids[0], 0.5, 3),))
-    (shown,) = searched(position, findings)
+    findings = SearchSummary(values=(0.25, 0.75), top=((ids[0], 0.5, 3),))
+    (shown,) = searched_plies(position, findings)
     number = len(tape.plies)
     for id_ in ids:
         tape.decide(id_, findings if id_ == ids[0] else None)

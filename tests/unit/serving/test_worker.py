@@ -14,8 +14,8 @@ from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.record import extract_plies, read_records
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
-from ringrift_core.play.hint import hint_in
-from ringrift_core.play.thinker import PlayEngine, Snapshot
+from ringrift_core.play.hint import compute_hint
+from ringrift_core.play.thinker import PlayEngine, PositionSnapshot
 from ringrift_core.players.names import expert_net
 from ringrift_core.search.turn_solver import can_win
 from ringrift_core.serving import searches
@@ -91,7 +91,7 @@ def test_searches_side_by_side_choose_as_a_single_one_does(asked: Asked):
     numbers = [asked.order(record=game.to_json("a"), sims=16 + i) for i, game in enumerate(games)]
     thinker = PlayEngine(np.random.default_rng(0))
     for i, (game, number) in enumerate(zip(games, numbers, strict=True)):
-        answer, alone = asked.answer(number), thinker.choose(Snapshot.of(game), "expert", 16 + i)
+        answer, alone = asked.answer(number), thinker.choose_move(PositionSnapshot.from_game(game), "expert", 16 + i)
         assert (answer["ply"]["ids"][0], answer["sims"]) == (alone.decision, 16 + i)
         by_seat = [alone.findings.values[agent - 1] for agent in game.agent_of_seat]
         assert answer["chances"] == pytest.approx(by_seat, abs=1e-3)
@@ -280,7 +280,7 @@ def test_lines_and_hints_show_a_proven_win_to_its_end(asked: Asked):
         response = asked.move(record=record, ms=20_000)
         assert response["chances"][game.player - 1] == 1
         assert after(record, [*game.plies, *response["line"]]).outcome.winner == game.player
-        lengths.append(len(hint_in(game, thinker, "expert").plies))
+        lengths.append(len(compute_hint(game, thinker, "expert").plies))
     assert max(lengths) >= 4
 
 
@@ -289,4 +289,9 @@ def test_a_served_level_plays_like_the_level_in_matches(asked: Asked):
     for game in games:
         game.advance()
         served = asked.move(record=game.to_json("a"), level="advanced")["ply"]["ids"][0]
-        assert served == PlayEngine(np.random.default_rng(0)).choose(Snapshot.of(game), "level:advanced", None).decision
+        assert (
+            served
+            == PlayEngine(np.random.default_rng(0))
+            .choose_move(PositionSnapshot.from_game(game), "level:advanced", None)
+            .decision
+        )

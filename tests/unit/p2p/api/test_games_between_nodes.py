@@ -15,7 +15,7 @@ from managers.jobs.play_process import PlayResponse
 from p2p.api.games_api import GamesApi
 from p2p.net.node_calls import SignedClient
 from ringrift_core.game import Game
-from ringrift_core.play.__main__ import RequestHandler
+from ringrift_core.play.__main__ import PlayRequestHandler
 from ringrift_core.players.names import BUILT_IN_PLAYERS, HEURISTIC_V1_DIGEST
 from ringrift_core.selfplay.shard import write_shard
 from tests.mesh_nodes import Mesh
@@ -29,7 +29,7 @@ HERE, THERE, GONE = "here", "there", "gone"
 class InThisProcess:
     """The child process without a process."""
 
-    room: RequestHandler
+    room: PlayRequestHandler
 
     async def request(self, what: str, **arguments: object) -> PlayResponse:
         return PlayResponse(*self.room.handle(json.loads(json.dumps({"do": what, **arguments}))))
@@ -60,9 +60,11 @@ class FakeExchange:
         return self.alive
 
 
-def room(folder: Path, node: str) -> RequestHandler:
+def room(folder: Path, node: str) -> PlayRequestHandler:
     names = ("games", "results", "shards", "fetched")
-    return RequestHandler({"node": node, "bytes_max": 1 << 20, **{name: str(folder / node / name) for name in names}})
+    return PlayRequestHandler(
+        {"node": node, "bytes_max": 1 << 20, **{name: str(folder / node / name) for name in names}}
+    )
 
 
 @asynccontextmanager
