@@ -19,7 +19,7 @@ from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import player_of
+from ringrift_core.players.roster import build_player
 
 SPRT_BLOCKS = 128  # between two decisions of the test
 
@@ -29,7 +29,7 @@ class MeteredPlayer:
 
     def __init__(self, name: str, key: ConfigKey, rng: np.random.Generator) -> None:
         self.name, self.cpu_s, self.decisions = name, 0.0, 0
-        self._player = player_of(name, key, rng)
+        self._player = build_player(name, key, rng)
         self._player.choose(GameBatch.start(key, 1), np.arange(1))  # loads the kernels
 
     def choose(self, batch: GameBatch, rows: IntArray) -> IntArray:

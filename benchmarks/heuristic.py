@@ -19,8 +19,15 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.heuristic import HEURISTIC_V1, score_positions
 from ringrift_core.players.names import EXPERT
-from ringrift_core.players.player import GreedyPlayer, HeuristicPlayer, Player, RandomPlayer, best, positions_of
-from ringrift_core.players.roster import player_of
+from ringrift_core.players.player import (
+    GreedyPlayer,
+    HeuristicPlayer,
+    Player,
+    RandomPlayer,
+    argmax_legal_ids,
+    to_positions,
+)
+from ringrift_core.players.roster import build_player
 
 SMALL, LARGE = ("square8", "hex8"), ("square19", "hexagonal")
 GAMES = {("random", 2): 200, ("random", 3): 100, ("random", 4): 100, ("greedy", 2): 200}
@@ -61,7 +68,7 @@ def levels(games: int = 1000) -> Iterator[dict[str, Any]]:
     for name, board in itertools.product(("random", "greedy", "beginner", "casual", EXPERT), SMALL):
         key = ConfigKey.parse(f"{board}_2p")
         players = [
-            player_of(it, key, np.random.default_rng(SEED + seat)) for seat, it in enumerate((name, "heuristic"))
+            build_player(it, key, np.random.default_rng(SEED + seat)) for seat, it in enumerate((name, "heuristic"))
         ]
         result = play_match(key, players, random_openings(key, games // 2, SEED))
         share, low, high = (round(1200 + win_rate_to_elo(it)) for it in result.share(0))
@@ -78,12 +85,12 @@ def speed(key: str, games: int) -> dict[str, Any]:
         rows = np.flatnonzero(~batch.over)
         if not len(rows):
             break
-        positions = positions_of(batch, rows)
+        positions = to_positions(batch, rows)
         started = perf_counter()
         score_positions(HEURISTIC_V1, positions)
         spent += perf_counter() - started
         decisions += len(positions.legal.ids)
-        batch.apply(best(positions.legal, np.zeros(len(positions.legal.ids), np.int64), rng), rows)
+        batch.apply(argmax_legal_ids(positions.legal, np.zeros(len(positions.legal.ids), np.int64), rng), rows)
     return {
         "config": key,
         "decisions_per_s": round(decisions / spent),
@@ -95,7 +102,7 @@ def main() -> None:
     """Measure and print."""
     numba.set_num_threads(1)
     score_positions(
-        HEURISTIC_V1, positions_of(GameBatch.start("hex8_2p", 1), np.arange(1))
+        HEURISTIC_V1, to_positions(GameBatch.start("hex8_2p", 1), np.arange(1))
     )  # compile before the clock runs
     matches = [
         strength(board, name, players, games if board in SMALL else GAMES_LARGE)

@@ -45,7 +45,7 @@ from ringrift_core.commands.bench_engine import cpu_name
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint_head import parse_zip_comment
-from ringrift_core.players.names import EXPERT_V1, expert_net
+from ringrift_core.players.names import EXPERT_V1, expert_net_path
 from ringrift_core.registry.model_files import ModelFiles, digest_of
 
 RINGRIFT = str(Path(sys.executable).with_name("ringrift"))
@@ -231,7 +231,7 @@ def opponents(run: LearningRun, anchors: Sequence[Path], core_minutes: float) ->
     if first is not None and first.core_minutes <= core_minutes and first.champion != net:
         yield FIRST, f"{run.net(first.champion or '')}:{SIMS}"
     game = str(run.start["game"])
-    if digest_of(expert_net(ConfigKey.parse(game), EXPERT_V1)) != net:
+    if digest_of(expert_net_path(ConfigKey.parse(game), EXPERT_V1)) != net:
         yield EXPERT_V1, f"{EXPERT_V1}:{SIMS}"
     for path in anchors:
         yield path.name, f"{path.absolute()}:{SIMS}"

@@ -20,9 +20,9 @@ from ringrift_core.evaluation.match import play_match
 from ringrift_core.evaluation.odds import ELO_SCALE
 from ringrift_core.evaluation.openings import choose_openings
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.levels import LEVELS, NAMES, PREFIX
+from ringrift_core.players.levels import LEVEL_NAMES, LEVEL_PREFIX, LEVELS
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT_V1
-from ringrift_core.players.roster import agent_of
+from ringrift_core.players.roster import load_agent
 
 TABLES = {2: ((0, 1),), 3: ((0, 1, 1), (0, 0, 1)), 4: ((0, 1, 0, 1),)}  # by seats: which of two players sits there
 STEP = (0.65, 0.85)  # share of games that a level is to win against the one below
@@ -31,7 +31,7 @@ STEP = (0.65, 0.85)  # share of games that a level is to win against the one bel
 def duel(key: ConfigKey, names: tuple[str, str], games: int, seed: int) -> tuple[int, int]:
     """The games that the first player has won, and all games: at least `games`."""
     rng, tables = np.random.default_rng(seed), TABLES[key.players]
-    players = [agent_of(name, key, device="cpu", deterministic=True).player(rng) for name in names]
+    players = [load_agent(name, key, device="cpu", deterministic=True).player(rng) for name in names]
     won = played = 0
     for number, table in enumerate(tables):
         openings, _ = choose_openings(key, -(-games // len(tables)), len(tables) * seed + number)
@@ -54,7 +54,7 @@ def elo_of_duel(players: int, won: int, played: int) -> float:
 
 def measure(key: ConfigKey, games: list[int], seed: int) -> bool:
     """Print the steps of a game, and the Elo of its levels; whether all steps are as they should be."""
-    levels, elos, is_even = [f"{PREFIX}{name}" for name in NAMES], [0.0], True
+    levels, elos, is_even = [f"{LEVEL_PREFIX}{name}" for name in LEVEL_NAMES], [0.0], True
 
     def played(names: tuple[str, str], count: int) -> tuple[int, int]:
         begun, (won, total) = process_time(), duel(key, names, count, seed)
@@ -70,7 +70,7 @@ def measure(key: ConfigKey, games: list[int], seed: int) -> bool:
     if all(games[:-1]):
         anchor = elo_of_duel(key.players, *played((levels[1], "heuristic"), games[0]))
         novice = BUILT_IN_PLAYERS["heuristic"].elo + anchor
-        rated = {name: round(elo - elos[1] + novice) for name, elo in zip(NAMES, elos, strict=False)}
+        rated = {name: round(elo - elos[1] + novice) for name, elo in zip(LEVEL_NAMES, elos, strict=False)}
         print(json.dumps({"game": str(key), "elo": rated}), flush=True)
     return is_even
 

@@ -28,8 +28,8 @@ from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.export import export_net
 from ringrift_core.nn.net_evaluator import split_positions
 from ringrift_core.nn.tuning import make_evaluator
-from ringrift_core.players.names import expert_net
-from ringrift_core.players.player import positions_of, random_ids
+from ringrift_core.players.names import expert_net_path
+from ringrift_core.players.player import random_legal_ids, to_positions
 from ringrift_core.search.evaluator import Positions
 
 GAMES = ("square8_2p", "hex8_3p", "square19_3p", "hexagonal_2p")
@@ -52,8 +52,8 @@ def played_positions(key: ConfigKey, count: int, seed: int = 1) -> Positions:
             continue
         states.append(batch.states[rows])
         found += len(rows)
-        batch.apply(random_ids(batch.legal(rows), rng), rows)
-    return positions_of(GameBatch(batch.board, batch.variant, np.concatenate(states)), np.arange(count))
+        batch.apply(random_legal_ids(batch.legal(rows), rng), rows)
+    return to_positions(GameBatch(batch.board, batch.variant, np.concatenate(states)), np.arange(count))
 
 
 def legal_logits(board: Board, logits: Array, arrays: dict[str, Array]) -> Array:
@@ -101,7 +101,7 @@ def compare_experts(games: list[str], count: int) -> Iterator[tuple[str, dict[st
     """Export and compare the expert of each game."""
     with tempfile.TemporaryDirectory() as folder:
         for game in games:
-            net, exported = expert_net(ConfigKey.parse(game)), Path(folder) / f"{game}.onnx"
+            net, exported = expert_net_path(ConfigKey.parse(game)), Path(folder) / f"{game}.onnx"
             export_net(load_checkpoint(net), exported)
             yield game, compare(net, exported, count)
 

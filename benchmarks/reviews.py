@@ -26,7 +26,7 @@ from ringrift_core.play import puzzles
 from ringrift_core.play.review import game_after_plies, list_chosen_plies, review_game
 from ringrift_core.play.thinker import PlayEngine, PositionSnapshot
 from ringrift_core.players.player import Player
-from ringrift_core.players.roster import agent_of
+from ringrift_core.players.roster import load_agent
 
 KEY = ConfigKey("hex8", 2)
 PLAYER = "level:intermediate"  # samples its moves, so that games differ
@@ -130,7 +130,7 @@ def main() -> int:
     wish = parser.parse_args()
     torch.set_num_threads(1)
     rng = np.random.default_rng(wish.seed)
-    player = agent_of(PLAYER, KEY, device="cpu", deterministic=True).player(rng)
+    player = load_agent(PLAYER, KEY, device="cpu", deterministic=True).player(rng)
     if wish.what == "reviews":
         return int(not measure_reviews(wish.count or 10, player, rng))
     return int(not measure_puzzles(wish.count or 100, player, rng))

@@ -25,7 +25,7 @@ from ringrift_core.evaluation.intervals import Z
 from ringrift_core.evaluation.odds import win_rate_to_elo
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint_head import parse_zip_comment
-from ringrift_core.players.names import EXPERT_V1, expert_net
+from ringrift_core.players.names import EXPERT_V1, expert_net_path
 
 OPPONENT = f"{EXPERT_V1}:8"  # cheap, and in the middle of the nets that a few core-hours make
 FIRST_CORE_MINUTES = 8
@@ -61,7 +61,7 @@ def main() -> None:
     matches: list[tuple[LearningRun, Path, float | None]] = [
         (run, Path(run.net(net)), mark) for run in runs for net, mark in find_marks(run).items()
     ]
-    matches.append((runs[0], expert_net(ConfigKey.parse(GAME)), None))
+    matches.append((runs[0], expert_net_path(ConfigKey.parse(GAME)), None))
     with ThreadPoolExecutor(os.cpu_count()) as pool:
         nets = list(pool.map(lambda match: rate_net(match[0], match[1], match[2], options.games), matches))
     law, errors = fit_law([net for net in nets if net.sims == SIMS_MIN])

@@ -30,7 +30,7 @@ from ringrift_core.jobs.selfplay import selfplay_settings
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.net import Net
-from ringrift_core.players.names import NET_SIMS, expert_net
+from ringrift_core.players.names import NET_SIMS, expert_net_path
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.search.settings import NEWEST_SEARCH, default_settings
@@ -135,7 +135,7 @@ def main() -> None:
     args = parser.parse_args()
     numba.set_num_threads(1)
     torch.set_num_threads(1)
-    net = load_checkpoint(expert_net(args.game), args.game).net
+    net = load_checkpoint(expert_net_path(args.game), args.game).net
     if args.selfplay is None:
         measure_gauntlets(net, args.precisions, args.games, args.search)
         return

@@ -38,8 +38,8 @@ from ringrift_core.evaluation.match import play_match
 from ringrift_core.evaluation.openings import Opening, choose_openings
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.names import expert_net
-from ringrift_core.players.roster import player_of
+from ringrift_core.players.names import expert_net_path
+from ringrift_core.players.roster import build_player
 
 RETRY_S = 0.2
 STEADY_S = 20.0  # of play before and between the faults
@@ -102,7 +102,7 @@ def is_right(game: Game, move: dict[str, Any]) -> bool:
 
 def match_speed(key: ConfigKey, net: Path, sims: int, openings: list[Opening]) -> dict[str, float]:
     """What `ringrift match NET,NET` does, without its start."""
-    players = [player_of(f"{net}:{sims}", key, np.random.default_rng(seat)) for seat in range(key.players)]
+    players = [build_player(f"{net}:{sims}", key, np.random.default_rng(seat)) for seat in range(key.players)]
     begun, begun_cpu = monotonic(), process_time()
     result = play_match(key, players, openings)
     cpu_s, wall_s = process_time() - begun_cpu, monotonic() - begun
@@ -190,7 +190,7 @@ def main() -> None:
     key = asked.game
     openings = list(choose_openings(key, asked.games * key.players, 1)[0])  # one for each game of the server
     with tempfile.TemporaryDirectory() as folder:
-        net = Path(shutil.copy(expert_net(key), Path(folder) / f"canonical_{key}.pth"))
+        net = Path(shutil.copy(expert_net_path(key), Path(folder) / f"canonical_{key}.pth"))
         blocks = openings[: -(-asked.games // key.players)]  # a match plays each opening once for each seat
         peers = {
             "match": matches_speed(key, net, asked.sims, blocks, 1),

@@ -18,7 +18,7 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import layout as at
 from ringrift_core.players.player import Player
-from ringrift_core.players.roster import load_evaluator, player_of
+from ringrift_core.players.roster import build_player, load_evaluator
 from ringrift_core.search.turn_solver import can_win
 
 EFFORT = 1 << 15
@@ -74,10 +74,10 @@ def main() -> None:
     batch = sample_positions(key, load_evaluator("expert-v1", key).evaluator, 2 * count, rng)
     is_won = has_win(batch)
     wins = batch.copy(np.flatnonzero(is_won & (batch.states[:, at.ACTED] == 0))[:count])
-    at_risk = np.flatnonzero(~is_won & ~is_safe(finish_turns(batch, player_of("random", key, rng)), batch.mover))
+    at_risk = np.flatnonzero(~is_won & ~is_safe(finish_turns(batch, build_player("random", key, rng)), batch.mover))
     defences = batch.copy(list(islice((row for row in at_risk.tolist() if needs_defence(batch.copy([row]))), count)))
     for name in options.players:
-        player = player_of(name, key, rng)
+        player = build_player(name, key, rng)
         taken = (finish_turns(wins, player).winner == wins.mover).sum()
         defended = is_safe(finish_turns(defences, player), defences.mover).sum()
         print(json.dumps({"player": name, "wins": f"{taken}/{len(wins)}", "defences": f"{defended}/{len(defences)}"}))

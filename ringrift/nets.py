@@ -16,7 +16,7 @@ from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointMetadata
 from ringrift_core.nn.encoder import PositionEncoder
 from ringrift_core.nn.net import Net, NetInputs
-from ringrift_core.players.names import EXPERT, expert_net
+from ringrift_core.players.names import EXPERT, expert_net_path
 from ringrift_core.search.evaluator import Positions
 from ringrift_core.selfplay.samples import Samples
 from ringrift_core.typed_text import normalize_keyword
@@ -41,7 +41,7 @@ def load_net(path: str | Path, game: str | None = None) -> Net:
     if path == EXPERT:
         if key is None:
             raise InvalidArgumentError('each game has its own expert; name one, as in load_net("expert", "hex8_2p")')
-        path = expert_net(key)
+        path = expert_net_path(key)
     return load_checkpoint(Path(path).expanduser(), key).net
 
 

@@ -11,12 +11,12 @@ from ringrift_core.evaluation.openings import choose_openings
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.player import Player
-from ringrift_core.players.roster import player_of
+from ringrift_core.players.roster import build_player
 
 
 def load_player(name: str | Path, game: str, *, seed: int = 0) -> Player:
     """The player with a name as on the command line, such as "heuristic", "expert:64" or "my_net.pth:2s"."""
-    return player_of(str(name), ConfigKey.parse_typed(game), np.random.default_rng(seed))
+    return build_player(str(name), ConfigKey.parse_typed(game), np.random.default_rng(seed))
 
 
 def choose_action(player: Player, position: Game) -> int:
@@ -42,7 +42,7 @@ def play_match(
     if games < 1:
         raise InvalidArgumentError("a match needs at least one game")
     seats = [
-        player_of(str(player), key, rng) if isinstance(player, str | Path) else player
+        build_player(str(player), key, rng) if isinstance(player, str | Path) else player
         for player, rng in zip(players, np.random.default_rng(seed).spawn(len(players)), strict=True)
     ]
     openings, _ = choose_openings(key, games, seed)

@@ -22,8 +22,8 @@ from managers.state.tasks import NET_FREE_EVALUATORS, TrainingTask, TrialPlayer
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.arch import NetArch
-from ringrift_core.players.levels import PREFIX, level_of
-from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERTS, NET_SIMS, parse_player, player_name
+from ringrift_core.players.levels import LEVEL_PREFIX, find_level
+from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERTS, NET_SIMS, normalize_player, parse_player
 from ringrift_core.typed_text import normalize_keyword
 
 # These limits pace the loop. A trial's nets have no descendants, and may learn from the games of a stopped cluster.
@@ -88,12 +88,12 @@ def plan_match_arms(request: ExperimentRequest, learner: Learner) -> list[Planne
 
 
 def _plan_player(typed: str, learner: Learner, default_search: str) -> PlannedArm:
-    text = player_name(SEARCH.sub(lambda search: "".join(search[0].lower().split()), typed.strip()))
+    text = normalize_player(SEARCH.sub(lambda search: "".join(search[0].lower().split()), typed.strip()))
     name, effort, *_ = parse_player(text)
     search = text.removeprefix(name)
-    if name.startswith(PREFIX):
-        level_of(ConfigKey.parse(learner.game), name.removeprefix(PREFIX))
-    if name in BUILT_IN_PLAYERS or name.startswith(PREFIX):
+    if name.startswith(LEVEL_PREFIX):
+        find_level(ConfigKey.parse(learner.game), name.removeprefix(LEVEL_PREFIX))
+    if name in BUILT_IN_PLAYERS or name.startswith(LEVEL_PREFIX):
         if search and name not in NET_FREE_EVALUATORS:
             raise InvalidArgumentError(f"{name} has a fixed strength; remove {search}")
         return PlannedArm(ExperimentArm(label=text), TrialPlayer(built_in=name, search=search), None)

@@ -22,7 +22,7 @@ from managers.state.schema import require_schema
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.file_kind import needs_conversion, read_net_version
-from ringrift_core.players.names import EXPERT, expert_net
+from ringrift_core.players.names import EXPERT, expert_net_path
 from ringrift_core.registry.admission import ADAPT, RECHECK, AdmittedNet, admit_read
 from ringrift_core.registry.model_files import SIZE_MAX, digest_of
 
@@ -206,7 +206,7 @@ def resolve_model_path(folder: NodeFolder, model_path: str, key: ConfigKey | Non
     For a known configuration also `expert`.
     """
     if model_path == EXPERT and key is not None:
-        return expert_net(key)
+        return expert_net_path(key)
     if not model_path.strip() or "\0" in model_path:
         raise InvalidArgumentError("model_path is empty; use a file in models/")
     models = folder.models.resolve()

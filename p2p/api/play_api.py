@@ -23,7 +23,7 @@ from p2p.net.json_answer import Handlers, json_response, raw_json_response
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.play.records import OpponentRow, PlayersResponse, SeatInfo
-from ringrift_core.players.levels import CHAMPION, LEVELS, PREFIX, Level, level_of
+from ringrift_core.players.levels import CHAMPION, LEVEL_PREFIX, LEVELS, DifficultyLevel, find_level
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_ELOS, NET_SIMS
 from ringrift_core.search.settings import NEWEST_SEARCH
 
@@ -94,8 +94,8 @@ class PlayApi:
                     update={"sims": seat.sims or None, "seconds": seat.seconds, "search": NEWEST_SEARCH}
                 )
             return {"who": seat.who, "row": row.model_dump()}
-        if seat.who.startswith(PREFIX):
-            name = _level_display_name(level_of(key, seat.who.removeprefix(PREFIX)))
+        if seat.who.startswith(LEVEL_PREFIX):
+            name = _level_display_name(find_level(key, seat.who.removeprefix(LEVEL_PREFIX)))
             return {"who": seat.who, "row": SeatInfo(name=name).model_dump()}
         sims = NET_SIMS if seat.sims is None and seat.seconds is None else seat.sims
         if seat.who == EXPERT:
@@ -146,7 +146,7 @@ class PlayApi:
         ]
         rows += [
             OpponentRow(
-                who=f"{PREFIX}{level.name}",
+                who=f"{LEVEL_PREFIX}{level.name}",
                 name=_level_display_name(level),
                 version=None,
                 elo=level.elo,
@@ -176,7 +176,7 @@ class PlayApi:
         return raw_json_response(unwrap_response(await self._play.request("end", table=request.match_info["id"])))
 
 
-def _level_display_name(level: Level) -> str:
+def _level_display_name(level: DifficultyLevel) -> str:
     return f"{level.name} level"
 
 

@@ -41,7 +41,7 @@ from p2p.node.data_folder import open_stopped_state
 from p2p.node.node_server import log_outcome
 from p2p.node.orchestrator import open_node
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.names import EXPERT, existing_net, expert_net, player_name
+from ringrift_core.players.names import EXPERT, expert_net_path, normalize_player, require_net_file
 from ringrift_core.registry.admission import admit, admit_read
 from ringrift_core.storage import make_folder
 
@@ -51,9 +51,9 @@ T = TypeVar("T")
 
 def resolve_model_path(path: Path, key: ConfigKey, http: NodeHttp | None) -> Path:
     """The file that the argument of --model means; a node elsewhere, `http`, has its own file of the expert."""
-    if player_name(str(path)) != EXPERT:
+    if normalize_player(str(path)) != EXPERT:
         return path
-    return expert_net(key) if http is None else Path(EXPERT)
+    return expert_net_path(key) if http is None else Path(EXPERT)
 
 
 async def promote(
@@ -182,7 +182,7 @@ def _log_outcomes(_before: ClusterState, after: ClusterState, result: CommandRes
 def _register_requested_net(settings: Settings, request: PromotionRequest) -> PromotionRequest:
     """Register the net of a request, which may be any file, in the node's folder; the request then names its digest."""
     folder = NodeFolder(settings.node.data_dir.absolute())
-    arguments = folder.models, existing_net(Path(request.model_path)), request.config_key, datetime.now(UTC)
+    arguments = folder.models, require_net_file(Path(request.model_path)), request.config_key, datetime.now(UTC)
     net = admit_read(*arguments) or admit(*arguments)
     return request.model_copy(update={"model_path": version_path(net.sha256)})
 

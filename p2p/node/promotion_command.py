@@ -32,7 +32,7 @@ from ringrift_core.commands.progress import progress_display
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError, RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint_head import parse_description, parse_zip_comment
-from ringrift_core.players.names import EXPERT, player_name
+from ringrift_core.players.names import EXPERT, normalize_player
 from ringrift_core.registry.model_files import SIZE_MAX
 from ringrift_core.storage import read_bounded
 
@@ -90,7 +90,7 @@ def ensure_net_on_node(http: NodeHttp, path: Path, key: ConfigKey, *, any_game: 
 
     A file on the node has priority over a local one, as in releases without uploads.
     """
-    if player_name(str(path)) == EXPERT:
+    if normalize_player(str(path)) == EXPERT:
         return path, key
     with progress_display() as line:
         client, game = NetClient(http, show_progress=line.show), None if any_game else str(key)

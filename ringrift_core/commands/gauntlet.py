@@ -14,7 +14,7 @@ from ringrift_core.evaluation.openings import BOOK_BY_SEARCH
 from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
 from ringrift_core.evaluation.thresholds import GateThresholds
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import Agent, agent_of
+from ringrift_core.players.roster import Agent, load_agent
 
 TABLE_HEADER = (
     f"{'opponent':10} {'agent':28} {'games':>5} {'wins':>5} {'share':>6}  {'95 %':14} {'H0':>6} {'H1':>6} "
@@ -45,7 +45,7 @@ def run_gauntlet_command(arguments: GauntletArguments, *, as_json: bool) -> int:
     settings = build_settings(arguments)
 
     def agent(text: str) -> Agent:
-        return agent_of(text, key, net_sims=arguments.sims, deterministic=arguments.deterministic)
+        return load_agent(text, key, net_sims=arguments.sims, deterministic=arguments.deterministic)
 
     candidate = agent(arguments.candidate)
     runner = GameGauntlet(key, replace(settings, book=BOOK_BY_SEARCH[candidate.identity.search]), arguments.out)

@@ -11,7 +11,7 @@ from ringrift_core.evaluation.match import MatchResult, play_match
 from ringrift_core.evaluation.openings import choose_openings
 from ringrift_core.evaluation.verdict import EloComparison, compare_players
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import player_of
+from ringrift_core.players.roster import build_player
 
 PLAYER_SEED_SALT = 1  # added to the seed of the players, so that it differs from the seed of the openings
 
@@ -25,7 +25,7 @@ def run_match_command(game: str, agents: str, games: int, seed: int, *, as_json:
         raise InvalidArgumentError(f"a match of {key} needs {seats} agents, not {len(names)}")
     names += names[-1:] * (key.players - len(names))
     rngs = map(np.random.default_rng, np.random.SeedSequence([seed, PLAYER_SEED_SALT]).spawn(len(names)))
-    players = [player_of(name, key, rng) for name, rng in zip(names, rngs, strict=True)]
+    players = [build_player(name, key, rng) for name, rng in zip(names, rngs, strict=True)]
     openings, _ = choose_openings(key, games, seed)
     result = play_match(key, players, openings)
     return json.dumps(result_to_dict(result, names)) if as_json else format_result(result, names)

@@ -18,7 +18,7 @@ from ringrift_core.nn.growth import grow_net
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_size import count_parameters
 from ringrift_core.nn.output_check import require_finite_outputs
-from ringrift_core.players.names import expert_net
+from ringrift_core.players.names import expert_net_path
 from ringrift_core.typed_text import normalize_keyword
 
 
@@ -78,7 +78,7 @@ def export_net_file(path: Path, source: Path | None, game: str | None) -> str:
     if source is None:
         if key is None:
             raise InvalidArgumentError("choose a net with --from NET.pth, or the expert of a game with --game")
-        source = expert_net(key)
+        source = expert_net_path(key)
     checkpoint = load_checkpoint(source, key)
     require_finite_outputs(source, checkpoint.net)
     export_net(checkpoint, path)

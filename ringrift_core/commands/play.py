@@ -15,9 +15,9 @@ from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.words import PASSES, describe_victory
 from ringrift_core.play.tape import game_limits, narrate_ply
-from ringrift_core.players.names import player_name
+from ringrift_core.players.names import normalize_player
 from ringrift_core.players.player import Player
-from ringrift_core.players.roster import player_of
+from ringrift_core.players.roster import build_player
 
 
 class MoveChooser(Protocol):
@@ -138,7 +138,7 @@ def make_agents(
     chosen = names + ["random"] * (key.players - len(names))
     rngs = map(np.random.default_rng, np.random.SeedSequence(seed).spawn(key.players))
     return [
-        HumanPlayer(console, read) if name == "human" else ComputerPlayer(player_of(name, key, rng))
+        HumanPlayer(console, read) if name == "human" else ComputerPlayer(build_player(name, key, rng))
         for name, rng in zip(chosen, rngs, strict=True)
     ]
 
@@ -156,4 +156,4 @@ def play_in_terminal(game: Game, agents: list[str], seed: int, record: Path | No
 def parse_agent_names(text: str) -> list[str]:
     """Split a list of players at commas or spaces, and write each name as the roster does."""
     joined = re.sub(r"\s*([:\uff1a])\s*", r"\1", text)
-    return [player_name(name) for name in re.split(r"[,\s]+", joined) if name]
+    return [normalize_player(name) for name in re.split(r"[,\s]+", joined) if name]

@@ -18,7 +18,7 @@ from ringrift_core.evaluation.leaderboard import (
 from ringrift_core.evaluation.record import replace_unprintable
 from ringrift_core.evaluation.tournament import Tournament, play_tournament
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import Agent, agent_of
+from ringrift_core.players.roster import Agent, load_agent
 from ringrift_core.registry import ModelRegistry
 
 BASELINES = ("random", "heuristic")
@@ -44,7 +44,7 @@ def run_tournament_command(arguments: TournamentArguments, out: Path, report: Ca
     entrants: dict[str, Agent] = {}
     typed: dict[str, str] = {}
     for name in [*names, *(BASELINES if arguments.baselines else ())]:
-        agent = agent_of(name, key)
+        agent = load_agent(name, key)
         if agent.identity.id not in entrants:
             entrants[agent.identity.id], typed[agent.identity.id] = agent, name
         elif name in names:

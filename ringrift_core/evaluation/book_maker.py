@@ -20,7 +20,7 @@ from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules import layout as at
 from ringrift_core.players.heuristic import HeuristicEvaluator
-from ringrift_core.players.player import positions_of
+from ringrift_core.players.player import to_positions
 from ringrift_core.search.kernels.bitboard import CELLS
 from ringrift_core.search.turn_solver import can_win
 from ringrift_core.storage import make_folder, write_atomic
@@ -97,7 +97,7 @@ def _end_of_turn_positions(game: GameBatch) -> Iterator[GameBatch]:
 
 def seat_imbalance(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.float64]:
     """Largest relative deviation of a seat's winning chance from 1 / players, as the heuristic judges it, [k]."""
-    values = HeuristicEvaluator().evaluate(positions_of(batch, rows)).values.astype(np.float64)
+    values = HeuristicEvaluator().evaluate(to_positions(batch, rows)).values.astype(np.float64)
     worst: npt.NDArray[np.float64] = np.abs(values * batch.variant.players - 1).max(axis=1)
     return worst
 

@@ -38,7 +38,7 @@ from ringrift_core.evaluation.thresholds import (
     matchup_rules,
 )
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import Agent, agent_of
+from ringrift_core.players.roster import Agent, load_agent
 from ringrift_core.search.settings import SearchSettings
 from ringrift_core.storage import make_writable_folder
 
@@ -115,7 +115,7 @@ def gauntlet_opponents(
     key: ConfigKey, champion: Agent | None = None, anchors: Sequence[Agent] = ()
 ) -> list[GauntletOpponent]:
     """The opponents of a candidate: random, heuristic, the champion, and anchors that are none of these."""
-    found = [GauntletOpponent(role, agent_of(role, key)) for role in (OpponentRole.RANDOM, OpponentRole.HEURISTIC)]
+    found = [GauntletOpponent(role, load_agent(role, key)) for role in (OpponentRole.RANDOM, OpponentRole.HEURISTIC)]
     found += [GauntletOpponent(OpponentRole.CHAMPION, champion)] if champion else []
     for anchor in anchors:
         if all(anchor.identity.id != known.agent.identity.id for known in found):

@@ -183,7 +183,9 @@ class MatchInProgress:
     def _choose_decisions(self, turns: Sequence[tuple[Player, IntArray]]) -> list[IntArray]:
         """Each player's decisions in its games. Of two nets on a GPU, one searches while the other is evaluated."""
         match turns:
-            case [(SearchPlayer() as one, rows), (SearchPlayer() as other, other_rows)] if one.can_overlap(other):
+            case [(SearchPlayer() as one, rows), (SearchPlayer() as other, other_rows)] if one.can_run_concurrently(
+                other
+            ):
                 pending = _second_thread.submit(other.choose, self._batch, other_rows)
                 try:
                     return [one.choose(self._batch, rows), pending.result()]
@@ -197,8 +199,8 @@ class MatchInProgress:
         except RulesError as error:
             raise RulesError(f"{player.name} chose an illegal move: {error}") from error
         if self._watch is not None and rows[0] == 0:
-            if isinstance(player, SearchPlayer) and player.found is not None:
-                self._watch.record_search(player.found)
+            if isinstance(player, SearchPlayer) and player.last_summary is not None:
+                self._watch.record_search(player.last_summary)
             self._choices.append(int(chosen[0]))
         for row, decision in zip(rows, chosen, strict=True):
             self._decisions[row].append(int(decision))

@@ -21,7 +21,7 @@ from ringrift_core.evaluation.stored_match import StoredGame
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds
 from ringrift_core.players.heuristic import HEURISTIC_V1, score_positions
-from ringrift_core.players.player import positions_of
+from ringrift_core.players.player import to_positions
 from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.search.lines import Branch
 from ringrift_core.search.settings import NEWEST_SEARCH, SearchSettings, default_settings
@@ -140,7 +140,7 @@ def either_agent_checker(first: DecisionChecker, second: DecisionChecker) -> Dec
 
 def check_heuristic_moves(batch: GameBatch, made: IntArray) -> MismatchMask:
     """Examines the heuristic player."""
-    positions = positions_of(batch, np.arange(len(batch)))
+    positions = to_positions(batch, np.arange(len(batch)))
     return _is_below_best(positions.legal, score_positions(HEURISTIC_V1, positions).scores, made, 1)
 
 

@@ -22,7 +22,7 @@ from ringrift_core.evaluation.thresholds import GateThresholds, OpponentRole, ma
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import NET_SIMS
-from ringrift_core.players.roster import Agent, agent_of
+from ringrift_core.players.roster import Agent, load_agent
 
 
 class GateMode(StrEnum):
@@ -161,9 +161,9 @@ def run_gate(
 def play_fixed_match(match: FixedMatch, seed: list[int], model: Agent | None) -> list[int]:
     """Play a match; return the number of blocks in which the first agent won 0, 1, .. P games, [P + 1]."""
     key = ConfigKey.parse(match.game)
-    agent = model or agent_of(match.agent, key)
+    agent = model or load_agent(match.agent, key)
     mine, theirs = map(np.random.default_rng, np.random.SeedSequence(seed).spawn(2))
-    others = [agent_of(match.opponent, key).player(theirs)] * (key.players - 1)
+    others = [load_agent(match.opponent, key).player(theirs)] * (key.players - 1)
     openings = OpeningBook.of(key).draw(-(-match.games // key.players), seed)
     return play_match(key, [agent.player(mine), *others], openings).blocks()
 
@@ -197,4 +197,4 @@ def build_match_report(match: FixedMatch, blocks: Sequence[int], draws: int = 0)
 
 def load_model_agent(path: str, key: ConfigKey) -> Agent:
     """Load a net as the gate plays it: with 64 simulations and in fp32 on every host."""
-    return agent_of(f"{path}:{NET_SIMS}", key, deterministic=True)
+    return load_agent(f"{path}:{NET_SIMS}", key, deterministic=True)

@@ -17,7 +17,7 @@ from ringrift_core.jobs.job_control import EmitReport, JobStopped, make_stop_che
 from ringrift_core.jobs.latest_ratings import rate_recent_matches
 from ringrift_core.jobs.spec import CanarySpec
 from ringrift_core.players.names import BUILT_IN_PLAYERS
-from ringrift_core.players.roster import Agent, agent_of
+from ringrift_core.players.roster import Agent, load_agent
 from ringrift_core.storage import make_writable_folder
 
 PURPOSE = "canary"  # recorded in the stored matches
@@ -46,7 +46,7 @@ def load_canary_agents(spec: CanarySpec, key: ConfigKey) -> tuple[Agent, list[Ag
     """The net and its opponents without duplicates; RulesError or StorageError when one of them cannot play."""
 
     def agent(text: str) -> Agent:
-        return agent_of(text, key, search=spec.search, device=spec.device, deterministic=spec.deterministic)
+        return load_agent(text, key, search=spec.search, device=spec.device, deterministic=spec.deterministic)
 
     named = [name if name in BUILT_IN_PLAYERS else f"{name}:{spec.sims}" for name in spec.opponents]
     opponents = {one.identity.id: one for one in map(agent, named)}

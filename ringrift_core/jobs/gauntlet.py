@@ -36,7 +36,7 @@ from ringrift_core.jobs.game_sample import record_games
 from ringrift_core.jobs.job_control import EmitReport, JobStopped, make_stop_check
 from ringrift_core.jobs.latest_ratings import LINK_SIMS, ratings_to_dicts, tally_recent_matches
 from ringrift_core.jobs.spec import GauntletSpec
-from ringrift_core.players.roster import Agent, agent_of
+from ringrift_core.players.roster import Agent, load_agent
 from ringrift_core.storage import make_writable_folder
 
 CHUNKS_FILE = "chunks.jsonl"
@@ -118,7 +118,7 @@ def load_gauntlet_agents(spec: GauntletSpec, key: ConfigKey) -> tuple[Agent, lis
 
 def _load_agent(spec: GauntletSpec, net: Path, search: int) -> Agent:
     key = ConfigKey.parse(spec.game)
-    return agent_of(f"{net}:{spec.sims}", key, search=search, device=spec.device, deterministic=spec.deterministic)
+    return load_agent(f"{net}:{spec.sims}", key, search=search, device=spec.device, deterministic=spec.deterministic)
 
 
 def gauntlet_settings(spec: GauntletSpec) -> GauntletSettings:
@@ -228,7 +228,7 @@ def link_to_heuristic(
     Without a single loss its Elo has no upper limit, nor has that of any later net. So it plays against itself with a
     shorter search, and that player against the heuristic.
     """
-    stronger, heuristic = candidate, agent_of("heuristic", tally.key)
+    stronger, heuristic = candidate, load_agent("heuristic", tally.key)
     for sims in (sims for sims in LINK_SIMS if sims < spec.sims):
         ratings = (rating for rating in fit_ratings(tally).ratings() if rating.agent == candidate.identity.id)
         has_won = any(tally.block_counts(candidate.identity.id, heuristic.identity.id)[1:])

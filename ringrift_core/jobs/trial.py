@@ -18,7 +18,7 @@ from ringrift_core.jobs.device_report import DeviceReporter
 from ringrift_core.jobs.gpu_priority import GpuPriorityLease
 from ringrift_core.jobs.job_control import EmitReport, JobStopped, make_stop_check
 from ringrift_core.jobs.spec import TrialSpec
-from ringrift_core.players.roster import create_player
+from ringrift_core.players.roster import build_player_and_evaluator
 from ringrift_core.training.run_folder import WINDOW
 from ringrift_core.training.window import read_window
 
@@ -85,7 +85,7 @@ def _play_variant(
     """Play a variant against copies of the base; returns its block counts."""
     key = ConfigKey.parse(spec.game)
     (variant, variant_net), (base, base_net) = (
-        create_player(spec.players[side], key, np.random.default_rng([spec.seed, spec.number, side]))
+        build_player_and_evaluator(spec.players[side], key, np.random.default_rng([spec.seed, spec.number, side]))
         for side in (arm, 0)
     )
     # Compiling only one of two nets would decide a match at equal time.

@@ -18,11 +18,11 @@ from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.game.state import GameVariant, StateVector
 from ringrift_core.play.game_file import SearchSummary
 from ringrift_core.play.winning_line import extend_winning_line
-from ringrift_core.players.level_player import level_player
-from ringrift_core.players.levels import PREFIX, level_of
+from ringrift_core.players.level_player import create_level_player
+from ringrift_core.players.levels import LEVEL_PREFIX, find_level
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_V1
 from ringrift_core.players.player import Player
-from ringrift_core.players.roster import NamedEvaluator, load_evaluator, player_of
+from ringrift_core.players.roster import NamedEvaluator, build_player, load_evaluator
 from ringrift_core.search.batched import BatchedSearch, Roots
 from ringrift_core.search.findings import findings_at
 from ringrift_core.search.limit import SearchLimit
@@ -97,7 +97,7 @@ class PlayEngine:
         It searches with `sims` simulations or for `seconds`; if both are None, a built-in player does not search.
         RulesError or StorageError if the player is unknown.
         """
-        if sims is None and seconds is None and (who in BUILT_IN_PLAYERS or who.startswith(PREFIX)):
+        if sims is None and seconds is None and (who in BUILT_IN_PLAYERS or who.startswith(LEVEL_PREFIX)):
             return EngineMove(
                 int(
                     self._create_player(who, position.config_key, self._rng).choose(position.to_batch(), ONLY_INDEX)[0]
@@ -133,7 +133,7 @@ class PlayEngine:
         `start` is at a choice, or over.
         """
         player = self._create_player(
-            PREFIX + level, PositionSnapshot.from_game(start).config_key, np.random.default_rng(games)
+            LEVEL_PREFIX + level, PositionSnapshot.from_game(start).config_key, np.random.default_rng(games)
         )
         batch = GameBatch.of(start, games)
         while len(rows := np.flatnonzero(~batch.over)):
@@ -143,9 +143,9 @@ class PlayEngine:
 
     def _create_player(self, who: str, key: ConfigKey, rng: np.random.Generator) -> Player:
         if who in BUILT_IN_PLAYERS:
-            return player_of(who, key, rng)
-        return level_player(
-            level_of(key, who.removeprefix(PREFIX)), self._load_evaluator(EXPERT_V1, key).evaluator, rng
+            return build_player(who, key, rng)
+        return create_level_player(
+            find_level(key, who.removeprefix(LEVEL_PREFIX)), self._load_evaluator(EXPERT_V1, key).evaluator, rng
         )
 
     def _load_evaluator(self, who: str, key: ConfigKey) -> NamedEvaluator:

@@ -20,23 +20,23 @@ from ringrift_core.search.evaluator import Evaluation, Positions
 
 
 @dataclass(frozen=True, slots=True)
-class Weights:
+class FeatureWeights:
     """Feature weights, separate for two players and for more, because with more players most regions can be claimed."""
 
     by_feature: dict[int, tuple[int, int]]  # index in kernels/features.py: (two players, more); absent: 0
 
-    def table(self, players: int) -> IntArray:
+    def to_array(self, players: int) -> IntArray:
         """The weights as the kernels take them, [features]."""
         column = 0 if players == 2 else 1
         return np.array([self.by_feature.get(place, (0, 0))[column] for place in range(features.WEIGHTS)], np.int64)
 
 
-GREEDY = Weights({features.ELIMINATED: (10, 10), features.TERRITORY: (5, 5), features.CAP: (1, 1)})
+GREEDY = FeatureWeights({features.ELIMINATED: (10, 10), features.TERRITORY: (5, 5), features.CAP: (1, 1)})
 """Counts material only: eliminated rings, territory and caps."""
 
 # Set by hand, then tuned by hill climbing on square8 and hex8: a mutation of some weights was kept if it won more games
 # from new openings against random and greedy players and against the previous weights. The large boards were not used.
-HEURISTIC_V1 = Weights(
+HEURISTIC_V1 = FeatureWeights(
     {
         features.ELIMINATED: (104, 5),
         features.ELIMINATED_NEAR: (111, 12),
@@ -85,14 +85,14 @@ class HeuristicScores:
     values: IntArray  # [k, players] of the position, for each seat
 
 
-def score_positions(weights: Weights, positions: Positions) -> HeuristicScores:
+def score_positions(weights: FeatureWeights, positions: Positions) -> HeuristicScores:
     """Score positions and each of their legal decisions."""
     ids = positions.legal.ids
     scores = np.zeros(len(ids), np.int64)
     values = np.zeros((len(positions), 4), np.int64)
     board = positions.board
     states = np.require(positions.states, np.int16, ("C", "W"))
-    table = weights.table(positions.players)
+    table = weights.to_array(positions.players)
     heuristic.judge_decisions(
         jit.as_kernel_arg(board.flat),
         jit.as_kernel_arg(states),
@@ -120,25 +120,29 @@ class HeuristicEvaluator:
         highest = np.maximum.reduceat(scores, positions.legal.offsets[:-1]) if len(positions) else scores
         logits = (scores - np.repeat(highest, np.diff(positions.legal.offsets))) / POLICY_TEMPERATURE
         rings = positions.board.shape.rings_per_player
-        worth = after_best(positions, scored.values, highest) / (VALUE_TEMPERATURE * sqrt(rings / RINGS_OF_TEMPERATURE))
-        odds = np.exp(worth - worth.max(axis=1, keepdims=True)) if len(positions) else worth
+        seat_values = values_after_best_move(positions, scored.values, highest) / (
+            VALUE_TEMPERATURE * sqrt(rings / RINGS_OF_TEMPERATURE)
+        )
+        odds = np.exp(seat_values - seat_values.max(axis=1, keepdims=True)) if len(positions) else seat_values
         values = odds / odds.sum(axis=1, keepdims=True)
         return Evaluation(np.maximum(logits, LOGIT_MIN).astype(np.float32), values.astype(np.float32))
 
 
-def after_best(positions: Positions, values: IntArray, highest: npt.NDArray[np.float64]) -> npt.NDArray[np.float64]:
+def values_after_best_move(
+    positions: Positions, values: IntArray, highest: npt.NDArray[np.float64]
+) -> npt.NDArray[np.float64]:
     """Values [k, players] of the positions, with the mover's value changed by what its best decision gains.
 
     The score of a decision is twice the mover's value minus the best and the mean value of its opponents
     (kernels/heuristic.py), so half of the gain in score is added to the mover's value.
     """
-    worth = values.astype(np.float64)
-    rows = np.arange(len(worth))
+    seat_values = values.astype(np.float64)
+    rows = np.arange(len(seat_values))
     mover = positions.states[positions.rows, at.PLAYER].astype(np.int64) - 1
-    others = worth.copy()
+    others = seat_values.copy()
     others[rows, mover] = 0
     mean = others.sum(axis=1) / (positions.players - 1)
     others[rows, mover] = -np.inf
-    standing = 2 * worth[rows, mover] - others.max(axis=1, initial=-np.inf) - mean
-    worth[rows, mover] += np.clip(highest - standing, -GAIN_MAX, GAIN_MAX) / 2
-    return worth
+    standing = 2 * seat_values[rows, mover] - others.max(axis=1, initial=-np.inf) - mean
+    seat_values[rows, mover] += np.clip(highest - standing, -GAIN_MAX, GAIN_MAX) / 2
+    return seat_values

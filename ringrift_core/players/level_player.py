@@ -8,13 +8,13 @@ from math import log
 import numpy as np
 
 from ringrift_core.game.batch import GameBatch, IntArray, RaggedIds
-from ringrift_core.players.levels import LEVEL_SEARCH, PREFIX, Level
-from ringrift_core.players.player import Player, best, positions_of
+from ringrift_core.players.levels import LEVEL_PREFIX, LEVEL_SEARCH, DifficultyLevel
+from ringrift_core.players.player import Player, argmax_legal_ids, to_positions
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search.evaluator import Evaluator, Float32Array
 from ringrift_core.search.settings import default_settings
 
-PLAUSIBLE = 0.002  # a decision is ruled out if its prior is below this share of the highest one
+PLAUSIBLE_PRIOR_MIN = 0.002  # a decision is ruled out if its prior is below this share of the highest one
 
 
 class LevelPlayer:
@@ -28,20 +28,24 @@ class LevelPlayer:
 
     def choose(self, batch: GameBatch, rows: IntArray) -> IntArray:
         """A plausible decision for each game."""
-        positions = positions_of(batch, rows)
-        return plausible_ids(positions.legal, self._evaluator.evaluate(positions).logits, self._temperature, self._rng)
+        positions = to_positions(batch, rows)
+        return sample_plausible(
+            positions.legal, self._evaluator.evaluate(positions).logits, self._temperature, self._rng
+        )
 
 
-def level_player(level: Level, expert: Evaluator, rng: np.random.Generator) -> Player:
+def create_level_player(level: DifficultyLevel, expert: Evaluator, rng: np.random.Generator) -> Player:
     """The player of a level, given the expert's net for its game."""
-    name = f"{PREFIX}{level.name}"
+    name = f"{LEVEL_PREFIX}{level.name}"
     if level.sims:
         return SearchPlayer(name, expert, level.sims, rng, default_settings(LEVEL_SEARCH))
     return LevelPlayer(name, expert, level.temperature, rng)
 
 
-def plausible_ids(legal: RaggedIds, logits: Float32Array, temperature: float, rng: np.random.Generator) -> IntArray:
+def sample_plausible(legal: RaggedIds, logits: Float32Array, temperature: float, rng: np.random.Generator) -> IntArray:
     """One id of each list, sampled from softmax(logits / temperature) over the plausible ones; 0 takes the best."""
     highest = np.repeat(np.maximum.reduceat(logits, legal.offsets[:-1]), np.diff(legal.offsets))
     noisy = logits + temperature * rng.gumbel(size=len(logits))
-    return best(legal, np.where(logits >= highest + log(PLAUSIBLE), noisy, -np.inf).astype(np.float32), rng)
+    return argmax_legal_ids(
+        legal, np.where(logits >= highest + log(PLAUSIBLE_PRIOR_MIN), noisy, -np.inf).astype(np.float32), rng
+    )

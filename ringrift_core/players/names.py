@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.levels import PREFIX
-from ringrift_core.players.search_options import parse_options
+from ringrift_core.players.levels import LEVEL_PREFIX
+from ringrift_core.players.search_options import parse_search_options
 from ringrift_core.typed_text import normalize_keyword
 
 HEURISTIC_V1_DIGEST = "f557dad18b93fabbf9f0d9075224837b52ac284a4c3d87456deb3afe19f7c6eb"
@@ -33,15 +33,15 @@ class BuiltInPlayer:
     elo: int  # with two players, the mean of the two small boards (benchmarks/heuristic.py)
 
 
-def _built_in(name: str, elo: int) -> BuiltInPlayer:
+def _built_in_player(name: str, elo: int) -> BuiltInPlayer:
     return BuiltInPlayer(name, hashlib.sha256(name.encode()).hexdigest(), elo)
 
 
 BUILT_IN_PLAYERS = {  # the weakest first
-    "random": _built_in("random", 500),
-    "greedy": _built_in("greedy", 660),
-    "beginner": _built_in("beginner", 775),
-    "casual": _built_in("casual", 1025),
+    "random": _built_in_player("random", 500),
+    "greedy": _built_in_player("greedy", 660),
+    "beginner": _built_in_player("beginner", 775),
+    "casual": _built_in_player("casual", 1025),
     "heuristic": BuiltInPlayer("heuristic-v1", HEURISTIC_V1_DIGEST, 1200),
 }
 EXPERT = "expert"  # a trained net that comes with RingRift, for every game
@@ -61,9 +61,9 @@ EXPERT_ELOS = {  # docs/model-card.md
     "hexagonal_3p": 1480,
     "hexagonal_4p": 1670,
 }
-NETS = Path(__file__).with_name("nets")
-NAMED = re.compile(
-    f"({'|'.join(['human', *BUILT_IN_PLAYERS, *EXPERTS])})(:[0-9]+([.][0-9]+)?s?)?|{PREFIX}[a-z]+"
+NETS_FOLDER = Path(__file__).with_name("nets")
+NAMED_PLAYER = re.compile(
+    f"({'|'.join(['human', *BUILT_IN_PLAYERS, *EXPERTS])})(:[0-9]+([.][0-9]+)?s?)?|{LEVEL_PREFIX}[a-z]+"
 )  # a player that is not a file, and how long it searches
 OPTION = re.compile(r"[\w-]+=[^/\\]*")
 
@@ -76,7 +76,7 @@ class PlayerSpec(NamedTuple):
     options: tuple[str, ...]  # for search_options.py
 
 
-def player_name(text: str) -> str:
+def normalize_player(text: str) -> str:
     """Normalise the typed name of a built-in player: ` Heuristic : 64` becomes `heuristic:64`.
 
     Paths and other texts are returned unchanged, and so is the name of an existing file, since a net's file may have
@@ -84,11 +84,11 @@ def player_name(text: str) -> str:
     """
     player, options = _split_options(text)
     name = re.sub(" ?: ?", ":", normalize_keyword(player))
-    is_path = NAMED.fullmatch(name) is None or Path(player.partition(":")[0]).is_file()
+    is_path = NAMED_PLAYER.fullmatch(name) is None or Path(player.partition(":")[0]).is_file()
     return ":".join([player if is_path else name, *options])
 
 
-def existing_net(path: Path) -> Path:
+def require_net_file(path: Path) -> Path:
     """The path of a net that a user typed; StorageError with advice if no such file exists."""
     try:
         path.stat()
@@ -100,20 +100,20 @@ def existing_net(path: Path) -> Path:
     return path
 
 
-def expert_net(key: ConfigKey, name: str = EXPERT) -> Path:
+def expert_net_path(key: ConfigKey, name: str = EXPERT) -> Path:
     """The file of one of the EXPERTS; they share it in games whose net has not been replaced."""
-    replaced = NETS / f"{key}-v1.pth"
-    return replaced if name == EXPERT_V1 and replaced.exists() else NETS / f"{key}.pth"
+    replaced = NETS_FOLDER / f"{key}-v1.pth"
+    return replaced if name == EXPERT_V1 and replaced.exists() else NETS_FOLDER / f"{key}.pth"
 
 
 def parse_player(text: str) -> PlayerSpec:
     """Split a player's text into its parts; InvalidArgumentError if the effort or an option is invalid."""
     player, options = _split_options(text)
-    parse_options(options)
+    parse_search_options(options)
     name, effort = _split_effort(player)
     if _split_options(name)[1]:
         raise InvalidArgumentError(f"{text!r}: search options go last, as in {EXPERT}:64:search=1")
-    if options and (effort == 0 or (effort is None and (name in BUILT_IN_PLAYERS or name.startswith(PREFIX)))):
+    if options and (effort == 0 or (effort is None and (name in BUILT_IN_PLAYERS or name.startswith(LEVEL_PREFIX)))):
         raise InvalidArgumentError(
             f"{player} takes no search options; use a player such as {EXPERT}:64 or heuristic:64"
         )
@@ -132,7 +132,7 @@ def _split_options(text: str) -> tuple[str, tuple[str, ...]]:
 
 
 def _split_effort(text: str) -> tuple[str, int | float | None]:
-    match = re.fullmatch(r"(.+?)(?::([0-9]{1,7})([.][0-9]+)?(s?))?", player_name(text))
+    match = re.fullmatch(r"(.+?)(?::([0-9]{1,7})([.][0-9]+)?(s?))?", normalize_player(text))
     if match is None:
         raise InvalidArgumentError(
             f"unknown player {text!r}; choose {', '.join(BUILT_IN_PLAYERS)}, {EXPERT}, or a net's path, "

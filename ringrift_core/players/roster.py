@@ -18,8 +18,8 @@ from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.stored_match import MatchAgent
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.heuristic import HeuristicEvaluator
-from ringrift_core.players.level_player import level_player
-from ringrift_core.players.levels import PREFIX, level_of
+from ringrift_core.players.level_player import create_level_player
+from ringrift_core.players.levels import LEVEL_PREFIX, find_level
 from ringrift_core.players.names import (
     BUILT_IN_PLAYERS,
     EXPERT_V1,
@@ -27,31 +27,31 @@ from ringrift_core.players.names import (
     HEURISTIC_V1_DIGEST,
     NET_SIMS,
     UNIFORM_DIGEST,
-    existing_net,
-    expert_net,
+    expert_net_path,
+    normalize_player,
     parse_player,
-    player_name,
+    require_net_file,
 )
 from ringrift_core.players.names import SECONDS_MAX as SECONDS_MAX  # noqa: PLC0414 - released under this module
 from ringrift_core.players.names import SIMS_MAX as SIMS_MAX  # noqa: PLC0414
 from ringrift_core.players.player import (
+    EpsilonGreedyPlayer,
     GreedyPlayer,
     HeuristicPlayer,
-    MistakenPlayer,
     Player,
     PolicyPlayer,
     RandomPlayer,
 )
-from ringrift_core.players.search_options import format_options, parse_options
+from ringrift_core.players.search_options import format_search_options, parse_search_options
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search.evaluator import Evaluator, UniformEvaluator, runs_on_gpu
 from ringrift_core.search.settings import NEWEST_SEARCH
 
-MAKERS: dict[str, Callable[[np.random.Generator], Player]] = {
+PLAYER_FACTORIES: dict[str, Callable[[np.random.Generator], Player]] = {
     "random": RandomPlayer,
     "greedy": GreedyPlayer,
-    "beginner": partial(MistakenPlayer, "beginner", 0.7),
-    "casual": partial(MistakenPlayer, "casual", 0.4),
+    "beginner": partial(EpsilonGreedyPlayer, "beginner", 0.7),
+    "casual": partial(EpsilonGreedyPlayer, "casual", 0.4),
     "heuristic": HeuristicPlayer,
 }
 NAME_MAX = 180  # characters of a label, the number of simulations not counted
@@ -92,53 +92,55 @@ class Agent:
 
 def load_evaluator(name: str, key: ConfigKey, *, device: str = "auto", deterministic: bool = False) -> NamedEvaluator:
     """Create the evaluator with a name; InvalidArgumentError or StorageError says why this is not possible."""
-    name = player_name(name)
+    name = normalize_player(name)
     if name == "random":
         return NamedEvaluator("uniform", UNIFORM_DIGEST, UniformEvaluator(), BATCH)
     if name == "heuristic":
         return NamedEvaluator("heuristic-v1", HEURISTIC_V1_DIGEST, HeuristicEvaluator(), BATCH)
-    path = expert_net(key, name) if name in EXPERTS else Path(name)
+    path = expert_net_path(key, name) if name in EXPERTS else Path(name)
     if not path.suffix and not path.exists():
         raise InvalidArgumentError(
             f"unknown player {name!r}; choose random, heuristic, expert or the path of a net (.pth); "
             "greedy, beginner, casual and human cannot be used here"
         )
     if name not in EXPERTS:
-        existing_net(path)
+        require_net_file(path)
     from ringrift_core.nn.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
     from ringrift_core.nn.tuning import choose_device, make_evaluator  # noqa: PLC0415
 
     checkpoint = load_checkpoint(path, key)
     evaluator = make_evaluator(checkpoint.net, choose_device(device), deterministic=deterministic)
     header = checkpoint.head
-    made_of = header.data.get("evaluations")
+    evaluations = header.data.get("evaluations")
     return NamedEvaluator(
         name if name in EXPERTS else f"{path.stem} v{header.version}",
         checkpoint.sha256,
         evaluator,
         evaluator.batch,
         header.version,
-        made_of if type(made_of) is int and made_of >= 0 else None,
+        evaluations if type(evaluations) is int and evaluations >= 0 else None,
     )
 
 
-def player_of(text: str, key: ConfigKey, rng: np.random.Generator) -> Player:
+def build_player(text: str, key: ConfigKey, rng: np.random.Generator) -> Player:
     """Create the player `NAME[:SIMS]` or `NAME:SECONDSs`; RulesError or StorageError says why this is not possible."""
-    return create_player(text, key, rng)[0]
+    return build_player_and_evaluator(text, key, rng)[0]
 
 
-def create_player(text: str, key: ConfigKey, rng: np.random.Generator) -> tuple[Player, NamedEvaluator | None]:
-    """As `player_of`; also returns the player's evaluator, if it has one."""
+def build_player_and_evaluator(
+    text: str, key: ConfigKey, rng: np.random.Generator
+) -> tuple[Player, NamedEvaluator | None]:
+    """As `build_player`; also returns the player's evaluator, if it has one."""
     name, effort, options = parse_player(text)
     if not isinstance(effort, float):
-        agent = agent_of(text, key)
+        agent = load_agent(text, key)
         return agent.player(rng), agent.evaluator
-    named = _searching(name, key)
-    label = _label(named, f"{effort:g}s", options)
-    return SearchPlayer(label, named.evaluator, SIMS_MAX, rng, parse_options(options), seconds=effort), named
+    named = _load_search_evaluator(name, key)
+    label = _player_label(named, f"{effort:g}s", options)
+    return SearchPlayer(label, named.evaluator, SIMS_MAX, rng, parse_search_options(options), seconds=effort), named
 
 
-def agent_of(
+def load_agent(
     text: str,
     key: ConfigKey,
     *,
@@ -159,14 +161,16 @@ def agent_of(
         raise InvalidArgumentError(
             f"{text!r}: with a time per move, a player's strength depends on the machine; use :SIMS instead"
         )
-    if sims is None and name.startswith(PREFIX):
-        return _level_agent(name, key, load_evaluator(EXPERT_V1, key, device=device, deterministic=deterministic))
+    if sims is None and name.startswith(LEVEL_PREFIX):
+        return _create_level_agent(
+            name, key, load_evaluator(EXPERT_V1, key, device=device, deterministic=deterministic)
+        )
     if sims is None and name in BUILT_IN_PLAYERS:
         known = BUILT_IN_PLAYERS[name]
-        return Agent(MatchAgent(name=known.label, sha256=known.sha256, sims=None), MAKERS[name])
-    named = _searching(name, key, device=device, deterministic=deterministic)
+        return Agent(MatchAgent(name=known.label, sha256=known.sha256, sims=None), PLAYER_FACTORIES[name])
+    named = _load_search_evaluator(name, key, device=device, deterministic=deterministic)
     number = net_sims if sims is None else sims
-    label, settings = _label(named, str(number), options), parse_options(options, search)
+    label, settings = _player_label(named, str(number), options), parse_search_options(options, search)
 
     def player(rng: np.random.Generator) -> Player:
         if number == 0:
@@ -177,24 +181,26 @@ def agent_of(
         name=label, sha256=named.sha256, sims=number, version=named.version, evaluations=named.evaluations
     )
     if number:
-        identity = identity.model_copy(update={"search": settings.VERSION, "options": format_options(settings)})
+        identity = identity.model_copy(update={"search": settings.VERSION, "options": format_search_options(settings)})
     return Agent(identity, player, named)
 
 
-def _label(named: NamedEvaluator, effort: str, options: tuple[str, ...]) -> str:
+def _player_label(named: NamedEvaluator, effort: str, options: tuple[str, ...]) -> str:
     return ":".join([named.name[:NAME_MAX], effort, *options])[:LABEL_MAX]
 
 
-def _level_agent(name: str, key: ConfigKey, expert: NamedEvaluator) -> Agent:
-    level = level_of(key, name.removeprefix(PREFIX))
+def _create_level_agent(name: str, key: ConfigKey, expert: NamedEvaluator) -> Agent:
+    level = find_level(key, name.removeprefix(LEVEL_PREFIX))
     sha256 = hashlib.sha256(f"{expert.sha256} {level.temperature} {level.sims}".encode()).hexdigest()
     return Agent(
-        MatchAgent(name=name, sha256=sha256, sims=None), partial(level_player, level, expert.evaluator), expert
+        MatchAgent(name=name, sha256=sha256, sims=None), partial(create_level_player, level, expert.evaluator), expert
     )
 
 
-def _searching(name: str, key: ConfigKey, *, device: str = "auto", deterministic: bool = False) -> NamedEvaluator:
-    if name.startswith(PREFIX):
+def _load_search_evaluator(
+    name: str, key: ConfigKey, *, device: str = "auto", deterministic: bool = False
+) -> NamedEvaluator:
+    if name.startswith(LEVEL_PREFIX):
         raise InvalidArgumentError(f"{name} has a fixed strength; {EXPERT_V1}:16 is the same net with 16 simulations")
     if name in BUILT_IN_PLAYERS.keys() - {"random", "heuristic"}:
         raise InvalidArgumentError(

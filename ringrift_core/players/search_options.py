@@ -12,7 +12,7 @@ HIDDEN_FIELDS = frozenset({"cache_entries"})  # have no effect on decisions
 INTEGER_MAX = 1024  # integer options size arrays
 
 
-def parse_options(options: Sequence[str], default_version: int = NEWEST_SEARCH) -> AnySettings:
+def parse_search_options(options: Sequence[str], default_version: int = NEWEST_SEARCH) -> AnySettings:
     """The settings that `NAME=VALUE` texts select; RulesError for an unknown or repeated name, or an invalid value."""
     values: dict[str, str] = {}
     for name, _, value in (option.partition("=") for option in options):
@@ -34,7 +34,7 @@ def parse_options(options: Sequence[str], default_version: int = NEWEST_SEARCH) 
     return replace(defaults, **changes)
 
 
-def format_options(settings: AnySettings) -> tuple[str, ...]:
+def format_search_options(settings: AnySettings) -> tuple[str, ...]:
     """`NAME=VALUE` for each setting that differs from its version's default; equal settings give equal texts."""
     defaults = _option_values(default_settings(settings.VERSION))
     values = sorted(_option_values(settings).items())

@@ -7,7 +7,7 @@ import numpy as np
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
-from ringrift_core.players.player import in_first_turns
+from ringrift_core.players.player import is_in_first_turns
 from ringrift_core.search.batched import BatchedSearch
 from ringrift_core.search.evaluator import Evaluator, runs_on_gpu
 from ringrift_core.search.findings import RootFindings, findings_at
@@ -47,9 +47,9 @@ class SearchPlayer:
         self._settings = settings or default_settings(NEWEST_SEARCH)
         self._drawn_turns = drawn_turns
         self._search: BatchedSearch | None = None
-        self.found: RootFindings | None = None  # at the latest call, in the first of its games
+        self.last_summary: RootFindings | None = None  # at the latest call, in the first of its games
 
-    def can_overlap(self, other: Self) -> bool:
+    def can_run_concurrently(self, other: Self) -> bool:
         """Whether both should choose at once, in two threads: they wait for a GPU, and share no state."""
         is_separate = self._evaluator is not other._evaluator and self._rng is not other._rng
         is_timed = self._limit.seconds is not None or other._limit.seconds is not None
@@ -60,17 +60,17 @@ class SearchPlayer:
         chosen = np.zeros(len(rows), np.int64)
         for first in range(0, len(rows), self._slots_max):
             part = rows[first : first + self._slots_max]
-            search = self._search_for(batch, len(part))
+            search = self._ensure_search(batch, len(part))
             slots = np.arange(len(part))
             seeds = self._rng.integers(1, LEHMER_MODULUS, len(part))
             roots = self._limit.run(search, self._evaluator, slots, batch.states[part], seeds)
             if first == 0:
-                self.found = findings_at(search, roots, 0, 0)
-            early = in_first_turns(batch, part, self._drawn_turns)
+                self.last_summary = findings_at(search, roots, 0, 0)
+            early = is_in_first_turns(batch, part, self._drawn_turns)
             chosen[first : first + self._slots_max] = np.where(early, roots.drawn, roots.best)
         return chosen
 
-    def _search_for(self, batch: GameBatch, games: int) -> BatchedSearch:
+    def _ensure_search(self, batch: GameBatch, games: int) -> BatchedSearch:
         search = self._search
         players = batch.variant.players
         if search is None or (search.board, search.players) != (batch.board, players) or search.slots < games:

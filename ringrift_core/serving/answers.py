@@ -19,7 +19,7 @@ from ringrift_core.game.words import describe_ply, describe_victory, turn_prompt
 from ringrift_core.play.tables import build_legal_ply
 from ringrift_core.play.tape import PHASES, build_board_shape
 from ringrift_core.play.winning_line import extend_winning_line
-from ringrift_core.players.level_player import plausible_ids
+from ringrift_core.players.level_player import sample_plausible
 from ringrift_core.players.roster import NamedEvaluator
 from ringrift_core.search.limit import FIRST_SIMS
 from ringrift_core.search.settings import AnySettings, PuctSettings, SearchSettings
@@ -130,7 +130,9 @@ def _chosen(found: SearchResult, spec: MoveSpec) -> int:
     if spec.temperature is None:
         return found.best
     legal = RaggedIds(np.array(found.ids, np.uint16), np.array([0, len(found.ids)]))
-    return int(plausible_ids(legal, np.log(found.priors), spec.temperature, np.random.default_rng(spec.form.seed))[0])
+    return int(
+        sample_plausible(legal, np.log(found.priors), spec.temperature, np.random.default_rng(spec.form.seed))[0]
+    )
 
 
 def _ranked(found: SearchResult, count: int) -> list[int]:

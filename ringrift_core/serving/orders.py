@@ -5,7 +5,7 @@ from typing import Literal
 from pydantic import BaseModel
 
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.levels import CHAMPION, LEVEL_SEARCH, LEVELS, level_of
+from ringrift_core.players.levels import CHAMPION, LEVEL_SEARCH, LEVELS, find_level
 from ringrift_core.players.names import EXPERT, EXPERT_ELOS, EXPERT_V1, NET_SIMS
 from ringrift_core.search.settings import NEWEST_SEARCH
 from ringrift_core.serving.records import MS_MAX, GamePlayers, MoveRequest, ServedPlayer, UnplayableError
@@ -38,7 +38,7 @@ def resolve_move_spec(request: MoveRequest, task: Task, champion: ServedPlayer |
     """The order for a request that came at `now`; RulesError or UnplayableError if its player is not available."""
     key, until = request.key, now + (request.ms or MS_MAX) / 1000
     if request.level is not None and request.level != CHAMPION:
-        level = level_of(key, request.level)
+        level = find_level(key, request.level)
         player = ServedPlayer(name=level.name, elo=level.elo)
         temperature = None if level.sims else level.temperature
         return MoveSpec(

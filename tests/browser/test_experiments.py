@@ -6,7 +6,7 @@ import json
 import pytest
 
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.names import expert_net
+from ringrift_core.players.names import expert_net_path
 from tests.browser.test_dashboard import STRANGER, browse, go
 from tests.browser.test_nets import fill_upload
 from tests.browser.test_settings import (
@@ -35,7 +35,7 @@ async def fill(page, **fields):
 
 
 async def upload(page, node):
-    await fill_upload(page, expert_net(ConfigKey.parse(KEY)), "Mine")
+    await fill_upload(page, expert_net_path(ConfigKey.parse(KEY)), "Mine")
     await page.click("document.querySelector('dialog .p')")
     await asyncio.to_thread(wait_until, lambda: "Mine" in str(node.request("a", path="/models")))
     await page.until("!document.querySelector('dialog form')")

@@ -22,7 +22,7 @@ from managers.events.events import make_event
 from p2p import client
 from p2p.client.documented import DEPRECATED, IMPORTS, MODULES, SCRIPTS
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.names import expert_net
+from ringrift_core.players.names import expert_net_path
 from tests.conformance.documented_cluster import (
     COMMAND_TIMEOUT_S,
     GAME,
@@ -193,7 +193,7 @@ def test_the_diagnosis_finds_no_errors(new_cluster, candidate_output, snippet):
 @covers("--games 50 --sync-to-cluster")
 def test_a_strong_net_passes_its_gauntlet_and_reaches_all_nodes(new_cluster, snippet):
     new_cluster.request(OWNER, "POST", "/admin/config", {"set": {"evaluation.games_max": 400}})
-    shutil.copyfile(expert_net(ConfigKey.parse(GAME)), new_cluster.checkout / MODEL)
+    shutil.copyfile(expert_net_path(ConfigKey.parse(GAME)), new_cluster.checkout / MODEL)
     new_cluster.run_shell(snippet)
     for node in NODES:
         installed = new_cluster.folder / node / f"models/canonical_{GAME}.pth"

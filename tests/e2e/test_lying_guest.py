@@ -40,7 +40,7 @@ from ringrift_core.evaluation.stored_match import MatchAgent
 from ringrift_core.evaluation.thresholds import OpponentRole
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.player import HeuristicPlayer, RandomPlayer
-from ringrift_core.players.roster import Agent, agent_of
+from ringrift_core.players.roster import Agent, load_agent
 from ringrift_core.registry.admission import admit
 from tests.commanded import Commanded
 from tests.exchange_files import Holder
@@ -114,7 +114,7 @@ class Liar:
         identity = MatchAgent(name="new:64", sha256=task.candidate, sims=64, version=1, search=task.search)
         candidate = Agent(identity, HeuristicPlayer)
         opponents = [
-            GauntletOpponent(role, Agent(agent_of(role, KEY).identity, RandomPlayer))
+            GauntletOpponent(role, Agent(load_agent(role, KEY).identity, RandomPlayer))
             for role in (OpponentRole.RANDOM, OpponentRole.HEURISTIC)
         ]
         settings = GauntletSettings(task.seed, candidate_number=task.candidate_number)

@@ -23,7 +23,7 @@ from benchmarks.serve_process import ServeProcess
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.play.records import BoardShape, LegalPly
 from ringrift_core.players.levels import LevelName
-from ringrift_core.players.names import expert_net
+from ringrift_core.players.names import expert_net_path
 from ringrift_core.serving import records
 from tests.browser.chromium import chromium, program
 from tests.deploy.test_services import HARDENED, complaints
@@ -166,7 +166,7 @@ def test_bad_input_gets_a_clear_answer(server: ServeProcess, body: object, statu
 def test_a_new_champion_takes_over_and_outlives_a_damaged_file_its_folder_and_a_restart(
     server: ServeProcess, folder: Path
 ):
-    net, path = expert_net(ConfigKey.parse("hex8_2p")).read_bytes(), folder / "canonical_hex8_2p.pth"
+    net, path = expert_net_path(ConfigKey.parse("hex8_2p")).read_bytes(), folder / "canonical_hex8_2p.pth"
     path.write_bytes(net)
     server.wait_for(lambda: server.ask("/move", MOVE)[1]["player"]["name"] == "champion")
     path.write_bytes(net[:1000])

@@ -13,11 +13,11 @@ from benchmarks.serve_process import ServeProcess
 from benchmarks.web_game_requests import WebGame
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.names import expert_net
+from ringrift_core.players.names import expert_net_path
 from ringrift_core.serving.web_game.messages import BODY_BYTES_MAX
 from tests.conformance.web_game import RECORDS, accepted_keys, expects_null, move_key
 
-NET = expert_net(ConfigKey("hex8", 2))
+NET = expert_net_path(ConfigKey("hex8", 2))
 
 
 @pytest.fixture(scope="module")

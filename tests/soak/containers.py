@@ -15,7 +15,7 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.names import expert_net
+from ringrift_core.players.names import expert_net_path
 from tests.containers import specs
 from tests.containers.network import PodNetwork
 from tests.containers.runtime import Container
@@ -259,7 +259,7 @@ def run_workloads(cluster):
         cluster.run(VOTERS[0], "ringrift-p2p config set games=hex8_2p")
         assert voter.request("/admin/resume", {})[0] == 200
         cluster.run(VOTERS[0], "mkdir -p models")
-        shutil.copy(expert_net(ConfigKey.parse("hex8_2p")), voter.folder / "data/models/net.pth")
+        shutil.copy(expert_net_path(ConfigKey.parse("hex8_2p")), voter.folder / "data/models/net.pth")
         promotion = {"model_path": "net.pth", "board_type": "hex8", "num_players": 2, "force": True, "reason": "soak"}
         assert "number" in (response := voter.request("/admin/promote", promotion)[1]), response
         move = {"game": "hex8_2p", "player": "champion", "sims": 2}

@@ -11,7 +11,7 @@ from p2p.client.experiments import ExperimentClient
 from p2p.client.nets import NetClient
 from p2p.client.node_http import NodeHttp
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.names import expert_net
+from ringrift_core.players.names import expert_net_path
 from tests.mesh_cluster import Cluster
 from tests.waiting import wait_until
 
@@ -39,7 +39,7 @@ def main(folder):
         cluster.start("owner", (), *OWNER)
         guests = {start_guest(cluster, name) for name in ("first", "second")}
         http = NodeHttp(f"http://127.0.0.1:{cluster.ports['owner']}")
-        parent = NetClient(http).upload(expert_net(ConfigKey.parse(GAME)), name="mine")
+        parent = NetClient(http).upload(expert_net_path(ConfigKey.parse(GAME)), name="mine")
         probe = {**REQUEST, "dry_run": True}
         wait_until(
             lambda: "plan" in cluster.request("owner", "POST", "/admin/experiments", probe), limit_s=900, poll_s=2

@@ -21,7 +21,7 @@ import psutil
 from managers.runtime.node_folder import NodeFolder
 from p2p.membership.invitation import redeem_join_token
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.names import expert_net
+from ringrift_core.players.names import expert_net_path
 from tests.mesh_cluster import SETTINGS, Cluster, agreed
 from tests.soak.false_player import LIE, OTHER_NET
 
@@ -93,7 +93,7 @@ def found_out(folder: Path, lie: str, other_net: Path | None, minutes: float, *,
         cluster.until(lambda found: agreed(found) and len(found[0]["voters"]) == len(OWN))  # type: ignore[arg-type]
         other_net = other_net or folder / "other.pth"
         if not other_net.exists():
-            ringrift("net", "new", other_net, "--game", GAME, "--from", expert_net(ConfigKey.parse("hex8_3p")))
+            ringrift("net", "new", other_net, "--game", GAME, "--from", expert_net_path(ConfigKey.parse("hex8_3p")))
         ringrift("promote", "--force", "--model", "expert", "--game", GAME, "--data-dir", folder / "a")
         honest, liar = invited(cluster), invited(cluster)
         cluster.ports |= {honest: cluster.ports["honest"], liar: cluster.ports["liar"]}

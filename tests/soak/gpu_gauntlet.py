@@ -46,7 +46,7 @@ def play(options: argparse.Namespace, folder: Path) -> Iterator[tuple[str, int, 
     from ringrift_core.nn.fastest import RunSettings
     from ringrift_core.nn.net import Net
     from ringrift_core.players import search_player
-    from ringrift_core.players.roster import agent_of
+    from ringrift_core.players.roster import load_agent
 
     tuning.get_tuned_settings = lambda *_: RunSettings("fp16", BATCH, 0.0)
     if options.serial:
@@ -56,7 +56,7 @@ def play(options: argparse.Namespace, folder: Path) -> Iterator[tuple[str, int, 
         save_checkpoint(
             folder / "net.pth", Net(book.key, options.size, version=2), CheckpointMetadata(version, now.isoformat())
         )
-        agents.append(agent_of(str(folder / "net.pth"), book.key, search=options.search, device="cuda"))
+        agents.append(load_agent(str(folder / "net.pth"), book.key, search=options.search, device="cuda"))
 
     def match(games):
         MatchSeries("match", *agents, book, book.draw(-(-games // book.key.players), 1), [1]).play_all(CHUNK_GAMES)

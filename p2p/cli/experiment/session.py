@@ -27,7 +27,7 @@ from p2p.client.nets import NetClient
 from p2p.net.node_client import NodeNotRunningError, fetch_blocking
 from ringrift_core.commands.progress import progress_display
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.players.names import existing_net, parse_player
+from ringrift_core.players.names import parse_player, require_net_file
 
 NET_SUFFIXES = frozenset({".pth", ".pt", ".safetensors"})
 
@@ -48,7 +48,7 @@ class ExperimentSession:
             name = parse_player(player)[0]
             if Path(name).suffix not in NET_SUFFIXES and not (Path(name).parent.parts and Path(name).is_file()):
                 return player
-            path = existing_net(Path(name).expanduser())
+            path = require_net_file(Path(name).expanduser())
             if request.dry_run:
                 raise InvalidArgumentError(
                     f"a dry run does not upload {path}; run `ringrift-p2p models upload`, and use its name"

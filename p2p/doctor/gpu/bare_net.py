@@ -31,7 +31,7 @@ from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.nn.policies import policy_softmax
 from ringrift_core.nn.tuning import choose_device, make_evaluator, random_positions
-from ringrift_core.players.names import expert_net
+from ringrift_core.players.names import expert_net_path
 from ringrift_core.search.evaluator import Positions
 from ringrift_core.training.batches import BatchBuilder
 from ringrift_core.training.feed import feed
@@ -116,7 +116,7 @@ def explain_cuda_error(error: str) -> str:
 def compare_with_cpu(key: ConfigKey, net: Net, device: torch.device) -> dict[str, float]:
     """The largest difference of a probability from that of the CPU; with a trained net, if one comes with RingRift."""
     with suppress(RulesError):  # none for this game
-        net = load_checkpoint(expert_net(key), key).net
+        net = load_checkpoint(expert_net_path(key), key).net
     positions = random_positions(net, COMPARED)
     expected = NetEvaluator(net).evaluate(positions)
     found = {}

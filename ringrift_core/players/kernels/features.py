@@ -10,8 +10,8 @@ from ringrift_core.game.rules.lines import next_on_axis
 from ringrift_core.game.rules.movement import first_obstacle
 from ringrift_core.game.rules.outcome import rings_to_win, territory_to_win
 from ringrift_core.game.rules.stacks import cap_height, height
-from ringrift_core.players.kernels.regions import cut_by_leaving, openness
-from ringrift_core.players.kernels.snares import nears_snare, sets_snare, walls
+from ringrift_core.players.kernels.regions import claim_after_leaving, open_direction_mask
+from ringrift_core.players.kernels.snares import can_set_up_pocket, count_closed_sides, has_pocket_threat
 
 # ---- places in `weights` ----
 ELIMINATED = 0  # rings credited to the seat
@@ -55,7 +55,7 @@ def score_seats(g: Table, s: Words, w: Words, weights: Words, claims: Words, sea
     if s[at.REASON] != 0:
         seats[s[at.WINNER] - 1] = WON
         return
-    acting = next_to_act(s)
+    acting = next_seat_to_act(s)
     for seat in range(1, n + 1):
         claim = weights[CLAIM_NEXT] if seat == acting else weights[CLAIM_LATER]
         seats[seat - 1] = score_counters(g, s, weights, seat) + claim * claims[seat - 1]
@@ -84,14 +84,14 @@ def score_seats(g: Table, s: Words, w: Words, weights: Words, claims: Words, sea
         else:
             seats[seat - 1] += weights[STUCK]
     if weights[CUT_NEXT] != 0 and s[at.PHASE] == at.MOVEMENT and s[at.MUST_MOVE] != at.NONE:
-        seats[acting - 1] += weights[CUT_NEXT] * cut_by_leaving(g, s, w, s[at.MUST_MOVE])
+        seats[acting - 1] += weights[CUT_NEXT] * claim_after_leaving(g, s, w, s[at.MUST_MOVE])
     for seat in range(1, n + 1):
         if s[at.HAND + seat] == 0 and (able >> seat) & 1 == 0:
             seats[seat - 1] += weights[FROZEN]
 
 
 @kernel
-def next_to_act(s: Words) -> int:
+def next_seat_to_act(s: Words) -> int:
     """The seat whose stacks may move next: the mover's until its movement is over."""
     if s[at.PHASE] <= at.CHAIN:
         return s[at.PLAYER]
@@ -168,11 +168,11 @@ def score_enclosure(g: Table, s: Words, w: Words, weights: Words, cell: int, soo
     """What the place of a stack is worth: how closed it is, and snares; `near`: also those two moves away."""
     seat = s[at.CODE + cell] - at.STACK
     tall = height(g, s, cell)
-    mask = openness(g, s, cell, seat)
-    closed = walls(g, mask)
+    mask = open_direction_mask(g, s, cell, seat)
+    closed = count_closed_sides(g, mask)
     value = weights[WALLS] * closed * closed
-    if sets_snare(g, s, w, cell, seat, tall, at.NONE, mask):
+    if has_pocket_threat(g, s, w, cell, seat, tall, at.NONE, mask):
         value += weights[SNARE_NEXT if soon else SNARE_LATER]
-    elif near and nears_snare(g, s, w, cell, seat, tall):
+    elif near and can_set_up_pocket(g, s, w, cell, seat, tall):
         value += weights[NEAR_NEXT if soon else NEAR_LATER]
     return value

@@ -12,7 +12,7 @@ from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.phases import apply_action, list_legal
 from ringrift_core.game.rules.stacks import cap_height
 from ringrift_core.players.kernels.features import score_seats
-from ringrift_core.players.kernels.regions import claimable, is_whole, largest_region, may_cut
+from ringrift_core.players.kernels.regions import find_best_claims, is_board_connected, largest_region, may_cut_region
 
 FORCED_MAX = 32  # forced decisions played after one that is judged
 
@@ -42,35 +42,35 @@ def judge_decisions(
     after = sums[2]
     for i in range(len(rows)):
         s = states[rows[i]]
-        whole = is_whole(g, s, w)
-        clear(before)
+        whole = is_board_connected(g, s, w)
+        clear_claims(before)
         if not whole:
-            claimable(g, s, w, before)
+            find_best_claims(g, s, w, before)
         score_seats(g, s, w, weights, before, values[i])
         agent = s[at.AGENT + s[at.PLAYER]]
         for j in range(offsets[i], offsets[i + 1]):
             for word in range(len(trial)):
                 trial[word] = s[word]
             apply_action(g, trial, w, out, ids[j])
-            cut = not whole or trial[at.RECOVERY_TURN] == 1 or may_cut(g, trial, ids[j])
+            cut = not whole or trial[at.RECOVERY_TURN] == 1 or may_cut_region(g, trial, ids[j])
             finish_turn(g, trial, w, out, cut)
             if ids[j] < g[at.RAY_ID] or not cut:  # a placement cuts nothing off
                 score_seats(g, trial, w, weights, before, seats)
             else:
-                claimable(g, trial, w, after)
+                find_best_claims(g, trial, w, after)
                 score_seats(g, trial, w, weights, after, seats)
-            scores[j] = standing(trial, seats, agent)
+            scores[j] = score_vs_opponents(trial, seats, agent)
 
 
 @kernel
-def clear(claims: Words) -> None:
+def clear_claims(claims: Words) -> None:
     """No claims."""
     for seat in range(4):
         claims[seat] = 0
 
 
 @kernel
-def standing(s: Words, seats: Words, agent: int) -> int:
+def score_vs_opponents(s: Words, seats: Words, agent: int) -> int:
     """Twice the judgement of the agent, less the best and less the mean of its opponents."""
     own = 0
     best = -(1 << 40)
@@ -99,7 +99,7 @@ def finish_turn(g: Table, s: Words, w: Words, out: Words, cut: bool) -> None:
             count = list_legal(g, s, w, out)
             if count > 1 and phase < at.LINES:
                 return
-            choice = least_cap(g, s, out, count)
+            choice = cheapest_payment(g, s, out, count)
             if count > 1 and phase == at.TERRITORY_PHASE and s[at.REGION_DUE] == 0:
                 choice = largest_region(g, s, w, out, count)
         if phase != at.TERRITORY_PHASE and choice < g[at.SPECIAL_ID]:
@@ -108,7 +108,7 @@ def finish_turn(g: Table, s: Words, w: Words, out: Words, cut: bool) -> None:
 
 
 @kernel
-def least_cap(g: Table, s: Words, out: Words, count: int) -> int:
+def cheapest_payment(g: Table, s: Words, out: Words, count: int) -> int:
     """Among payments the one that gives up the smallest cap, otherwise the first decision, which is never a skip."""
     chosen = out[0]
     if chosen < g[at.ELIM_ID] or chosen >= g[at.REGION_ID]:

@@ -11,7 +11,7 @@ from ringrift_core.game.rules.territory import BLOCKED, UNSEEN, fill_region, flo
 
 
 @kernel
-def is_whole(g: Table, s: Words, w: Words) -> bool:
+def is_board_connected(g: Table, s: Words, w: Words) -> bool:
     """True when no border colour, nor territory alone, cuts the open cells into several components (R140)."""
     labels = g[at.CELLS] + 1
     for colour in range(s[at.SEATS] + 1):
@@ -27,11 +27,11 @@ def is_whole(g: Table, s: Words, w: Words) -> bool:
 
 
 @kernel
-def claimable(g: Table, s: Words, w: Words, claims: Words) -> None:
+def find_best_claims(g: Table, s: Words, w: Words, claims: Words) -> None:
     """Write what the best region that each seat could claim now is worth, in cells and rings (R140-R145)."""
     for seat in range(4):
         claims[seat] = 0
-    present = ring_owners(s)
+    present = count_ring_owners(s)
     labels = g[at.CELLS] + 1
     for colour in range(s[at.SEATS] + 1):
         if colour > 0 and s[at.MARKERS + colour] == 0:
@@ -43,11 +43,11 @@ def claimable(g: Table, s: Words, w: Words, claims: Words) -> None:
             size = flood_fill(g, w, labels, cell, 1)
             if size == passable:
                 break
-            offer_region(g, s, w, size, present, colour == 0, claims)
+            update_best_claims(g, s, w, size, present, colour == 0, claims)
 
 
 @kernel
-def ring_owners(s: Words) -> int:
+def count_ring_owners(s: Words) -> int:
     """Players who own a ring on the board."""
     present = 0
     for seat in range(1, s[at.SEATS] + 1):
@@ -57,7 +57,7 @@ def ring_owners(s: Words) -> int:
 
 
 @kernel
-def offer_region(g: Table, s: Words, w: Words, size: int, present: int, borderless: bool, claims: Words) -> None:
+def update_best_claims(g: Table, s: Words, w: Words, size: int, present: int, borderless: bool, claims: Words) -> None:
     """Raise the claims of the seats that may claim the component in the queue: colour test, and a stack outside."""
     stacks, here, rings = count_stacks(g, s, w, size)
     if here >= present or (borderless and here != 1):
@@ -85,15 +85,15 @@ def count_stacks(g: Table, s: Words, w: Words, size: int) -> tuple[int, int, int
 
 
 @kernel
-def cut_by_leaving(g: Table, s: Words, w: Words, cell: int) -> int:
+def claim_after_leaving(g: Table, s: Words, w: Words, cell: int) -> int:
     """The best region, in cells and rings, that the mover may claim once its stack on `cell` left a marker there.
 
     The stack is taken to stay outside of it.
     """
     seat = s[at.PLAYER]
-    if open_sides(g, openness(g, s, cell, seat)) < 2:
+    if count_open_sides(g, open_direction_mask(g, s, cell, seat)) < 2:
         return 0
-    present = ring_owners(s)
+    present = count_ring_owners(s)
     labels = g[at.CELLS] + 1
     rest = label_passable(g, s, w, labels, seat) - 1
     w[labels + cell] = BLOCKED
@@ -128,7 +128,7 @@ def largest_region(g: Table, s: Words, w: Words, out: Words, count: int) -> int:
 
 
 @kernel
-def may_cut(g: Table, s: Words, action: int) -> bool:
+def may_cut_region(g: Table, s: Words, action: int) -> bool:
     """True when a decision just played may have cut a region off a board that was whole."""
     if action < g[at.RAY_ID] or action >= g[at.ELIM_ID]:
         return action >= g[at.REGION_ID] and action < g[at.SPECIAL_ID]
@@ -136,28 +136,28 @@ def may_cut(g: Table, s: Words, action: int) -> bool:
         return True
     ray = action - g[at.RAY_ID]
     source = g[g[at.RAY_FROM] + ray]
-    if is_pinched(g, s, source):
+    if is_choke_point(g, s, source):
         return True
     for pos in range(g[g[at.RAY_START] + source * g[at.DIRS] + g[g[at.RAY_DIR] + ray]], ray):
-        if is_pinched(g, s, g[g[at.RAY_TO] + pos]):
+        if is_choke_point(g, s, g[g[at.RAY_TO] + pos]):
             return True
     return False
 
 
 @kernel
-def is_pinched(g: Table, s: Words, cell: int) -> bool:
+def is_choke_point(g: Table, s: Words, cell: int) -> bool:
     """True when the marker or territory on `cell` lies between open cells that do not touch each other around it."""
     code = s[at.CODE + cell]
     if code > at.COLLAPSED:
         for marker in range(s[at.SEATS] + 1):
-            if open_sides(g, openness(g, s, cell, marker if marker > 0 else at.NONE)) > 1:
+            if count_open_sides(g, open_direction_mask(g, s, cell, marker if marker > 0 else at.NONE)) > 1:
                 return True
         return False
-    return at.EMPTY < code <= at.MARKER_LAST and open_sides(g, openness(g, s, cell, code)) > 1
+    return at.EMPTY < code <= at.MARKER_LAST and count_open_sides(g, open_direction_mask(g, s, cell, code)) > 1
 
 
 @kernel
-def openness(g: Table, s: Words, cell: int, marker: int) -> int:
+def open_direction_mask(g: Table, s: Words, cell: int, marker: int) -> int:
     """The ray directions, as bits, whose next cell is open for one border colour."""
     dirs = g[at.DIRS]
     slot = g[at.RAY_START] + cell * dirs
@@ -172,7 +172,7 @@ def openness(g: Table, s: Words, cell: int, marker: int) -> int:
 
 
 @kernel
-def open_sides(g: Table, mask: int) -> int:
+def count_open_sides(g: Table, mask: int) -> int:
     """Groups of open territory neighbours around a cell, from its openness.
 
     Ray directions go around the cell; on square boards every second one is a diagonal, which joins its two neighbours

@@ -7,13 +7,13 @@ outside, with every ring there, and usually wins at once.
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.movement import first_obstacle
-from ringrift_core.players.kernels.regions import open_sides, openness
+from ringrift_core.players.kernels.regions import count_open_sides, open_direction_mask
 
 POCKET_MAX = 6  # cells; a larger pocket takes so many markers that the search for it would be too expensive
 
 
 @kernel
-def walls(g: Table, mask: int) -> int:
+def count_closed_sides(g: Table, mask: int) -> int:
     """Sides of a cell that the seat's markers, territory or the edge of the board close, from its openness."""
     dirs = g[at.DIRS]
     count = 0
@@ -23,12 +23,12 @@ def walls(g: Table, mask: int) -> int:
 
 
 @kernel
-def sets_snare(g: Table, s: Words, w: Words, cell: int, seat: int, tall: int, marked: int, mask: int) -> bool:
+def has_pocket_threat(g: Table, s: Words, w: Words, cell: int, seat: int, tall: int, marked: int, mask: int) -> bool:
     """True when a stack of this height on `cell` can shut itself in so that `seat` may claim the rest.
 
     `marked` is a cell taken to hold a marker of the seat, or NONE; `mask` the openness of `cell` for the seat.
     """
-    if marked == at.NONE and open_sides(g, mask) < 2:
+    if marked == at.NONE and count_open_sides(g, mask) < 2:
         return False
     dirs = g[at.DIRS]
     for direction in range(0, dirs, dirs // g[at.SIDES]):
@@ -36,14 +36,18 @@ def sets_snare(g: Table, s: Words, w: Words, cell: int, seat: int, tall: int, ma
             start = g[g[at.RAY_TO] + g[g[at.RAY_START] + cell * dirs + direction]]
             if start == marked:
                 continue
-            size = pocket(g, s, w, cell, marked, start, seat)
-            if size <= POCKET_MAX and rest_is_short(s, w, size, seat) and reaches(g, s, w, cell, tall, size):
+            size = flood_pocket(g, s, w, cell, marked, start, seat)
+            if (
+                size <= POCKET_MAX
+                and can_claim_outside(s, w, size, seat)
+                and can_reach_pocket(g, s, w, cell, tall, size)
+            ):
                 return True
     return False
 
 
 @kernel
-def nears_snare(g: Table, s: Words, w: Words, cell: int, seat: int, tall: int) -> bool:
+def can_set_up_pocket(g: Table, s: Words, w: Words, cell: int, seat: int, tall: int) -> bool:
     """True when the shortest move of the stack in some direction sets a snare."""
     slot = g[at.RAY_START] + cell * g[at.DIRS]
     for direction in range(g[at.DIRS]):
@@ -54,14 +58,14 @@ def nears_snare(g: Table, s: Words, w: Words, cell: int, seat: int, tall: int) -
         landing = g[g[at.RAY_TO] + end - 1]
         if s[at.CODE + landing] != at.EMPTY:
             continue
-        mask = openness(g, s, landing, seat)
-        if walls(g, mask) > 0 and sets_snare(g, s, w, landing, seat, tall, cell, mask):
+        mask = open_direction_mask(g, s, landing, seat)
+        if count_closed_sides(g, mask) > 0 and has_pocket_threat(g, s, w, landing, seat, tall, cell, mask):
             return True
     return False
 
 
 @kernel
-def pocket(g: Table, s: Words, w: Words, cell: int, marked: int, start: int, seat: int) -> int:
+def flood_pocket(g: Table, s: Words, w: Words, cell: int, marked: int, start: int, seat: int) -> int:
     """Put the open cells around `start` into the queue, with markers of the seat on two cells; return how many.
 
     More than POCKET_MAX stands for any larger number.
@@ -76,7 +80,7 @@ def pocket(g: Table, s: Words, w: Words, cell: int, marked: int, start: int, sea
         for side in range(sides):
             other = g[base + side]
             code = s[at.CODE + other]
-            if code == seat or code > at.STACK_LAST or other == cell or other == marked or is_in(w, size, other):
+            if code == seat or code > at.STACK_LAST or other == cell or other == marked or is_in_queue(w, size, other):
                 continue
             w[size] = other
             size += 1
@@ -84,7 +88,7 @@ def pocket(g: Table, s: Words, w: Words, cell: int, marked: int, start: int, sea
 
 
 @kernel
-def is_in(w: Words, size: int, cell: int) -> bool:
+def is_in_queue(w: Words, size: int, cell: int) -> bool:
     """True when the cell is among the first `size` of the queue."""
     for i in range(size):
         if w[i] == cell:
@@ -93,7 +97,7 @@ def is_in(w: Words, size: int, cell: int) -> bool:
 
 
 @kernel
-def rest_is_short(s: Words, w: Words, size: int, seat: int) -> bool:
+def can_claim_outside(s: Words, w: Words, size: int, seat: int) -> bool:
     """True when fewer players control stacks outside the pocket than own a ring on the board (R142).
 
     One stack of `seat` is counted as inside, the one that is about to go there.
@@ -114,13 +118,13 @@ def rest_is_short(s: Words, w: Words, size: int, seat: int) -> bool:
 
 
 @kernel
-def reaches(g: Table, s: Words, w: Words, cell: int, tall: int, size: int) -> bool:
+def can_reach_pocket(g: Table, s: Words, w: Words, cell: int, tall: int, size: int) -> bool:
     """True when a stack of this height on `cell` can move into the pocket in the queue (R091)."""
     slot = g[at.RAY_START] + cell * g[at.DIRS]
     for direction in range(g[at.DIRS]):
         start = g[slot + direction]
         block = first_obstacle(g, s, start, min(g[slot + direction + 1], start + tall + POCKET_MAX))
         for pos in range(start + tall - 1, block):
-            if is_in(w, size, g[g[at.RAY_TO] + pos]):
+            if is_in_queue(w, size, g[g[at.RAY_TO] + pos]):
                 return True
     return False

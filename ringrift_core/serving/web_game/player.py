@@ -13,7 +13,7 @@ from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.state import GameVariant
-from ringrift_core.players.level_player import PLAUSIBLE
+from ringrift_core.players.level_player import PLAUSIBLE_PRIOR_MIN
 from ringrift_core.players.roster import NamedEvaluator
 from ringrift_core.search.winning_turn import can_find_wins, winning_decisions
 from ringrift_core.serving.searches import SearchQuery, SearchResult
@@ -84,7 +84,7 @@ class TierPlayer:
             priors = policy.priors[np.searchsorted(policy.ids, accepted)]
             scores = np.log(priors) + self.tier.temperature * scores
             if not self.tier.sims:
-                scores[priors < PLAUSIBLE * priors.max()] -= IMPLAUSIBLE_PENALTY
+                scores[priors < PLAUSIBLE_PRIOR_MIN * priors.max()] -= IMPLAUSIBLE_PENALTY
         return dict(zip(accepted, scores.tolist(), strict=True))
 
 

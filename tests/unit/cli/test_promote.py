@@ -43,7 +43,7 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import gauntlet as gauntlet_job
 from ringrift_core.jobs.spec import GauntletSpec
-from ringrift_core.players.names import expert_net
+from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry.model_files import digest_of
 from tests.commanded import GAME, KEY, NETS, START
 from tests.lone_node import facade_of, lone_pipeline
@@ -139,7 +139,7 @@ def test_the_expert_is_a_file_here_and_a_name_elsewhere(monkeypatch, where):
 
     monkeypatch.setattr(promotion_command, "promote", promote)
     assert run("--model", "Expert", "--game", GAME, *where)[0] == 0
-    assert asked == [Path("expert") if where else expert_net(KEY)]
+    assert asked == [Path("expert") if where else expert_net_path(KEY)]
 
 
 @pytest.mark.parametrize(("passed", "code"), [(True, 0), (False, 1)])

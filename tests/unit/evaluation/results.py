@@ -13,7 +13,7 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.player import HeuristicPlayer, Player, RandomPlayer
-from ringrift_core.players.roster import Agent, agent_of
+from ringrift_core.players.roster import Agent, load_agent
 
 NOW = datetime(2026, 1, 31, 12, tzinfo=UTC)
 
@@ -22,7 +22,7 @@ NOW = datetime(2026, 1, 31, 12, tzinfo=UTC)
 def stored_match(key: str = "hex8_2p", blocks: int = 3) -> StoredMatch:
     """Greedy against random players, from the book."""
     config_key = ConfigKey.parse(key)
-    agents = [agent_of("greedy", config_key), *[agent_of("random", config_key)] * (config_key.players - 1)]
+    agents = [load_agent("greedy", config_key), *[load_agent("random", config_key)] * (config_key.players - 1)]
     players = [agent.player(np.random.default_rng(i)) for i, agent in enumerate(agents)]
     book = OpeningBook.of(key)
     result = play_match(key, players, book.draw(blocks, 5))

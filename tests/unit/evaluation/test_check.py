@@ -14,7 +14,7 @@ from ringrift_core.evaluation.sprt import SprtOutcome
 from ringrift_core.evaluation.stored_match import BookRef, StoredMatch, read_match, write_match
 from ringrift_core.evaluation.thresholds import OpponentRole
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import agent_of
+from ringrift_core.players.roster import load_agent
 from tests.unit.evaluation.results import NOW, stored_match, strong
 
 
@@ -77,7 +77,7 @@ def gauntlet(folder: Path) -> GauntletResult:
     """One row, passed."""
     key = ConfigKey.parse("hex8_2p")
     runner = GameGauntlet(key, GauntletSettings(games=4, games_max=8), folder)
-    return runner.run(strong(), [GauntletOpponent(OpponentRole.RANDOM, agent_of("random", key))], NOW)
+    return runner.run(strong(), [GauntletOpponent(OpponentRole.RANDOM, load_agent("random", key))], NOW)
 
 
 def test_a_gauntlet_is_what_its_matches_say(tmp_path: Path):

@@ -23,12 +23,12 @@ from ringrift_core.evaluation.rating import AnchorConnectivity
 from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch
 from ringrift_core.evaluation.tally import tally_config
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import agent_of
+from ringrift_core.players.roster import load_agent
 from tests.unit.evaluation.tournaments import HEURISTIC, net, stored
 
 SVG = "{http://www.w3.org/2000/svg}"
 KEY = ConfigKey("hex8", 2)
-RANDOM_PLAYER = agent_of("random", KEY).identity
+RANDOM_PLAYER = load_agent("random", KEY).identity
 
 
 def meeting(agent: MatchAgent, rival: MatchAgent, won: int, games: int, players: int = 2) -> StoredMatch:

@@ -22,7 +22,7 @@ from ringrift_core.evaluation.sprt import SprtOutcome
 from ringrift_core.evaluation.stored_match import read_match, read_rated_matches
 from ringrift_core.evaluation.thresholds import GateThresholds, OpponentRole
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import Agent, agent_of
+from ringrift_core.players.roster import Agent, load_agent
 from tests.unit.evaluation.results import NOW, Cheat, agent, strong, weak
 
 HEX = ConfigKey.parse("hex8_2p")
@@ -47,7 +47,7 @@ def test_opponents_are_met_cheap_ones_first(tmp_path: Path):
 
 def test_nobody_is_met_twice():
     champion, anchor = weak("1"), weak("2")
-    found = gauntlet_opponents(HEX, champion, [anchor, champion, anchor, agent_of("heuristic", HEX)])
+    found = gauntlet_opponents(HEX, champion, [anchor, champion, anchor, load_agent("heuristic", HEX)])
     assert [(one.role, one.agent.identity.sha256[0]) for one in found[2:]] == [("champion", "1"), ("anchor", "2")]
 
 
@@ -94,7 +94,7 @@ def test_no_test_is_looked_at_before_the_least_number_of_games(tmp_path: Path, m
     seen: list[MatchupProgress] = []
     runner = GameGauntlet(HEX, GauntletSettings(games=45), tmp_path)
     result = runner.run(
-        weak(), [GauntletOpponent(OpponentRole.HEURISTIC, agent_of("heuristic", HEX))], NOW, seen.append
+        weak(), [GauntletOpponent(OpponentRole.HEURISTIC, load_agent("heuristic", HEX))], NOW, seen.append
     )
     assert [standing.games for standing in seen] == [10, 20, 30, 40, 46]
     assert result.rows[0].games == 46
@@ -117,7 +117,7 @@ def test_every_match_is_kept_and_no_opening_is_used_twice(tmp_path: Path):
 
 
 def test_the_same_seed_plays_the_same_gauntlet(tmp_path: Path):
-    opponents = [GauntletOpponent(OpponentRole.HEURISTIC, agent_of("heuristic", HEX))]
+    opponents = [GauntletOpponent(OpponentRole.HEURISTIC, load_agent("heuristic", HEX))]
     results = [run(tmp_path, strong(), opponents, games=4, games_max=8, seed=seed) for seed in (1, 1, 2)]
     assert results[0] == results[1]
     first, other = (read_match(tmp_path / f"{result.rows[0].match}.json") for result in results[1:])
@@ -125,7 +125,7 @@ def test_the_same_seed_plays_the_same_gauntlet(tmp_path: Path):
 
 
 def test_later_candidates_of_a_reign_need_more_proof(tmp_path: Path):
-    opponents = [GauntletOpponent(OpponentRole.RANDOM, agent_of("random", HEX))]
+    opponents = [GauntletOpponent(OpponentRole.RANDOM, load_agent("random", HEX))]
     first, third = (
         run(tmp_path, strong(), opponents, games=4, games_max=8, candidate_number=number) for number in (1, 3)
     )

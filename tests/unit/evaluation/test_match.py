@@ -13,7 +13,7 @@ from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.player import GreedyPlayer, Player, RandomPlayer
-from ringrift_core.players.roster import agent_of
+from ringrift_core.players.roster import load_agent
 from tests.unit.evaluation.results import Cheat
 
 
@@ -152,7 +152,7 @@ def test_blocks_count_the_wins_of_a_block():
 
 def test_a_match_is_stored_with_all_that_is_known():
     key = ConfigKey.parse("hex8_3p")
-    agents = [agent_of(name, key) for name in ("greedy", "random", "random")]
+    agents = [load_agent(name, key) for name in ("greedy", "random", "random")]
     players = [agent.player(np.random.default_rng(i)) for i, agent in enumerate(agents)]
     book = OpeningBook.of(key)
     result = play_match(key, players, book.draw(2, 5))

@@ -21,7 +21,7 @@ from ringrift_core.evaluation.strength_gate import (
 )
 from ringrift_core.evaluation.thresholds import GateThresholds
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.players.roster import agent_of
+from ringrift_core.players.roster import load_agent
 
 MATCH = FixedMatch("hex8_2p", "heuristic", "random", 100, 0.5)
 
@@ -100,7 +100,7 @@ def test_only_blocking_matches_block():
 
 
 def test_a_model_plays_in_the_place_of_the_named_agent():
-    weak = agent_of("random", ConfigKey.parse("hex8_2p"))
+    weak = load_agent("random", ConfigKey.parse("hex8_2p"))
     report = run_gate(
         [replace(MATCH, agent="net", opponent="heuristic", games=20)], GateMode.CI, 1, weak, lambda _: None
     )

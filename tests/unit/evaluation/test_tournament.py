@@ -10,13 +10,13 @@ from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.stored_match import StoredMatch, read_rated_matches, write_match
 from ringrift_core.evaluation.tournament import Tournament, play_tournament
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import agent_of
+from ringrift_core.players.roster import load_agent
 
 HEX2 = ConfigKey("hex8", 2)
 
 
 def entrants(key: ConfigKey, *names: str):
-    return [agent_of(name, key) for name in names]
+    return [load_agent(name, key) for name in names]
 
 
 def run(folder: Path, games: int, seed: int = 1, names: tuple[str, ...] = ("random", "greedy")) -> int:

@@ -12,7 +12,7 @@ from ringrift_core.jobs.evidence import make_net_examiner
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.heuristic import HeuristicEvaluator
-from ringrift_core.players.names import EXPERT_V1, expert_net
+from ringrift_core.players.names import EXPERT_V1, expert_net_path
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search.settings import default_settings
 
@@ -35,7 +35,7 @@ def made_by(evaluator, batch: GameBatch, version: int = 1):
 
 
 def test_decisions_in_int8_are_not_odd():
-    net, batch = load_checkpoint(expert_net(KEY, EXPERT_V1), KEY).net, positions(600)
+    net, batch = load_checkpoint(expert_net_path(KEY, EXPERT_V1), KEY).net, positions(600)
     made = made_by(NetEvaluator(net, dtype=torch.int8), batch)
     doubted = np.flatnonzero(search_checker(NetEvaluator(net), SIMS, 1)(batch, made))
     assert len(doubted) >= 2, "fp32 alone takes rounding for a lie"
@@ -43,7 +43,7 @@ def test_decisions_in_int8_are_not_odd():
 
 
 def test_close_decisions_that_a_gpu_rounds_the_other_way_are_not_odd(monkeypatch):
-    net, batch = load_checkpoint(expert_net(KEY, EXPERT_V1), KEY).net, positions(600).copy(CLOSE)
+    net, batch = load_checkpoint(expert_net_path(KEY, EXPERT_V1), KEY).net, positions(600).copy(CLOSE)
     made = made_by(evaluator_in("limit", net), batch)
     odd = make_net_examiner(net, SIMS, 1)(batch, made).sum()
     monkeypatch.setattr(evidence, "NOISY_SEARCHES", 0)
@@ -51,12 +51,12 @@ def test_close_decisions_that_a_gpu_rounds_the_other_way_are_not_odd(monkeypatch
 
 
 def test_decisions_of_another_player_are_odd():
-    net, batch = load_checkpoint(expert_net(KEY, EXPERT_V1), KEY).net, positions(30)
+    net, batch = load_checkpoint(expert_net_path(KEY, EXPERT_V1), KEY).net, positions(30)
     assert make_net_examiner(net, SIMS, 1)(batch, made_by(HeuristicEvaluator(), batch)).mean() > 0.3
 
 
 def test_search_2_accepts_the_rounding_of_a_gpu_but_not_the_decisions_of_search_1():
-    net, batch = load_checkpoint(expert_net(KEY, EXPERT_V1), KEY).net, positions(100)
+    net, batch = load_checkpoint(expert_net_path(KEY, EXPERT_V1), KEY).net, positions(100)
     examine = make_net_examiner(net, SIMS, 2)
     assert examine(batch, made_by(evaluator_in("bf16", net), batch, 2)).sum() <= 1
     assert examine(batch, made_by(NetEvaluator(net, dtype=torch.int8), batch, 1)).sum() >= 3

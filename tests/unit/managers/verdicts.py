@@ -15,7 +15,7 @@ from ringrift_core.evaluation.gauntlet_result import GauntletResult, SearchParam
 from ringrift_core.evaluation.sprt import Sprt
 from ringrift_core.evaluation.stored_match import BookRef
 from ringrift_core.evaluation.thresholds import GateThresholds, OpponentRole, candidate_alpha, matchup_rules
-from ringrift_core.players.roster import agent_of
+from ringrift_core.players.roster import load_agent
 from tests.commanded import GAME, KEY, NODE, START, Commanded, added
 from tests.sim.hidden_strengths import net_agent, told_row
 
@@ -25,8 +25,8 @@ STRONG, WEAK = (0, 20, 180), (100, 20, 4)  # blocks with 0, 1, 2 won games
 def played(task: GauntletTask, blocks: tuple[int, ...] = STRONG) -> GauntletResult:
     """What the gauntlet of a task finds when everybody is met with the same success."""
     met = [
-        (OpponentRole.RANDOM, agent_of("random", KEY).identity),
-        (OpponentRole.HEURISTIC, agent_of("heuristic", KEY).identity),
+        (OpponentRole.RANDOM, load_agent("random", KEY).identity),
+        (OpponentRole.HEURISTIC, load_agent("heuristic", KEY).identity),
     ]
     met += [(OpponentRole.CHAMPION, net_agent(task.champion))] if task.champion else []
     met += [(OpponentRole.ANCHOR, net_agent(anchor)) for anchor in task.anchors]

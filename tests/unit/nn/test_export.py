@@ -22,8 +22,8 @@ from ringrift_core.nn.encoder import PositionEncoder
 from ringrift_core.nn.encoder_digest import ENCODER_DIGESTS
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.tactics.kernels.fields import TACTICAL_FIELDS
-from ringrift_core.players.names import expert_net
-from ringrift_core.players.player import positions_of
+from ringrift_core.players.names import expert_net_path
+from ringrift_core.players.player import to_positions
 from tests.tidy import ROOT
 
 PAGE = (ROOT / "docs/formats/exported-net.md").read_text()
@@ -36,7 +36,7 @@ KEY = ConfigKey.parse("hex8_2p")
 def test_onnx_runtime_gives_the_same_numbers(tmp_path: Path, game: str, count: int):
     export_net_file(tmp_path / "net.onnx", None, game)
     onnx.checker.check_model(tmp_path / "net.onnx", full_check=True)
-    found = compare(expert_net(ConfigKey.parse(game)), tmp_path / "net.onnx", count)
+    found = compare(expert_net_path(ConfigKey.parse(game)), tmp_path / "net.onnx", count)
     assert max(found["logits"], found["chances"]) < TOLERANCE
     assert found["lines_and_regions"] > 0 or count < 100
 
@@ -63,7 +63,7 @@ def test_the_program_on_the_page_feeds_what_our_encoder_does(tmp_path: Path, mon
     monkeypatch.chdir(tmp_path)
     names: dict = {}
     exec(re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)[0], names)
-    ours = PositionEncoder(Board.of("hex8"), 1).encode(positions_of(GameBatch.start(KEY, 1), np.arange(1)))
+    ours = PositionEncoder(Board.of("hex8"), 1).encode(to_positions(GameBatch.start(KEY, 1), np.arange(1)))
     assert (names["cells"].tolist(), names["values"].tolist()) == (ours["cells"].tolist(), ours["globals"].tolist())
     Game.start(KEY).play(capsys.readouterr().out.rpartition(" ")[0])
 
@@ -79,8 +79,8 @@ def test_the_page_has_each_field_at_its_index():
 
 
 def test_safetensors_have_the_weights_and_say_whose_they_are(tmp_path: Path):
-    export_net_file(tmp_path / "net.safetensors", expert_net(KEY), "Hex8-2P")
-    checkpoint = load_checkpoint(expert_net(KEY))
+    export_net_file(tmp_path / "net.safetensors", expert_net_path(KEY), "Hex8-2P")
+    checkpoint = load_checkpoint(expert_net_path(KEY))
     with safe_open(tmp_path / "net.safetensors", "pt") as file:
         assert (file.metadata()["sha256"], file.metadata()["config_key"]) == (checkpoint.sha256, "hex8_2p")
         torch.testing.assert_close({it: file.get_tensor(it) for it in file.keys()}, checkpoint.net.state_dict())  # noqa: SIM118
@@ -91,7 +91,7 @@ def test_safetensors_have_the_weights_and_say_whose_they_are(tmp_path: Path):
     [
         ("net.pth", None, "hex8_2p", "ends in .onnx or .safetensors"),
         ("net.onnx", None, None, "choose a net with --from"),
-        ("net.onnx", expert_net(KEY), "square8_2p", "its config_key is 'hex8_2p'"),
+        ("net.onnx", expert_net_path(KEY), "square8_2p", "its config_key is 'hex8_2p'"),
         ("net.safetensors", None, "hex8_2p", r"needs the package safetensors.*\[export\]"),
     ],
 )

@@ -10,7 +10,7 @@ from ringrift_core.game.geometry import BOARD_TYPES, PLAYER_COUNTS
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.growth import grow_net
 from ringrift_core.nn.net import Net
-from ringrift_core.players.names import expert_net
+from ringrift_core.players.names import expert_net_path
 from tests.unit.nn.positions import encoded, joined, random_positions, rare_positions
 
 STEPS = 3  # after which everything new has had a gradient
@@ -83,7 +83,7 @@ def test_every_new_channel_learns_from_the_first_steps_on(key):
     silent = []
     for seed in range(3):
         torch.manual_seed(seed)
-        net = grow_net(load_checkpoint(expert_net(key)).net, "micro")
+        net = grow_net(load_checkpoint(expert_net_path(key)).net, "micro")
         for name, sums in gradients(net, key).items():
             if any(it.min() == 0 for it in new_channels(sums, name, 32, net.arch.channels)):
                 silent.append((seed, name))

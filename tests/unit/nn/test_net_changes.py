@@ -16,7 +16,7 @@ from ringrift_core.nn.conversion import upgrade_net_version
 from ringrift_core.nn.fastest import RunSettings
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.tuning import make_evaluator, random_positions, replace_net
-from ringrift_core.players.names import EXPERT_V1, expert_net
+from ringrift_core.players.names import EXPERT_V1, expert_net_path
 from ringrift_core.players.roster import NamedEvaluator
 from tests.unit.nn.cpu_as_gpu import CpuAsGpu
 from tests.unit.nn.positions import random_net
@@ -42,7 +42,7 @@ def set_fastest(monkeypatch, precision):
 
 def expert(logit_offset=0.0):
     """An offset on all logits leaves the policy as it is, but uses up the precision of a type."""
-    net = load_checkpoint(expert_net(KEY, EXPERT_V1)).net
+    net = load_checkpoint(expert_net_path(KEY, EXPERT_V1)).net
     for bias in (net.policy.out.bias.data[: net.policy.planes], net.policy.special.bias.data, net.policy.reach.data):
         bias.add_(logit_offset)
     return net

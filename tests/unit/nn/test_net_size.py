@@ -14,7 +14,7 @@ from ringrift_core.nn.checkpoint import save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointMetadata
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_size import GLOBALS, PLANES, count_parameters, inference_cost
-from ringrift_core.players.names import expert_net
+from ringrift_core.players.names import expert_net_path
 
 GAMES = [f"{board}_{players}p" for board in BOARD_TYPES for players in PLAYER_COUNTS]
 
@@ -49,7 +49,7 @@ def test_a_saved_net_has_its_size(tmp_path, game, size):
 def test_nets_that_users_have_are_nano():
     """Those that come with RingRift, and those that clusters of released versions have trained."""
     for game in ("square8_2p", "square19_2p", "hex8_2p", "hexagonal_2p"):
-        assert guess_arch(game, expert_net(game).stat().st_size) == "nano"
+        assert guess_arch(game, expert_net_path(game).stat().st_size) == "nano"
     assert {guess_arch("square8_2p", size_bytes) for size_bytes in (375_101, 375_973, 376_110)} == {"nano"}
 
 

@@ -20,7 +20,7 @@ from ringrift_core.nn.growth import grow_net
 from ringrift_core.nn.kernel_weights import quantize_weights
 from ringrift_core.nn.net_evaluator import NetEvaluator, split_positions
 from ringrift_core.nn.policies import policy_distance
-from ringrift_core.players.names import EXPERT_V1, expert_net
+from ringrift_core.players.names import EXPERT_V1, expert_net_path
 from tests.unit.nn.positions import encoded, random_net, random_positions
 
 KEY = ConfigKey.parse("hex8_2p")
@@ -58,7 +58,7 @@ def test_rounding_keeps_each_weight_and_the_sum_of_its_taps():
 
 
 def test_a_channel_with_large_values_and_small_weights_costs_the_others_no_precision():
-    net, positions = load_checkpoint(expert_net(KEY, EXPERT_V1), KEY).net, random_positions(str(KEY), 64, 30)
+    net, positions = load_checkpoint(expert_net_path(KEY, EXPERT_V1), KEY).net, random_positions(str(KEY), 64, 30)
     exact = NetEvaluator(net)
     before = policy_distance(NetEvaluator(net, dtype=torch.int8), exact, positions)
     with torch.no_grad():
@@ -86,7 +86,7 @@ def test_it_computes_what_torch_computes_with_rounded_numbers(key, size):
 
 @pytest.mark.parametrize("size", ["nano", "micro"])
 def test_a_trained_net_and_its_enlarged_copy_hardly_change_their_opinion(size):
-    net, positions = load_checkpoint(expert_net(KEY, EXPERT_V1), KEY).net, random_positions(str(KEY), 100, 30)
+    net, positions = load_checkpoint(expert_net_path(KEY, EXPERT_V1), KEY).net, random_positions(str(KEY), 100, 30)
     exact = NetEvaluator(net).evaluate(positions)
     found = NetEvaluator(grow_net(net, size), dtype=torch.int8).evaluate(positions)
     assert 0 < np.abs(found.values - exact.values).mean() < 0.005

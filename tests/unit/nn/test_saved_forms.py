@@ -19,12 +19,12 @@ from ringrift_core.nn.checkpoint import CHECKPOINT_BYTES_MAX, load_checkpoint, p
 from ringrift_core.nn.file_kind import needs_conversion
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.output_check import require_finite_outputs
-from ringrift_core.players.names import expert_net
+from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry import ModelRegistry
 from tests.unit.registry.nets import NOW
 
 KEY = ConfigKey.parse("hex8_2p")
-EXPERT = expert_net(KEY)
+EXPERT = expert_net_path(KEY)
 FIELDS = torch.load(EXPERT, weights_only=True)
 WEIGHTS = FIELDS["state_dict"]
 
@@ -144,5 +144,5 @@ def test_a_net_that_overflows_is_neither_registered_nor_exported(tmp_path: Path,
 
 
 def test_every_expert_passes_the_output_check():
-    for path in map(expert_net, CONFIG_KEYS):
+    for path in map(expert_net_path, CONFIG_KEYS):
         require_finite_outputs(path, load_checkpoint(path).net)

@@ -18,7 +18,7 @@ from ringrift_core.nn.tuning import (
     get_tuned_settings,
     make_evaluator,
 )
-from ringrift_core.players.names import EXPERT_V1, expert_net
+from ringrift_core.players.names import EXPERT_V1, expert_net_path
 from tests.unit.nn.positions import random_net
 from tests.unit.nn.timed_card import CARD
 
@@ -57,7 +57,7 @@ def test_the_measurement_finds_a_choice_that_runs(tuning_folder, monkeypatch):
 def test_a_net_that_int8_would_change_too_much_runs_in_fp32(monkeypatch):
     monkeypatch.setattr(tuning, "get_tuned_settings", lambda *_: RunSettings("int8", 64, 100.0))
     key = ConfigKey.parse("hex8_2p")
-    net = load_checkpoint(expert_net(key, EXPERT_V1), key).net
+    net = load_checkpoint(expert_net_path(key, EXPERT_V1), key).net
     assert make_evaluator(net, CPU).dtype == torch.int8
     with torch.no_grad():  # two large channels that cancel each other leave the others no precision
         for block in net.blocks:

@@ -18,7 +18,7 @@ from ringrift_core.nn.conversion import upgrade_net_version
 from ringrift_core.nn.file_kind import read_net_version
 from ringrift_core.nn.growth import grow_net
 from ringrift_core.nn.net_evaluator import NetEvaluator
-from ringrift_core.players.names import EXPERT_V1, expert_net
+from ringrift_core.players.names import EXPERT_V1, expert_net_path
 from ringrift_core.registry.admission import admit
 from tests.commanded import Commanded
 from tests.unit.nn.positions import encoded, random_net, random_positions
@@ -38,7 +38,7 @@ def assert_same_outputs(net, other):
 
 @pytest.mark.parametrize("size", ["nano", "4x72"])
 def test_conversion_keeps_all_outputs(size):
-    old = grow_net(load_checkpoint(expert_net(ConfigKey("hex8", 2), EXPERT_V1)).net, size)
+    old = grow_net(load_checkpoint(expert_net_path(ConfigKey("hex8", 2), EXPERT_V1)).net, size)
     new = upgrade_net_version(old, 2)
     assert (old.arch.version, new.arch.version) == (1, 2)
     assert_same_outputs(old, new)

@@ -14,11 +14,11 @@ from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.nn.adaptation import adapt_net
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
-from ringrift_core.players.level_player import plausible_ids
+from ringrift_core.players.level_player import sample_plausible
 from ringrift_core.players.levels import LEVELS
-from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT_ELOS, expert_net
+from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT_ELOS, expert_net_path
 from ringrift_core.players.player import PolicyPlayer
-from ringrift_core.players.roster import agent_of, player_of
+from ringrift_core.players.roster import build_player, load_agent
 
 KEY = ConfigKey.parse("hex8_2p")
 
@@ -26,7 +26,7 @@ KEY = ConfigKey.parse("hex8_2p")
 def test_each_player_beats_the_one_below():
     names = ["random", "beginner", "casual", "heuristic"]
     for weaker, stronger in itertools.pairwise(names):
-        players = [player_of(name, KEY, np.random.default_rng(seat)) for seat, name in enumerate((stronger, weaker))]
+        players = [build_player(name, KEY, np.random.default_rng(seat)) for seat, name in enumerate((stronger, weaker))]
         assert play_match(KEY, players, random_openings(KEY, 60, 7)).share(0)[1] > 0.5, (stronger, weaker)
 
 
@@ -37,7 +37,7 @@ def test_they_are_listed_from_the_weakest_to_the_strongest():
 
 def test_they_have_no_search():
     with pytest.raises(RulesError, match="beginner has no search"):
-        player_of("beginner:64", KEY, np.random.default_rng(0))
+        build_player("beginner:64", KEY, np.random.default_rng(0))
 
 
 SMALLER = {"square19_4p": "square8_4p", "hexagonal_4p": "hex8_4p"}  # a few games of four players prove nothing
@@ -47,44 +47,48 @@ OPENINGS = {"hex8_3p": 300, "hex8_4p": 300}  # fewer games would leave these res
 @pytest.mark.parametrize("game", EXPERT_ELOS)
 def test_the_expert_beats_the_heuristic(game):
     own, key = ConfigKey.parse(game), ConfigKey.parse(SMALLER.get(game, game))
-    net = adapt_net(load_checkpoint(expert_net(own), own).net, key)
+    net = adapt_net(load_checkpoint(expert_net_path(own), own).net, key)
     # in fp32: otherwise the precision is chosen by timing, and the games differ from run to run
     expert = PolicyPlayer("expert", NetEvaluator(net), np.random.default_rng(1))
-    others = [player_of("heuristic", key, np.random.default_rng(1)) for _ in range(key.players - 1)]
+    others = [build_player("heuristic", key, np.random.default_rng(1)) for _ in range(key.players - 1)]
     openings = random_openings(key, OPENINGS.get(game, 30 if key.board_type in ("hex8", "square8") else 2), 7)
     assert play_match(key, [expert, *others], openings).share(0)[0] > scale_win_rate(0.65, key.players)
 
 
 def test_the_expert_is_found_by_its_name_as_people_type_it():
-    assert agent_of("Expert : 0", KEY, device="cpu", deterministic=True).identity.name == "expert:0"
+    assert load_agent("Expert : 0", KEY, device="cpu", deterministic=True).identity.name == "expert:0"
 
 
 @pytest.mark.parametrize(("game", "digest"), [("hex8_2p", "a7a94dbf2f8d2989"), ("square8_2p", "868615af8ba7e16c")])
 def test_levels_keep_the_released_net_when_the_expert_gets_a_stronger_one(game, digest):
     key = ConfigKey.parse(game)
     level, released, expert = (
-        agent_of(name, key, device="cpu", deterministic=True).evaluator
+        load_agent(name, key, device="cpu", deterministic=True).evaluator
         for name in ("level:novice", "Expert-V1", "expert")
     )
     assert level.sha256[:16] == released.sha256[:16] == digest != expert.sha256[:16]
 
 
 def test_every_game_has_an_expert():
-    assert {str(key) for key in CONFIG_KEYS if expert_net(key).exists()} == set(map(str, CONFIG_KEYS)) == {*EXPERT_ELOS}
+    assert (
+        {str(key) for key in CONFIG_KEYS if expert_net_path(key).exists()}
+        == set(map(str, CONFIG_KEYS))
+        == {*EXPERT_ELOS}
+    )
 
 
 def test_a_level_errs_only_among_the_decisions_that_the_net_finds_plausible():
     draws, priors = 4000, np.array([0.8, 0.2, 0.001], np.float32)
     legal = RaggedIds(np.tile(np.arange(3, dtype=np.uint16), draws), 3 * np.arange(draws + 1))
     for temperature, second in ((0.0, 0.0), (1.0, 0.2), (2.0, 1 / 3), (1000.0, 0.5)):
-        chosen = plausible_ids(legal, np.tile(np.log(priors), draws), temperature, np.random.default_rng(1))
+        chosen = sample_plausible(legal, np.tile(np.log(priors), draws), temperature, np.random.default_rng(1))
         assert chosen.max() <= 1
         assert chosen.mean() == pytest.approx(second, abs=0.03)
 
 
 def test_a_higher_level_beats_a_lower_one():
     key = ConfigKey.parse("square8_2p")
-    players = [player_of(it, key, np.random.default_rng(1)) for it in ("Level : Intermediate", "level:beginner")]
+    players = [build_player(it, key, np.random.default_rng(1)) for it in ("Level : Intermediate", "level:beginner")]
     assert [it.name for it in players] == ["level:intermediate", "level:beginner"]
     assert play_match(key, players, random_openings(key, 30, 7)).share(0)[1] > 0.5
 
@@ -100,4 +104,4 @@ def test_levels_are_listed_from_the_weakest_to_the_strongest(game):
 )
 def test_a_wrong_level_is_explained(name, message):
     with pytest.raises(RulesError, match=message):
-        player_of(name, KEY, np.random.default_rng(0))
+        build_player(name, KEY, np.random.default_rng(0))

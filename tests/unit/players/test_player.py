@@ -14,8 +14,8 @@ from ringrift_core.players.player import (
     Player,
     PolicyPlayer,
     RandomPlayer,
-    best,
-    positions_of,
+    argmax_legal_ids,
+    to_positions,
 )
 from ringrift_core.players.search_player import SearchPlayer
 from tests.property.random_games import random_batch
@@ -55,7 +55,7 @@ def test_the_best_of_each_list_is_found_and_ties_are_broken_evenly():
     legal = RaggedIds(np.array([5, 7, 9, 1, 2], np.uint16), np.array([0, 3, 5]))
     scores = np.array([3, 8, 8, 0, -1])
     rng = generator()
-    seen = [best(legal, scores, rng).tolist() for _ in range(200)]
+    seen = [argmax_legal_ids(legal, scores, rng).tolist() for _ in range(200)]
     assert {first for first, _ in seen} == {7, 9}
     assert 70 < sum(first == 7 for first, _ in seen) < 130
     assert {second for _, second in seen} == {1}
@@ -106,7 +106,7 @@ def test_heuristic_beats_greedy_beats_random(board):
 def test_decisions_of_the_first_turns_are_drawn_by_the_policy():
     start = GameBatch.start("hex8_2p", 2000)
     rows = np.arange(2000)
-    logits = HeuristicEvaluator().evaluate(positions_of(start, rows[:1])).logits
+    logits = HeuristicEvaluator().evaluate(to_positions(start, rows[:1])).logits
     chances = np.exp(logits - logits.max()) / np.exp(logits - logits.max()).sum()
     likely = start.legal([0]).ids[np.argmax(chances)]
     drawn = PolicyPlayer("policy", HeuristicEvaluator(), generator(), drawn_turns=1).choose(start, rows)

@@ -6,7 +6,7 @@ from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.stored_match import MatchAgent
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import parse_player
-from ringrift_core.players.roster import agent_of
+from ringrift_core.players.roster import load_agent
 from ringrift_core.search.settings import PuctSettings
 
 
@@ -64,5 +64,5 @@ def test_invalid_options_are_refused_with_their_cause(text, message):
     ],
 )
 def test_equal_settings_give_one_identity_however_they_are_typed(effort, identity):
-    agent = agent_of(f"heuristic:{effort}", ConfigKey.parse("hex8_2p")).identity
+    agent = load_agent(f"heuristic:{effort}", ConfigKey.parse("hex8_2p")).identity
     assert MatchAgent.model_validate_json(agent.model_dump_json()).id.partition(":")[2] == identity

@@ -19,7 +19,7 @@ from ringrift_core.evaluation.stored_match import BookRef, MatchAgent
 from ringrift_core.evaluation.thresholds import GateThresholds, OpponentRole, PassRule, candidate_alpha, matchup_rules
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import agent_of
+from ringrift_core.players.roster import load_agent
 from ringrift_core.registry.promotion_policy import PresentState, PromotionKind, PromotionPolicy
 from tests.unit.evaluation.results import NOW
 
@@ -33,8 +33,8 @@ def net(sha256: str, sims: int = 64) -> MatchAgent:
 
 
 AGENTS = {
-    OpponentRole.RANDOM: agent_of("random", KEY).identity,
-    OpponentRole.HEURISTIC: agent_of("heuristic", KEY).identity,
+    OpponentRole.RANDOM: load_agent("random", KEY).identity,
+    OpponentRole.HEURISTIC: load_agent("heuristic", KEY).identity,
     OpponentRole.CHAMPION: net(CHAMPION),
     OpponentRole.ANCHOR: net(OTHER),
 }

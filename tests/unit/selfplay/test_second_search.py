@@ -13,7 +13,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.heuristic import HeuristicEvaluator
-from ringrift_core.players.names import EXPERT_V1, HEURISTIC_V1_DIGEST, expert_net
+from ringrift_core.players.names import EXPERT_V1, HEURISTIC_V1_DIGEST, expert_net_path
 from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.search.gumbel import SearchSettings
 from ringrift_core.selfplay import second_search
@@ -94,7 +94,7 @@ def test_who_searches_with_another_net_is_found(tmp_path):
 
 @pytest.mark.parametrize("dtype", [torch.bfloat16, torch.int8])
 def test_a_net_that_is_rounded_is_not_the_farther_one(tmp_path, monkeypatch, dtype):
-    net = load_checkpoint(expert_net(KEY, EXPERT_V1), KEY).net
+    net = load_checkpoint(expert_net_path(KEY, EXPERT_V1), KEY).net
     exact = NetEvaluator(net)
     # many processors take ten times as long for real bf16
     rounded = NetEvaluator(net.bfloat16().float()) if dtype == torch.bfloat16 else NetEvaluator(net, dtype=dtype)
@@ -112,7 +112,7 @@ def test_a_net_that_is_rounded_is_not_the_farther_one(tmp_path, monkeypatch, dty
 
 
 def test_rounding_does_not_count_against_a_player_whose_search_amplifies_it(tmp_path, monkeypatch):
-    net = load_checkpoint(expert_net(KEY, EXPERT_V1), KEY).net
+    net = load_checkpoint(expert_net_path(KEY, EXPERT_V1), KEY).net
     settings = SelfplaySettings(8, 0, 0.3, search=SearchSettings(4, value_weight=NET_VALUE_WEIGHT))
     shard = played(tmp_path, evaluator_in("int8", net), settings=settings)
     head = replace(shard.manifest.header, players=(ShardPlayer("expert", "ab" * 32),))

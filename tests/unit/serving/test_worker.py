@@ -16,7 +16,7 @@ from ringrift_core.game.record import extract_plies, read_records
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.play.hint import compute_hint
 from ringrift_core.play.thinker import PlayEngine, PositionSnapshot
-from ringrift_core.players.names import expert_net
+from ringrift_core.players.names import expert_net_path
 from ringrift_core.search.turn_solver import can_win
 from ringrift_core.serving import searches
 from ringrift_core.serving.__main__ import REHEARSAL, Worker
@@ -163,23 +163,23 @@ def test_long_searches_hold_up_no_others(asked: Asked, monkeypatch: pytest.Monke
 
 
 def test_a_search_ends_with_the_champion_that_began_it(asked: Asked, tmp_path: Path):
-    checkpoint = load_checkpoint(expert_net(KEY))
+    checkpoint = load_checkpoint(expert_net_path(KEY))
     with torch.no_grad():
         checkpoint.net.win.bias[0] += 50  # the mover always wins
     save_checkpoint(tmp_path / "new.pth", checkpoint.net, checkpoint.head)
-    old = ServedPlayer(**asked.load(expert_net(KEY)))
+    old = ServedPlayer(**asked.load(expert_net_path(KEY)))
     begun = asked.order(champion=old, game=GAME, sims=40)
     new = ServedPlayer(**asked.load(tmp_path / "new.pth"))
     assert begun not in asked.responses
     assert asked.move(champion=new, game=GAME, sims=0)["chances"] == [1, 0]
     assert asked.answer(begun)["chances"] == pytest.approx(asked.move(game=GAME, sims=40)["chances"], abs=1e-3)
     assert "cannot load the champion" in asked.move(503, champion=old, game=GAME)["message"]
-    assert "config_key" in asked.load(expert_net(ConfigKey.parse("hex8_3p")), 503)["message"]
+    assert "config_key" in asked.load(expert_net_path(ConfigKey.parse("hex8_3p")), 503)["message"]
     assert asked.move(champion=new, game=GAME, sims=0)["player"]["sha256"] == new.sha256
 
 
 def save_champion(path: Path, win_bias: float) -> Path:
-    checkpoint = load_checkpoint(expert_net(KEY))
+    checkpoint = load_checkpoint(expert_net_path(KEY))
     checkpoint.net.win.bias.data[0] += win_bias
     save_checkpoint(path, checkpoint.net, checkpoint.head)
     return path
@@ -200,14 +200,14 @@ def test_champions_share_one_net_on_the_gpu_unless_a_search_needs_the_old_one(mo
 
 
 def test_an_expert_with_the_digest_of_a_replaced_champion_keeps_its_weights(asked: Asked, tmp_path):
-    asked.move(champion=ServedPlayer(**asked.load(expert_net(KEY))), game=GAME, sims=0)
+    asked.move(champion=ServedPlayer(**asked.load(expert_net_path(KEY))), game=GAME, sims=0)
     asked.load(save_champion(tmp_path / "new.pth", 50))
     assert max(asked.move(game=GAME, plies=OPENING, sims=0)["chances"]) < 1
 
 
 def test_a_broken_champion_leaves_the_old_weights(asked: Asked, tmp_path):
     champion = ServedPlayer(**asked.load(save_champion(tmp_path / "old.pth", 50)))
-    broken = load_checkpoint(expert_net(KEY))
+    broken = load_checkpoint(expert_net_path(KEY))
     broken.net.hidden.weight.data.fill_(3e38)
     save_checkpoint(tmp_path / "broken.pth", broken.net, broken.head)
     assert "outputs are not finite" in asked.load(tmp_path / "broken.pth", 503)["message"]

@@ -13,7 +13,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import HaltAll
 from managers.state.ports import BusyError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.names import expert_net
+from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import digest_of
 from tests.commanded import START, Commanded
@@ -39,7 +39,7 @@ class Desk:
 
 @pytest.fixture
 def cluster(tmp_path):
-    cluster, champion = Commanded("a"), expert_net(ConfigKey.parse(HEX))
+    cluster, champion = Commanded("a"), expert_net_path(ConfigKey.parse(HEX))
     folder = NodeFolder(tmp_path)
     folder.net(digest_of(champion)).parent.mkdir(parents=True)
     shutil.copy(champion, folder.net(digest_of(champion)))

@@ -13,7 +13,7 @@ from managers.runtime.node_folder import NodeFolder
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.names import expert_net
+from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.admission import AdmittedNet, admit, admit_read, admitted_net
 from ringrift_core.registry.model_files import digest_of
@@ -103,7 +103,7 @@ def test_a_new_net_is_registered_by_a_child_process(folder):
 
 
 def test_the_expert_needs_no_file_below_models(folder):
-    assert admitted(folder, "expert").sha256 == digest_of(expert_net(KEY))
+    assert admitted(folder, "expert").sha256 == digest_of(expert_net_path(KEY))
 
 
 def test_a_net_that_is_known_is_not_read_again(folder):

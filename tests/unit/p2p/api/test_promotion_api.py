@@ -26,7 +26,7 @@ from p2p.api.distribution_api import distribution_handlers
 from p2p.api.node_api import build_route_defs
 from p2p.api.promotion_api import promotion_handlers
 from p2p.net.errors import error_middleware
-from ringrift_core.players.names import expert_net
+from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry.admission import admit
 from ringrift_core.registry.model_files import digest_of
 from tests.commanded import GAME, KEY, START, added
@@ -163,7 +163,7 @@ def test_the_expert_of_the_node_can_be_asked_for(tmp_path, nets):
         return await post(client, "/admin/promote", {"model_path": "expert", **HEX8})
 
     status, ticket = asked(tmp_path, nets, ask)
-    assert (status, ticket["number"]) == (202, ticket_number(str(digest_of(expert_net(KEY)))))
+    assert (status, ticket["number"]) == (202, ticket_number(str(digest_of(expert_net_path(KEY)))))
 
 
 def test_too_many_requests_are_a_conflict(tmp_path, nets, monkeypatch):

@@ -27,13 +27,13 @@ from p2p.serve.sources import ChampionUpstream, FolderSource, NodeSource
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.players.names import expert_net
+from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry.model_files import ModelFiles
 from tests.commanded import GAME, Commanded
 from tests.games_node import games_node
 from tests.ports import free_ports
 
-EXPERT = expert_net(ConfigKey.parse(GAME))
+EXPERT = expert_net_path(ConfigKey.parse(GAME))
 MOVE = {"game": GAME, "sims": 2}
 
 
