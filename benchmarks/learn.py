@@ -46,7 +46,7 @@ from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint_head import parse_zip_comment
 from ringrift_core.players.names import EXPERT_V1, expert_net_path
-from ringrift_core.registry.model_files import ModelFiles, digest_of
+from ringrift_core.registry.model_files import ModelFiles, file_sha256
 
 RINGRIFT = str(Path(sys.executable).with_name("ringrift"))
 SIMS = 64
@@ -106,7 +106,7 @@ class LearningRun:
 
     def net(self, sha256: str) -> str:
         """The file of a net."""
-        return str(ModelFiles(NodeFolder(self.data.absolute()).models).blob(sha256))
+        return str(ModelFiles(NodeFolder(self.data.absolute()).models).blob_path(sha256))
 
     def judged(self, sha256: str | None = None) -> int:
         """How many positions nets had judged in the selfplay that a net, by default the latest, has learned from."""
@@ -231,7 +231,7 @@ def opponents(run: LearningRun, anchors: Sequence[Path], core_minutes: float) ->
     if first is not None and first.core_minutes <= core_minutes and first.champion != net:
         yield FIRST, f"{run.net(first.champion or '')}:{SIMS}"
     game = str(run.start["game"])
-    if digest_of(expert_net_path(ConfigKey.parse(game), EXPERT_V1)) != net:
+    if file_sha256(expert_net_path(ConfigKey.parse(game), EXPERT_V1)) != net:
         yield EXPERT_V1, f"{EXPERT_V1}:{SIMS}"
     for path in anchors:
         yield path.name, f"{path.absolute()}:{SIMS}"

@@ -35,7 +35,7 @@ from p2p.node.running import running_node
 from ringrift_core.commands.bench_engine import cpu_name
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
-from ringrift_core.registry.admission import admitted_net
+from ringrift_core.registry.admission import to_admitted_net
 
 NEVER = 100_000_000  # new games before a training: so many that none begins
 RATIOS = ("per_s", "per_core_s")
@@ -74,7 +74,7 @@ async def loop(asked: argparse.Namespace) -> None:
     (version,) = await asyncio.to_thread(ModelRegistry(folder.models).versions, ConfigKey.parse(asked.game))
     net = version.sha256
     bodies: Sequence[CommandPayload] = (
-        AddNet(game=asked.game, **admitted_net(version).model_dump(exclude={"rules_digest"})),
+        AddNet(game=asked.game, **to_admitted_net(version).model_dump(exclude={"rules_digest"})),
         Promote(game=asked.game, candidate=net, expected=None, how="manual", reason="benchmark"),
     )
     async with running_node(settings) as pipeline:

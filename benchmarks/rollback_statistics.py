@@ -20,13 +20,13 @@ from scipy.stats import beta
 from ringrift_core.evaluation.odds import win_rate_after_drop
 from ringrift_core.registry.rollback_policy import (
     ALPHA_BASELINES,
-    ERRORS,
-    STRENGTH,
-    Budget,
+    ERROR_BUDGET,
+    STRENGTH_BUDGET,
+    FalseAlarmBudget,
     RollbackThresholds,
-    spans_at,
+    open_windows,
 )
-from ringrift_core.registry.wager import STAKES, FloatArray, log_evidence, log_factors, lowest_credible_mean
+from ringrift_core.registry.wager import STAKES, FloatArray, log_capital_factors, log_evidence, mean_lower_bound
 
 HOURS = 720
 GAMES_PER_HOUR = 16
@@ -98,7 +98,7 @@ def months_of_blocks(
         if met.measured_blocks:
             measured = rng.multinomial(met.measured_blocks, before, size=months)
             sharing = sum(other.measured_blocks > 0 for other in scenario.met)
-            baselines.append(lowest_credible_mean(measured, ALPHA_BASELINES / sharing))
+            baselines.append(mean_lower_bound(measured, ALPHA_BASELINES / sharing))
         else:
             baselines.append(np.full(months, met.share))
     return counts, baselines
@@ -117,16 +117,16 @@ def trigger_hours(counts: list[Counts], baselines: list[FloatArray]) -> FloatArr
     capitals = []
     for seen, baseline in zip(counts, baselines, strict=True):
         claimed = LIMITS.claimed_share(baseline)[:, None]
-        everyone = everyone + seen.astype(np.float64) @ log_factors(claimed, scores)
+        everyone = everyone + seen.astype(np.float64) @ log_capital_factors(claimed, scores)
         capitals.append(everyone)  # the first of these is without measured baselines
         surplus = np.einsum("mhk,mk->mh", seen, scores - claimed)
         above += np.stack([surplus, surplus * (len(capitals) == 1)])
         played += seen.sum(axis=2) * (kinds - 1)
     staked = everyone if len(capitals) == 1 else np.concatenate([capitals[0], capitals[-1]], axis=2)
-    return first_hours(staked, above, played, STRENGTH)
+    return first_hours(staked, above, played, STRENGTH_BUDGET)
 
 
-def first_hours(gains: FloatArray, above: FloatArray, played: FloatArray, budget: Budget) -> FloatArray:
+def first_hours(gains: FloatArray, above: FloatArray, played: FloatArray, budget: FalseAlarmBudget) -> FloatArray:
     """The first hour at whose end a test rejects, [months], from what each hour adds.
 
     gains [months, hours, stakes]: what the log capital gains; above [.., months, hours]: scores above the claim, one of
@@ -138,7 +138,7 @@ def first_hours(gains: FloatArray, above: FloatArray, played: FloatArray, budget
     found = np.full(len(played), np.inf)
     for hour in range(1, played.shape[1] + 1):
         late = (surplus[:, :, hour] - surplus[:, :, max(0, hour - window)]).min(axis=0)
-        for span in spans_at(float(hour), LIMITS.elo_drop_window_hours, budget):
+        for span in open_windows(float(hour), LIMITS.elo_drop_window_hours, budget):
             start = 0 if math.isinf(span.start_h) else round(span.start_h)
             wrong = log_evidence(capital[:, hour] - capital[:, start]) >= -math.log(span.alpha)
             wrong &= games[:, hour] - games[:, start] >= LIMITS.min_games_for_evaluation
@@ -153,7 +153,9 @@ def failure_hours(counts: Counts) -> FloatArray:
     scores = 1 - np.arange(GAMES_PER_JOB + 1) / GAMES_PER_JOB
     claimed = LIMITS.claimed_success(np.ones(1))
     above = np.einsum("mhk,k->mh", counts, scores - claimed)[None]
-    return first_hours(counts @ log_factors(claimed, scores), above, counts.sum(axis=2) * float(GAMES_PER_JOB), ERRORS)
+    return first_hours(
+        counts @ log_capital_factors(claimed, scores), above, counts.sum(axis=2) * float(GAMES_PER_JOB), ERROR_BUDGET
+    )
 
 
 def simulate(scenario: StrengthDrop | FailureScenario, months: int, seed: int) -> FloatArray:

@@ -20,7 +20,7 @@ from managers.state.learners import Learner
 from ringrift_core.errors import RingriftError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry, RollbackEvent, read_history, write_history
-from ringrift_core.registry.model_files import digest_of, write_verified
+from ringrift_core.registry.model_files import file_sha256, write_verified
 from ringrift_core.storage import UnreadableError
 
 INSTALL_S = 10.0  # for a champion's net that this node has
@@ -126,9 +126,9 @@ class ModelInstaller:
 
     def _verify_champion_file(self, learner: Learner, now: float) -> Iterator[Condition]:
         key = ConfigKey.parse(learner.game)
-        path = self.registry.files.canonical(key)
+        path = self.registry.files.canonical_path(key)
         try:
-            present, found = self.registry.production(key), digest_of(path)
+            present, found = self.registry.production(key), file_sha256(path)
         except StorageError as error:
             yield file_condition("Failed", str(error), learner.game)
             return
@@ -161,7 +161,11 @@ class ModelInstaller:
 
     def path_if_installed(self, game: str, sha256: str) -> str | None:
         """The canonical file of a configuration, if it holds this net."""
-        return str(self.registry.files.canonical(ConfigKey.parse(game))) if self.installed.get(game) == sha256 else None
+        return (
+            str(self.registry.files.canonical_path(ConfigKey.parse(game)))
+            if self.installed.get(game) == sha256
+            else None
+        )
 
     async def wait_installed(self, game: str, sha256: str, timeout_s: float = INSTALL_S) -> str | None:
         """Wait until a net is installed as the canonical one, and return its path; None if it is not in time."""
@@ -176,9 +180,9 @@ class ModelInstaller:
         """Copy a champion from the registry to the staging folder, once."""
         if self._staged.get(str(key)) == sha256:
             return
-        source = self.registry.files.canonical(key)
+        source = self.registry.files.canonical_path(key)
         target = (self._settings.current.promotion.staging_dir or self._folder.root / "staging") / source.name
-        if digest_of(target) != sha256:
+        if file_sha256(target) != sha256:
             write_verified(target, self.registry.content(sha256))
         self._staged[str(key)] = sha256
 

@@ -23,8 +23,8 @@ from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.file_kind import needs_conversion, read_net_version
 from ringrift_core.players.names import EXPERT, expert_net_path
-from ringrift_core.registry.admission import ADAPT, RECHECK, AdmittedNet, admit_read
-from ringrift_core.registry.model_files import SIZE_MAX, digest_of
+from ringrift_core.registry.admission import ADAPT, RECHECK, AdmittedNet, admit_verified
+from ringrift_core.registry.model_files import SIZE_MAX, file_sha256
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.registry")
 VERSION = re.compile("versions/([0-9a-f]{64})[.]pth")  # a net of the registry, below `models/`
@@ -141,7 +141,7 @@ class NetImporter:
         if (missing := missing_net_digest(self._folder, model_path)) is not None:
             return self._folder.net(missing), missing
         path = resolve_model_path(self._folder, model_path, key)
-        if (sha256 := digest_of(path)) is None:
+        if (sha256 := file_sha256(path)) is None:
             raise StorageError(f"{path}: this file does not exist")
         return path, sha256
 
@@ -153,13 +153,13 @@ class NetImporter:
             if is_download:
                 raise StorageError(f"{path}: nodes exchange only standard checkpoints")
             path = self._folder.net(self._convert_checkpoint(path, key))
-        if known := admit_read(self._folder.models, path, key, now, self._is_read, moves=is_download):
+        if known := admit_verified(self._folder.models, path, key, now, self._is_read, moves=is_download):
             return known
         return self._read_in_subprocess(path, key)
 
     def _convert_checkpoint(self, path: Path, key: ConfigKey | None) -> str:
         """Register a net as a standard checkpoint, unless that was done already, and return its digest."""
-        original = digest_of(path) or ""
+        original = file_sha256(path) or ""
         sha256 = self._conversions.get(original)
         if sha256 is None or not self._folder.net(sha256).exists():
             sha256 = self._conversions[original] = self._read_in_subprocess(path, key).sha256

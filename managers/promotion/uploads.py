@@ -12,7 +12,7 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.ports import BusyError
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.storage import list_folder, make_folder
 
 UPLOADS_MAX = 8  # incomplete at the same time
@@ -83,7 +83,7 @@ class UploadStore:
     async def validate(self, upload: Upload) -> None:
         """Register a complete upload and delete its file; InvalidArgumentError if it is not a usable net."""
         try:
-            if upload.checksum not in {None, await asyncio.to_thread(digest_of, upload.path)}:
+            if upload.checksum not in {None, await asyncio.to_thread(file_sha256, upload.path)}:
                 raise InvalidArgumentError(
                     f"{upload.filename} changed or was damaged during the upload; upload it again"
                 )

@@ -9,7 +9,7 @@ from managers.state.learners import Learner
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.registry import ModelRegistry, RollbackEvent, Stage
-from ringrift_core.registry.numbering import Numbering, read_numbering, write_numbering
+from ringrift_core.registry.numbering import VersionNumbering, read_numbering, write_numbering
 
 DIGEST_DIGITS = 16  # digits of a digest in messages
 
@@ -27,7 +27,7 @@ class VersionNumbers:
         self.registered = {net.sha256: net.version for net in stored}
         self.generations = {net.sha256: max(0, net.label) for net in stored}
         self.generations |= {net.sha256: net.version for net in learner.nets.values()}
-        self.listed = self.registered if self._numbering is Numbering.REGISTRY else self.generations
+        self.listed = self.registered if self._numbering is VersionNumbering.REGISTRY else self.generations
 
     def resolve_digest(self, version: int | None, prefix: str | None) -> str | None:
         """The digest of the net with a version number, these first digits, or both.
@@ -62,7 +62,9 @@ class VersionNumbers:
         generation = {net for net, number in self.generations.items() if number == version}
         restorable = generation & self._former_champions()
         was_assigned = 0 < version < max(self.registered.values(), default=0)
-        may_be_registry_number = was_assigned if self._numbering is None else self._numbering is Numbering.REGISTRY
+        may_be_registry_number = (
+            was_assigned if self._numbering is None else self._numbering is VersionNumbering.REGISTRY
+        )
         if restorable and not registered and may_be_registry_number:
             text = (
                 f"version {version} of {self._learner.game} may also mean a net that this node has deleted or never had"
@@ -71,7 +73,9 @@ class VersionNumbers:
         generation = restorable or generation
         if self._numbering is None:
             return registered | generation
-        listed, other = (registered, generation) if self._numbering is Numbering.REGISTRY else (generation, registered)
+        listed, other = (
+            (registered, generation) if self._numbering is VersionNumbering.REGISTRY else (generation, registered)
+        )
         return listed | set(filter(self._has_been_champion, other)) if listed else other
 
     def _former_champions(self) -> set[str]:
@@ -107,6 +111,6 @@ def record_numbering(folder: NodeFolder, registry: ModelRegistry, history: tuple
         if sha256 in stored and number > 1  # every release writes 1 for a number that it does not know
     ]
     if folder.announced.exists() or any(number == net.version != net.label for net, number in mentions):
-        write_numbering(folder.models, Numbering.REGISTRY)
+        write_numbering(folder.models, VersionNumbering.REGISTRY)
     elif not stored:
-        write_numbering(folder.models, Numbering.GENERATION)
+        write_numbering(folder.models, VersionNumbering.GENERATION)

@@ -13,7 +13,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gauntlet_result import read_gauntlet
 from ringrift_core.evaluation.stored_match import read_match
 from ringrift_core.game.config_key import CONFIG_KEYS
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.selfplay.fault import ShardError
 from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST
 from ringrift_core.selfplay.shard import read_manifest
@@ -47,7 +47,7 @@ class DataFile:
 
     def compute_checksum(self) -> str:
         """The digest of a shard's manifest, which no file name covers; "" for other kinds."""
-        return (digest_of(self.paths[-1]) or "") if self.kind == "shard" else ""
+        return (file_sha256(self.paths[-1]) or "") if self.kind == "shard" else ""
 
     def find_damage(self, checksum: str = "") -> str:
         """Read the file, and compare it with its name and an earlier `checksum`; returns the fault, or ""."""
@@ -73,7 +73,7 @@ class DataFile:
                 read_gauntlet(self.path)
             case "net" | "shard":
                 expected = self.path.stem if self.kind == "net" else read_manifest(self.path).blob.sha256
-                if (digest := digest_of(self.path)) is None:
+                if (digest := file_sha256(self.path)) is None:
                     raise StorageError(f"{self.path}: this file does not exist")
                 if digest != expected:
                     raise StorageError(f"{self.path}: damaged: its content does not match the digest in its name")

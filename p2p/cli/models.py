@@ -90,13 +90,13 @@ def download(
     data_dir: FolderOption = None,
 ) -> None:
     """Save a net of the cluster, and print the path of the file."""
-    from ringrift_core.registry.model_files import digest_of
+    from ringrift_core.registry.model_files import file_sha256
     from ringrift_core.storage import make_folder
 
     with _open_net_client(url, data_dir) as client:
         model = client.find(net, game)
         path = out / model.filename if out.is_dir() or not (out.suffix or out.exists()) else out
-        if digest_of(path) not in {None, model.sha256}:
+        if file_sha256(path) not in {None, model.sha256}:
             raise typer.BadParameter(f"{path} already exists; delete it, or choose another --out")
         make_folder(path.parent)
         client.download(model.sha256, path)

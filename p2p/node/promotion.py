@@ -42,7 +42,7 @@ from p2p.node.node_server import log_outcome
 from p2p.node.orchestrator import open_node
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import EXPERT, expert_net_path, normalize_player, require_net_file
-from ringrift_core.registry.admission import admit, admit_read
+from ringrift_core.registry.admission import admit_net, admit_verified
 from ringrift_core.storage import make_folder
 
 CONFLICT = "conflict"  # error code of a node that is asked to distribute a net that is not champion
@@ -183,7 +183,7 @@ def _register_requested_net(settings: Settings, request: PromotionRequest) -> Pr
     """Register the net of a request, which may be any file, in the node's folder; the request then names its digest."""
     folder = NodeFolder(settings.node.data_dir.absolute())
     arguments = folder.models, require_net_file(Path(request.model_path)), request.config_key, datetime.now(UTC)
-    net = admit_read(*arguments) or admit(*arguments)
+    net = admit_verified(*arguments) or admit_net(*arguments)
     return request.model_copy(update={"model_path": version_path(net.sha256)})
 
 

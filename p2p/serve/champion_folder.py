@@ -131,7 +131,7 @@ class ChampionCache:
                 self._saved[path] = content
 
     def _cached_net_path(self, game: str) -> Path:
-        return ModelFiles(self.path).canonical(ConfigKey.parse(game))
+        return ModelFiles(self.path).canonical_path(ConfigKey.parse(game))
 
 
 def read_champion(game: str, path: Path) -> ChampionFile:

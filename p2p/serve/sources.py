@@ -162,8 +162,8 @@ class FolderSource:
         return ChampionListing(None if started is None else started.cluster_id, digests)
 
     def _find_champion_file(self, key: ConfigKey) -> Path | None:
-        plain = ModelFiles(self._folder.root).canonical(key)
-        paths = (plain, plain.with_suffix(".safetensors"), ModelFiles(self._folder.models).canonical(key))
+        plain = ModelFiles(self._folder.root).canonical_path(key)
+        paths = (plain, plain.with_suffix(".safetensors"), ModelFiles(self._folder.models).canonical_path(key))
         return next((path for path in paths if path.exists()), None)
 
     def _hash_if_changed(self, game: str, path: Path) -> tuple[Path, Stamp, str]:

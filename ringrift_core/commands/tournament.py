@@ -77,7 +77,7 @@ def newest_nets(models: Path, game: str) -> tuple[str, ...]:
     champion = registry.production(key)
     others = [it for it in registry.versions(key) if champion is None or it.sha256 != champion.sha256]
     chosen = [*([] if champion is None else [champion]), *others[-NEWEST_NETS:]]
-    return tuple(str(registry.files.blob(it.sha256)) for it in chosen)
+    return tuple(str(registry.files.blob_path(it.sha256)) for it in chosen)
 
 
 def format_standings(game: str, out: Path, *, as_json: bool) -> str:

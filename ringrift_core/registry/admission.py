@@ -13,11 +13,11 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint_head import CheckpointMetadata
-from ringrift_core.registry.model_registry import PREFIX, ModelRegistry
+from ringrift_core.registry.model_registry import DIGEST_PREFIX, ModelRegistry
 from ringrift_core.registry.model_version import ModelVersion
 
-ADAPT = "adapt"  # asks the child process for `admit_adapted`
-RECHECK = "recheck"  # and for `admit_again`
+ADAPT = "adapt"  # asks the child process for `adapt_and_admit`
+RECHECK = "recheck"  # and for `recheck_and_admit`
 COUNT_MAX = 1 << 62  # the limit of counts in the replicated state
 
 
@@ -36,21 +36,21 @@ class AdmittedNet(BaseModel):
     rules_digest: str
 
 
-def admit(models: Path, path: Path, key: ConfigKey | None, now: datetime) -> AdmittedNet:
+def admit_net(models: Path, path: Path, key: ConfigKey | None, now: datetime) -> AdmittedNet:
     """Register a checkpoint; StorageError, without registering it, when it is not for this game and these rules."""
-    return admitted_net(ModelRegistry(models).register(path, now, key=key))
+    return to_admitted_net(ModelRegistry(models).register(path, now, key=key))
 
 
-def admit_again(models: Path, path: Path, key: ConfigKey, now: datetime) -> AdmittedNet:
-    """Like `admit`, but check the outputs even of a registered net, which releases up to 0.3.0 did not."""
+def recheck_and_admit(models: Path, path: Path, key: ConfigKey, now: datetime) -> AdmittedNet:
+    """Like `admit_net`, but check the outputs even of a registered net, which releases up to 0.3.0 did not."""
     from ringrift_core.nn.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
     from ringrift_core.nn.output_check import require_finite_outputs  # noqa: PLC0415
 
     require_finite_outputs(path, load_checkpoint(path, key).net)
-    return admit(models, path, key, now)
+    return admit_net(models, path, key, now)
 
 
-def admit_adapted(models: Path, path: Path, key: ConfigKey, now: datetime) -> AdmittedNet:
+def adapt_and_admit(models: Path, path: Path, key: ConfigKey, now: datetime) -> AdmittedNet:
     """Register a net for this game that is made from one for a related game; StorageError or RulesError if it is not.
 
     The same file always gives the same net.
@@ -63,12 +63,12 @@ def admit_adapted(models: Path, path: Path, key: ConfigKey, now: datetime) -> Ad
     made = models / "incoming" / f"{known.sha256}-{key}.pth"
     try:
         save_checkpoint(made, adapt_net(known.net, key), header)
-        return admit(models, made, key, now)
+        return admit_net(models, made, key, now)
     finally:
         made.unlink(missing_ok=True)
 
 
-def admit_read(
+def admit_verified(
     models: Path,
     path: Path,
     key: ConfigKey,
@@ -79,29 +79,29 @@ def admit_read(
 ) -> AdmittedNet | None:
     """Register a checkpoint without torch, if `is_read` says that its digest was already fully verified.
 
-    None when it must be read first, by `admit`; a net that is registered already never must. RulesError for a
+    None when it must be read first, by `admit_net`; a net that is registered already never must. RulesError for a
     registered net of another game. With `moves` the registry takes the file itself instead of a copy.
     """
     version = ModelRegistry(models).register_read(path, now, key, is_read, moves=moves)
-    return None if version is None else admitted_net(version)
+    return None if version is None else to_admitted_net(version)
 
 
-def admitted_net(version: ModelVersion) -> AdmittedNet:
+def to_admitted_net(version: ModelVersion) -> AdmittedNet:
     """Convert a version to the form that the replicated state accepts."""
     parent = version.parent
-    known = parent is not None and len(parent) == 64 and PREFIX.fullmatch(parent) is not None
+    known = parent is not None and len(parent) == 64 and DIGEST_PREFIX.fullmatch(parent) is not None
     return AdmittedNet(
         sha256=version.sha256,
         size_bytes=version.size_bytes,
         arch=version.arch,
         version=min(max(0, version.label), COUNT_MAX - 1),
         parent=parent if known else None,
-        evaluations=_count(version.data, "evaluations"),
-        samples_total=_count(version.train, "samples_total"),
+        evaluations=_count_or_zero(version.data, "evaluations"),
+        samples_total=_count_or_zero(version.train, "samples_total"),
         rules_digest=version.rules_digest,
     )
 
 
-def _count(data: Mapping[str, object], name: str) -> int:
+def _count_or_zero(data: Mapping[str, object], name: str) -> int:
     value = data.get(name)
     return value if type(value) is int and 0 <= value < COUNT_MAX else 0

@@ -9,7 +9,7 @@ import numpy as np
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.odds import win_rate_after_drop
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry.wager import FloatArray, lowest_credible_mean
+from ringrift_core.registry.wager import FloatArray, mean_lower_bound
 
 HOUR_S = 3600.0
 
@@ -84,7 +84,7 @@ class Observations:
 
 
 @dataclass(frozen=True, slots=True)
-class Scores:
+class CanaryScores:
     """Observations as arrays [n]."""
 
     hours: FloatArray  # since the install
@@ -93,10 +93,10 @@ class Scores:
     measured: FloatArray  # 1 where the baseline is the lower bound of a measurement, 0 where it is exact
     games: FloatArray  # number of games in each observation
 
-    def between(self, start_h: float, end_h: float) -> "Scores":
+    def in_time_range(self, start_h: float, end_h: float) -> "CanaryScores":
         """The observations later than `start_h` and not later than `end_h`."""
         chosen = (self.hours > start_h) & (self.hours <= end_h)
-        return Scores(
+        return CanaryScores(
             self.hours[chosen],
             self.scores[chosen],
             self.expected[chosen],
@@ -105,14 +105,14 @@ class Scores:
         )
 
 
-def strength_scores(observations: Observations, alpha: float) -> Scores:
-    """Blocks as shares of won games, against baselines from `baseline_shares`."""
-    expected = baseline_shares(observations, alpha)
+def strength_scores(observations: Observations, alpha: float) -> CanaryScores:
+    """Blocks as shares of won games, against baselines from `baseline_win_rates`."""
+    expected = baseline_win_rates(observations, alpha)
     measured = {baseline.opponent for baseline in observations.baselines}
     players = observations.key.players
     blocks = [block for block in observations.blocks if block.model == observations.production]
-    return Scores(
-        _hours(observations, [block.at for block in blocks]),
+    return CanaryScores(
+        _hours_since_install(observations, [block.at for block in blocks]),
         np.array([block.won / players for block in blocks], np.float64),
         np.array([expected[block.opponent] for block in blocks], np.float64),
         np.array([block.opponent in measured for block in blocks], np.float64),
@@ -120,11 +120,11 @@ def strength_scores(observations: Observations, alpha: float) -> Scores:
     )
 
 
-def job_scores(observations: Observations) -> Scores:
+def job_success_scores(observations: Observations) -> CanaryScores:
     """Jobs as shares of games that did not fail; the expected share is 1."""
     jobs = [job for job in observations.jobs if job.model == observations.production]
-    return Scores(
-        _hours(observations, [job.at for job in jobs]),
+    return CanaryScores(
+        _hours_since_install(observations, [job.at for job in jobs]),
         np.array([1 - job.failed / job.games for job in jobs], np.float64),
         np.ones(len(jobs)),
         np.zeros(len(jobs)),
@@ -132,18 +132,18 @@ def job_scores(observations: Observations) -> Scores:
     )
 
 
-def baseline_shares(observations: Observations, alpha: float) -> Mapping[str, float]:
+def baseline_win_rates(observations: Observations, alpha: float) -> Mapping[str, float]:
     """The expected share of won games against each opponent.
 
     A measured baseline counts with its lower bound; the probability that any of these bounds is wrong is at most alpha.
     """
     shares = {} if observations.previous is None else {observations.previous: 1 / observations.key.players}
     for baseline in observations.baselines:
-        shares[baseline.opponent] = float(lowest_credible_mean(baseline.blocks, alpha / len(observations.baselines)))
+        shares[baseline.opponent] = float(mean_lower_bound(baseline.blocks, alpha / len(observations.baselines)))
     return shares
 
 
-def estimated_drop_elo(scores: Scores, most: float) -> float | None:
+def estimated_drop_elo(scores: CanaryScores, most: float) -> float | None:
     """The drop in Elo that explains the mean score, within -most .. most; None without observations."""
     if not len(scores.scores):
         return None
@@ -157,5 +157,5 @@ def estimated_drop_elo(scores: Scores, most: float) -> float | None:
     return (low + high) / 2
 
 
-def _hours(observations: Observations, times: Sequence[datetime]) -> FloatArray:
+def _hours_since_install(observations: Observations, times: Sequence[datetime]) -> FloatArray:
     return np.array([(at - observations.installed_at).total_seconds() / HOUR_S for at in times], np.float64)

@@ -4,44 +4,44 @@ from collections.abc import Iterator
 
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.registry.index import RegistryIndex
-from ringrift_core.registry.model_files import ModelFiles, digest_of
+from ringrift_core.registry.model_files import ModelFiles, file_sha256
 from ringrift_core.registry.model_version import Fault, Finding, Stage
 
 
 def find_faults(files: ModelFiles, index: RegistryIndex) -> tuple[Finding, ...]:
     """All faults; reads every file. When the index is damaged that is the only finding."""
-    wrong = index.quick_check()
-    if wrong is not None:
-        return (Finding(Fault.DAMAGED_INDEX, index.path, wrong),)
+    problem = index.quick_check()
+    if problem is not None:
+        return (Finding(Fault.DAMAGED_INDEX, index.path, problem),)
     with index.read() as tables:
-        versions, pending = tables.versions(), tables.pending()
+        versions, pending = tables.versions(), tables.pending_installs()
     found = [
-        Finding(Fault.UNFINISHED_INSTALL, files.canonical(install.key), "reinstall the version, or call repair()")
+        Finding(Fault.UNFINISHED_INSTALL, files.canonical_path(install.key), "reinstall the version, or call repair()")
         for install in pending
     ]
-    found += _of_blobs(files, {version.sha256 for version in versions})
+    found += _check_blobs(files, {version.sha256 for version in versions})
     production = {version.key: version.sha256 for version in versions if version.stage is Stage.PRODUCTION}
     for key in CONFIG_KEYS:
-        found += _of_canonical(files, key, production.get(key))
-    found += [Finding(Fault.LEFTOVER, path, "repair() removes it") for path in files.leftovers()]
+        found += _check_canonical(files, key, production.get(key))
+    found += [Finding(Fault.LEFTOVER, path, "repair() removes it") for path in files.list_temp_files()]
     return tuple(found)
 
 
-def _of_blobs(files: ModelFiles, known: set[str]) -> Iterator[Finding]:
+def _check_blobs(files: ModelFiles, known: set[str]) -> Iterator[Finding]:
     for sha256 in sorted(known):
-        path, digest = files.blob(sha256), digest_of(files.blob(sha256))
+        path, digest = files.blob_path(sha256), file_sha256(files.blob_path(sha256))
         if digest is None:
             yield Finding(Fault.MISSING_BLOB, path, "register the net again from another copy")
         elif digest != sha256:
             yield Finding(Fault.DAMAGED_BLOB, path, "delete it and register the net again from another copy")
-    for path in files.blobs():
+    for path in files.list_blobs():
         if path.stem not in known:
             yield Finding(Fault.UNKNOWN_BLOB, path, "call repair() to register the file if it is intact")
 
 
-def _of_canonical(files: ModelFiles, key: ConfigKey, production: str | None) -> Iterator[Finding]:
-    canonical, link = files.canonical(key), files.link(key)
-    present = digest_of(canonical)
+def _check_canonical(files: ModelFiles, key: ConfigKey, production: str | None) -> Iterator[Finding]:
+    canonical, link = files.canonical_path(key), files.link_path(key)
+    present = file_sha256(canonical)
     if present != production:
         if present is None:
             yield Finding(Fault.MISSING_CANONICAL, canonical, "repair() recreates it")
@@ -52,5 +52,5 @@ def _of_canonical(files: ModelFiles, key: ConfigKey, production: str | None) -> 
                 f"its digest is {present[:16]}, but the production version is {expected}: register and install "
                 "it, or install the production version again",
             )  # fmt: skip
-    if (present is not None or link.is_symlink()) and not (files.leads_to_canonical(key) and present):
+    if (present is not None or link.is_symlink()) and not (files.is_link_valid(key) and present):
         yield Finding(Fault.DANGLING_LINK, link, "repair() sets it")

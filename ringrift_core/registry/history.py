@@ -39,7 +39,7 @@ class RollbackEvent(BaseModel):
 
     @field_validator("reason", "model_id")
     @classmethod
-    def _encodable(cls, value: str) -> str:
+    def _check_encodable(cls, value: str) -> str:
         value.encode()
         return value
 
@@ -47,7 +47,7 @@ class RollbackEvent(BaseModel):
 _ENTRIES = TypeAdapter(tuple[RollbackEvent, ...])
 
 
-def rollback_history(events: Iterable[RollbackEvent]) -> str:
+def format_history_json(events: Iterable[RollbackEvent]) -> str:
     """The newest events, newest first, as a JSON array; of equal times the later one in `events` is newer."""
     ordered = sorted(enumerate(events), key=lambda pair: (pair[1].timestamp, pair[0]), reverse=True)
     entries = [event.model_dump(mode="json") for _, event in ordered[:ENTRIES_MAX]]
@@ -56,7 +56,7 @@ def rollback_history(events: Iterable[RollbackEvent]) -> str:
 
 def write_history(path: Path, events: Iterable[RollbackEvent]) -> None:
     """Replace the file atomically."""
-    content = rollback_history(events).encode()
+    content = format_history_json(events).encode()
     make_folder(path.parent)
     write_atomic(path, content)
     fsync_folder(path.parent)

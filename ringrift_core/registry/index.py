@@ -11,7 +11,7 @@ from pathlib import Path
 from ringrift_core.database import DatabaseFormat, SqliteDatabase
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry.model_version import Measured, ModelVersion, Stage, Transition, utc_text
+from ringrift_core.registry.model_version import Measured, ModelVersion, Stage, Transition, format_utc
 
 APPLICATION_ID = 0x52525247  # "RRRG": distinguishes a registry from other SQLite files
 SCHEMA_VERSION = 1
@@ -33,11 +33,11 @@ CREATE TABLE installs (
     restores INTEGER NOT NULL);
 CREATE TABLE blocked (sha256 TEXT PRIMARY KEY, at TEXT NOT NULL, reason TEXT NOT NULL);
 """
-DAMAGED = (
+DAMAGE_ADVICE = (
     "move it elsewhere (with its -wal and -shm files) and call ModelRegistry.repair() to rebuild the index from "
     "the version files"
 )
-DATABASE_FORMAT = DatabaseFormat("index of a registry", APPLICATION_ID, SCHEMA_VERSION, TABLES, DAMAGED)
+DATABASE_FORMAT = DatabaseFormat("index of a registry", APPLICATION_ID, SCHEMA_VERSION, TABLES, DAMAGE_ADVICE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,8 +91,8 @@ class RegistryTables:
     def versions(self, key: ConfigKey | None = None) -> tuple[ModelVersion, ...]:
         """The versions of a configuration, or all, oldest first."""
         where = "" if key is None else " WHERE config_key = ?"
-        rows = self._db.execute(f"SELECT * FROM versions{where} ORDER BY config_key, version", _given(key))  # noqa: S608
-        return tuple(_version(row) for row in rows)
+        rows = self._db.execute(f"SELECT * FROM versions{where} ORDER BY config_key, version", _key_params(key))  # noqa: S608
+        return tuple(_decode_version(row) for row in rows)
 
     def version(self, key: ConfigKey, version: int) -> ModelVersion | None:
         """One version by its number; None also for a number that SQLite cannot hold."""
@@ -100,35 +100,35 @@ class RegistryTables:
             return None
         where = "SELECT * FROM versions WHERE config_key = ? AND version = ?"
         row = self._db.execute(where, (str(key), version)).fetchone()
-        return None if row is None else _version(row)
+        return None if row is None else _decode_version(row)
 
-    def by_digest(self, sha256: str) -> ModelVersion | None:
+    def find_by_digest(self, sha256: str) -> ModelVersion | None:
         """One version by its digest."""
         row = self._db.execute("SELECT * FROM versions WHERE sha256 = ?", (sha256,)).fetchone()
-        return None if row is None else _version(row)
+        return None if row is None else _decode_version(row)
 
-    def by_prefix(self, prefix: str) -> tuple[ModelVersion, ...]:
+    def find_by_prefix(self, prefix: str) -> tuple[ModelVersion, ...]:
         """The versions whose digest begins with these hex digits; at most two, enough to see that it is ambiguous."""
         where = "SELECT * FROM versions WHERE substr(sha256, 1, ?) = ? LIMIT 2"
-        return tuple(_version(row) for row in self._db.execute(where, (len(prefix), prefix)))
+        return tuple(_decode_version(row) for row in self._db.execute(where, (len(prefix), prefix)))
 
     def production(self, key: ConfigKey) -> ModelVersion | None:
         """The production version of a configuration."""
         where = "SELECT * FROM versions WHERE config_key = ? AND stage = 'production'"
         row = self._db.execute(where, (str(key),)).fetchone()
-        return None if row is None else _version(row)
+        return None if row is None else _decode_version(row)
 
     def next_version(self, key: ConfigKey) -> int:
         """The number of the next version: 1, 2, 3 .. within a configuration."""
         where = "SELECT coalesce(max(version), 0) + 1 FROM versions WHERE config_key = ?"
         return int(self._db.execute(where, (str(key),)).fetchone()[0])
 
-    def add(self, new: ModelVersion, reason: str) -> ModelVersion:
+    def add_version(self, new: ModelVersion, reason: str) -> ModelVersion:
         """Add a version and return it as stored; StorageError when SQLite cannot store one of its values."""
         mappings = (json.dumps(part, allow_nan=False) for part in (new.data, new.train, new.gauntlet))
         row = (
             new.sha256, str(new.key), new.version, new.size_bytes, new.stage.value, new.arch, new.rules_digest,
-            new.label, new.trained_at, new.elo, new.parent, *mappings, utc_text(new.registered_at),
+            new.label, new.trained_at, new.elo, new.parent, *mappings, format_utc(new.registered_at),
         )  # fmt: skip
         try:
             self._db.execute(f"INSERT INTO versions VALUES ({', '.join('?' * len(row))})", row)  # noqa: S608
@@ -136,63 +136,63 @@ class RegistryTables:
             raise StorageError(
                 f"{new.sha256[:16]}: its header contains something that the index cannot store: {error}"
             ) from None
-        self._note(Transition(new.sha256, None, new.stage, new.registered_at, reason))
-        return _version(self._db.execute("SELECT * FROM versions WHERE sha256 = ?", (new.sha256,)).fetchone())
+        self._record_transition(Transition(new.sha256, None, new.stage, new.registered_at, reason))
+        return _decode_version(self._db.execute("SELECT * FROM versions WHERE sha256 = ?", (new.sha256,)).fetchone())
 
-    def move(self, version: ModelVersion, stage: Stage, at: datetime, reason: str) -> None:
+    def set_stage(self, version: ModelVersion, stage: Stage, at: datetime, reason: str) -> None:
         """Move a version to another stage and record the transition."""
         self._db.execute("UPDATE versions SET stage = ? WHERE sha256 = ?", (stage.value, version.sha256))
-        self._note(Transition(version.sha256, version.stage, stage, at, reason))
+        self._record_transition(Transition(version.sha256, version.stage, stage, at, reason))
 
-    def remove(self, sha256: str) -> None:
+    def remove_version(self, sha256: str) -> None:
         """Remove a version with its metrics and transitions."""
         for table in ("metrics", "transitions", "versions"):
             self._db.execute(f"DELETE FROM {table} WHERE sha256 = ?", (sha256,))  # noqa: S608
 
-    def _note(self, step: Transition) -> None:
+    def _record_transition(self, step: Transition) -> None:
         came = None if step.from_stage is None else step.from_stage.value
-        row = (step.sha256, came, step.to_stage.value, utc_text(step.at), step.reason)
+        row = (step.sha256, came, step.to_stage.value, format_utc(step.at), step.reason)
         self._db.execute("INSERT INTO transitions VALUES (NULL, ?, ?, ?, ?, ?)", row)
 
     def transitions(self, sha256: str) -> tuple[Transition, ...]:
         """The changes of a version's stage, oldest first."""
         rows = self._db.execute("SELECT * FROM transitions WHERE sha256 = ? ORDER BY id", (sha256,))
-        return tuple(_transition(row) for row in rows)
+        return tuple(_decode_transition(row) for row in rows)
 
     def add_metrics(self, sha256: str, at: datetime, measured: str) -> None:
         """Append metrics, given as JSON."""
-        self._db.execute("INSERT INTO metrics VALUES (NULL, ?, ?, ?)", (sha256, utc_text(at), measured))
+        self._db.execute("INSERT INTO metrics VALUES (NULL, ?, ?, ?)", (sha256, format_utc(at), measured))
 
     def metrics(self, sha256: str) -> tuple[Measured, ...]:
         """All metrics of a version, in the order in which they were added."""
         rows = self._db.execute("SELECT at, measured FROM metrics WHERE sha256 = ? ORDER BY id", (sha256,))
-        return tuple(_measured(row) for row in rows)
+        return tuple(_decode_metrics(row) for row in rows)
 
-    def pending(self, key: ConfigKey | None = None) -> tuple[PendingInstall, ...]:
+    def pending_installs(self, key: ConfigKey | None = None) -> tuple[PendingInstall, ...]:
         """The unfinished installs of a configuration, or all."""
         where = "" if key is None else " WHERE config_key = ?"
-        rows = self._db.execute(f"SELECT * FROM installs{where}", _given(key))  # noqa: S608
-        return tuple(_pending(row) for row in rows)
+        rows = self._db.execute(f"SELECT * FROM installs{where}", _key_params(key))  # noqa: S608
+        return tuple(_decode_install(row) for row in rows)
 
-    def begin(self, install: PendingInstall) -> None:
+    def begin_install(self, install: PendingInstall) -> None:
         """Record that an install begins."""
-        row = (str(install.key), install.sha256, utc_text(install.at), install.reason, int(install.restores))
+        row = (str(install.key), install.sha256, format_utc(install.at), install.reason, int(install.restores))
         self._db.execute("INSERT INTO installs VALUES (?, ?, ?, ?, ?)", row)
 
-    def end(self, install: PendingInstall) -> None:
+    def end_install(self, install: PendingInstall) -> None:
         """Remove the record of an install that is finished or given up."""
         row = (str(install.key), install.sha256)
         self._db.execute("DELETE FROM installs WHERE config_key = ? AND sha256 = ?", row)
 
     def block(self, sha256: str, at: datetime, reason: str) -> None:
         """Record that a digest must not be installed; if it is blocked already, its first reason is kept."""
-        self._db.execute("INSERT OR IGNORE INTO blocked VALUES (?, ?, ?)", (sha256, utc_text(at), reason))
+        self._db.execute("INSERT OR IGNORE INTO blocked VALUES (?, ?, ?)", (sha256, format_utc(at), reason))
 
     def unblock(self, sha256: str) -> None:
         """Allow a digest to be installed again."""
         self._db.execute("DELETE FROM blocked WHERE sha256 = ?", (sha256,))
 
-    def blocked(self) -> Mapping[str, str]:
+    def blocked_digests(self) -> Mapping[str, str]:
         """The blocked digests, each with the reason."""
         return dict(self._db.execute("SELECT sha256, reason FROM blocked ORDER BY at").fetchall())
 
@@ -201,21 +201,21 @@ class RegistryTables:
         return str(self._db.execute("PRAGMA quick_check").fetchone()[0])
 
 
-def _given(key: ConfigKey | None) -> tuple[str, ...]:
+def _key_params(key: ConfigKey | None) -> tuple[str, ...]:
     return () if key is None else (str(key),)
 
 
 @contextmanager
-def _decoding() -> Iterator[None]:
+def _wrap_decode_errors() -> Iterator[None]:
     try:
         yield
     except (ValueError, TypeError, RulesError) as error:
-        raise StorageError(f"the index contains invalid data ({error}); {DAMAGED}") from error
+        raise StorageError(f"the index contains invalid data ({error}); {DAMAGE_ADVICE}") from error
 
 
-def _version(row: sqlite3.Row) -> ModelVersion:
+def _decode_version(row: sqlite3.Row) -> ModelVersion:
     plain = ("version", "sha256", "size_bytes", "arch", "rules_digest", "label", "trained_at", "elo", "parent")
-    with _decoding():
+    with _wrap_decode_errors():
         return ModelVersion(
             key=ConfigKey.parse(row["config_key"]),
             stage=Stage(row["stage"]),
@@ -225,9 +225,9 @@ def _version(row: sqlite3.Row) -> ModelVersion:
         )
 
 
-def _transition(row: sqlite3.Row) -> Transition:
+def _decode_transition(row: sqlite3.Row) -> Transition:
     came = row["from_stage"]
-    with _decoding():
+    with _wrap_decode_errors():
         return Transition(
             sha256=row["sha256"],
             from_stage=None if came is None else Stage(came),
@@ -237,13 +237,13 @@ def _transition(row: sqlite3.Row) -> Transition:
         )
 
 
-def _measured(row: sqlite3.Row) -> Measured:
-    with _decoding():
+def _decode_metrics(row: sqlite3.Row) -> Measured:
+    with _wrap_decode_errors():
         return Measured(datetime.fromisoformat(row["at"]), json.loads(row["measured"]))
 
 
-def _pending(row: sqlite3.Row) -> PendingInstall:
-    with _decoding():
+def _decode_install(row: sqlite3.Row) -> PendingInstall:
+    with _wrap_decode_errors():
         at = datetime.fromisoformat(row["at"])
         key = ConfigKey.parse(row["config_key"])
         return PendingInstall(key, row["sha256"], at, row["reason"], bool(row["restores"]))

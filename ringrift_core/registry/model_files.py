@@ -38,46 +38,46 @@ class ModelFiles:
         self.versions = root / "versions"
         self.backups = root / "backup"
 
-    def blob(self, sha256: str) -> Path:
+    def blob_path(self, sha256: str) -> Path:
         """The path of a version's file."""
         return self.versions / f"{sha256}{SUFFIX}"
 
-    def canonical(self, key: ConfigKey) -> Path:
+    def canonical_path(self, key: ConfigKey) -> Path:
         """The path of the net in production for a configuration."""
         return self.root / f"canonical_{key}{SUFFIX}"
 
-    def backup(self, key: ConfigKey) -> Path:
+    def backup_path(self, key: ConfigKey) -> Path:
         """The path of the backup: the canonical file before the current one."""
         return self.backups / f"canonical_{key}{SUFFIX}.bak"
 
-    def link(self, key: ConfigKey) -> Path:
+    def link_path(self, key: ConfigKey) -> Path:
         """The path of the link to the canonical file."""
         return self.root / f"ringrift_best_{key}{SUFFIX}"
 
     def read_blob(self, sha256: str) -> bytes:
         """The verified content of a version; StorageError when it is missing or damaged."""
-        content = read_bounded(self.blob(sha256), SIZE_MAX)
+        content = read_bounded(self.blob_path(sha256), SIZE_MAX)
         if hashlib.sha256(content).hexdigest() != sha256:
             raise StorageError(
-                f"{self.blob(sha256)}: damaged: its content does not match the digest in its name; delete it and "
+                f"{self.blob_path(sha256)}: damaged: its content does not match the digest in its name; delete it and "
                 "register the net again from another copy"
             )
         return content
 
     def add_blob(self, sha256: str, content: bytes) -> None:
         """Store the content of a version, unless its file already exists and is undamaged."""
-        if digest_of(self.blob(sha256)) != sha256:
-            write_verified(self.blob(sha256), content)
+        if file_sha256(self.blob_path(sha256)) != sha256:
+            write_verified(self.blob_path(sha256), content)
 
-    def take_blob(self, sha256: str, path: Path) -> None:
+    def move_in_blob(self, sha256: str, path: Path) -> None:
         """Move a file with the content of a version into the versions."""
         make_folder(self.versions)
-        move_atomic(path, self.blob(sha256))
+        move_atomic(path, self.blob_path(sha256))
 
-    def put_canonical(self, key: ConfigKey, content: bytes) -> None:
+    def write_canonical(self, key: ConfigKey, content: bytes) -> None:
         """Create or replace the canonical file atomically; the file that it replaces becomes the backup."""
-        self._preserve_older_net(self.canonical(key))
-        write_verified(self.canonical(key), content, lambda: self._back_up_canonical(key))
+        self._preserve_older_net(self.canonical_path(key))
+        write_verified(self.canonical_path(key), content, lambda: self._back_up_canonical(key))
 
     def _preserve_older_net(self, path: Path) -> None:
         """Copy a net of the original AI service, which uses the same file names, to where nothing replaces it."""
@@ -88,53 +88,53 @@ class ModelFiles:
 
     def _back_up_canonical(self, key: ConfigKey) -> None:
         """Give the canonical file, which is about to be replaced, its second name as the backup."""
-        canonical, backup = self.canonical(key), self.backup(key)
+        canonical, backup = self.canonical_path(key), self.backup_path(key)
         if not exists(canonical):
             return
         make_folder(self.backups)
         self._preserve_older_net(backup)
         aside = self.backups / f"{TEMP_PREFIX}{backup.name}-{secrets.token_hex(4)}"
-        if canonical.is_symlink() or not _has_linked(canonical, aside):
+        if canonical.is_symlink() or not _try_hard_link(canonical, aside):
             write_verified(backup, read_bounded(canonical, SIZE_MAX))
             return
-        with _writing(backup):
+        with _wrap_write_errors(backup):
             aside.replace(backup)
             aside.unlink(missing_ok=True)  # still there if both were names of one file, after an interrupted call
         fsync_folder(self.backups)
 
-    def set_link(self, key: ConfigKey) -> None:
+    def link_to_canonical(self, key: ConfigKey) -> None:
         """Point the link to the canonical file atomically."""
-        target = self.canonical(key).name
-        if self.leads_to_canonical(key):
+        target = self.canonical_path(key).name
+        if self.is_link_valid(key):
             return
-        self._preserve_older_net(self.link(key))
-        aside = self.root / f"{TEMP_PREFIX}{self.link(key).name}-{secrets.token_hex(4)}"
-        with _writing(self.link(key)):
+        self._preserve_older_net(self.link_path(key))
+        aside = self.root / f"{TEMP_PREFIX}{self.link_path(key).name}-{secrets.token_hex(4)}"
+        with _wrap_write_errors(self.link_path(key)):
             os.symlink(target, aside)
-            aside.replace(self.link(key))
+            aside.replace(self.link_path(key))
         fsync_folder(self.root)
 
-    def leads_to_canonical(self, key: ConfigKey) -> bool:
+    def is_link_valid(self, key: ConfigKey) -> bool:
         """True when the link exists and points to the canonical file by its plain name."""
-        link = self.link(key)
-        return link.is_symlink() and str(link.readlink()) == self.canonical(key).name
+        link = self.link_path(key)
+        return link.is_symlink() and str(link.readlink()) == self.canonical_path(key).name
 
-    def blobs(self) -> tuple[Path, ...]:
+    def list_blobs(self) -> tuple[Path, ...]:
         """All files in the folder of versions, without leftovers."""
-        return tuple(path for path in _listed(self.versions) if not path.name.startswith(TEMP_PREFIX))
+        return tuple(path for path in _list_folder(self.versions) if not path.name.startswith(TEMP_PREFIX))
 
-    def leftovers(self) -> tuple[Path, ...]:
+    def list_temp_files(self) -> tuple[Path, ...]:
         """Temporary files of killed writers."""
         folders = (self.root, self.versions, self.backups)
-        return tuple(path for folder in folders for path in _listed(folder) if path.name.startswith(TEMP_PREFIX))
+        return tuple(path for folder in folders for path in _list_folder(folder) if path.name.startswith(TEMP_PREFIX))
 
     def remove(self, path: Path) -> None:
         """Delete a leftover, if it still exists."""
-        with _writing(path):
+        with _wrap_write_errors(path):
             path.unlink(missing_ok=True)
 
 
-def digest_of(path: Path) -> str | None:
+def file_sha256(path: Path) -> str | None:
     """SHA-256 of a file in hex, None where there is none; StorageError when it cannot be read."""
     try:
         with path.open("rb") as file:
@@ -157,7 +157,7 @@ def write_verified(path: Path, content: bytes, before: Callable[[], None] = lamb
         is_right = has_content(staged, content)
         if is_right:
             before()
-            with _writing(path):
+            with _wrap_write_errors(path):
                 staged.replace(path)
     finally:
         with suppress(OSError):
@@ -167,7 +167,7 @@ def write_verified(path: Path, content: bytes, before: Callable[[], None] = lamb
     fsync_folder(path.parent)
 
 
-def _has_linked(path: Path, name: Path) -> bool:
+def _try_hard_link(path: Path, name: Path) -> bool:
     """Give a file a second name; False on file systems that have no hard links."""
     try:
         os.link(path, name)
@@ -185,7 +185,7 @@ def has_content(path: Path, content: bytes) -> bool:
 
 
 @contextmanager
-def _writing(path: Path) -> Iterator[None]:
+def _wrap_write_errors(path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
@@ -193,7 +193,7 @@ def _writing(path: Path) -> Iterator[None]:
         raise StorageError(f"{path}: cannot be written ({error.strerror}); {advice}") from error
 
 
-def _listed(folder: Path) -> list[Path]:
+def _list_folder(folder: Path) -> list[Path]:
     try:
         return sorted(folder.iterdir())
     except FileNotFoundError:

@@ -21,22 +21,22 @@ from ringrift_core.nn.checkpoint_head import NetDescription, parse_description, 
 from ringrift_core.nn.file_kind import needs_conversion
 from ringrift_core.registry.findings import find_faults
 from ringrift_core.registry.index import PendingInstall, RegistryIndex, RegistryTables
-from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles, digest_of, has_content
+from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles, file_sha256, has_content
 from ringrift_core.registry.model_version import (
-    LEGAL,
+    LEGAL_TRANSITIONS,
     Finding,
     Lineage,
     Measured,
     ModelVersion,
     Stage,
     Transition,
-    plain_json,
-    utc_text,
+    encode_metrics,
+    format_utc,
 )
 from ringrift_core.storage import make_folder, read_bounded
 
 INDEX = "registry.sqlite"
-PREFIX = re.compile("[0-9a-f]{4,64}")
+DIGEST_PREFIX = re.compile("[0-9a-f]{4,64}")
 REASON_MAX = 1000  # characters
 
 
@@ -74,24 +74,26 @@ class ModelRegistry:
         """
         if stage not in {Stage.DEVELOPMENT, Stage.STAGING}:
             raise InvalidArgumentError(f"a new version must be in development or staging, not {stage.value}")
-        measured = None if metrics is None else plain_json(metrics)
-        content, sha256, known = self._look_up(path)
+        measured = None if metrics is None else encode_metrics(metrics)
+        content, sha256, known = self._read_and_look_up(path)
         if known is not None and key not in {None, known.key}:
             raise StorageError(f"{path} contains a net for {known.key}, not {key}")
         described = None
         if known is None and needs_conversion(path):
-            described, content = _convert(path, content, key)
+            described, content = _convert_checkpoint(path, content, key)
             sha256 = hashlib.sha256(content).hexdigest()
         elif known is None:
-            described = _load(path, sha256, key)
-        utc_text(now)
+            described = _load_and_verify(path, sha256, key)
+        format_utc(now)
         make_folder(self._files.root)
         with self._index.write() as tables:
-            version = tables.by_digest(sha256)
+            version = tables.find_by_digest(sha256)
             self._files.add_blob(sha256, content)
             if version is None:
-                new = _new_version(tables, described or _load(path, sha256, key), sha256, len(content), stage, now)
-                version = tables.add(new, f"registered from {path.name}")
+                new = _new_version(
+                    tables, described or _load_and_verify(path, sha256, key), sha256, len(content), stage, now
+                )
+                version = tables.add_version(new, f"registered from {path.name}")
             if measured is not None:
                 tables.add_metrics(sha256, now, measured)
         return version
@@ -105,11 +107,11 @@ class ModelRegistry:
         `register` can do it. A net that is registered already needs neither. With `moves` the registry takes the file
         itself, which need not be copied then.
         """
-        content, sha256, known = self._look_up(path)
+        content, sha256, known = self._read_and_look_up(path)
         if known is not None:
             if known.key != key:
                 raise InvalidArgumentError(f"{path} contains a net for {known.key}, not {key}")
-            self._store(sha256, content, path, moves=moves)
+            self._store_blob(sha256, content, path, moves=moves)
             return known
         metadata = parse_zip_comment(content) if is_read(sha256) else None
         if metadata is None:
@@ -117,35 +119,35 @@ class ModelRegistry:
         described = parse_description(path, metadata, key)
         make_folder(self._files.root)
         with self._index.write() as tables:
-            self._store(sha256, content, path, moves=moves)
+            self._store_blob(sha256, content, path, moves=moves)
             new = _new_version(tables, described, sha256, len(content), Stage.DEVELOPMENT, now)
-            return tables.by_digest(sha256) or tables.add(new, f"registered from {path.name}")
+            return tables.find_by_digest(sha256) or tables.add_version(new, f"registered from {path.name}")
 
-    def _store(self, sha256: str, content: bytes, path: Path, *, moves: bool) -> None:
+    def _store_blob(self, sha256: str, content: bytes, path: Path, *, moves: bool) -> None:
         """Keep the content of a file as a version."""
         if moves:
-            self._files.take_blob(sha256, path)
+            self._files.move_in_blob(sha256, path)
         else:
             self._files.add_blob(sha256, content)
 
-    def _look_up(self, path: Path) -> tuple[bytes, str, ModelVersion | None]:
+    def _read_and_look_up(self, path: Path) -> tuple[bytes, str, ModelVersion | None]:
         """Read a file: its content and digest, and the version with this content, if it is registered."""
         content = read_bounded(path, SIZE_MAX)
         sha256 = hashlib.sha256(content).hexdigest()
         with self._index.read() as tables:
-            return content, sha256, tables.by_digest(sha256)
+            return content, sha256, tables.find_by_digest(sha256)
 
     def get(self, key: ConfigKey, version: int) -> ModelVersion:
         """One version by its number; RulesError when there is none."""
         with self._index.read() as tables:
-            return _known(tables, key, version)
+            return _require_version(tables, key, version)
 
     def find(self, prefix: str) -> ModelVersion:
         """The version whose SHA-256 begins with `prefix`, 4 to 64 hex digits; RulesError for none or several."""
-        if not PREFIX.fullmatch(prefix.lower()):
+        if not DIGEST_PREFIX.fullmatch(prefix.lower()):
             raise InvalidArgumentError(f"a digest must have 4 to 64 hex digits, not {prefix[:80]!r}")
         with self._index.read() as tables:
-            found = tables.by_prefix(prefix.lower())
+            found = tables.find_by_prefix(prefix.lower())
         if not found:
             raise InvalidArgumentError(f"no version has a digest that begins with {prefix}")
         if len(found) > 1:
@@ -172,7 +174,7 @@ class ModelRegistry:
         following: str | None = sha256
         with self._index.read() as tables:
             while following is not None and following not in chain:
-                version = tables.by_digest(following)
+                version = tables.find_by_digest(following)
                 if version is None:
                     break
                 chain[following] = version
@@ -188,59 +190,61 @@ class ModelRegistry:
         After a kill in between, `check` reports a missing file, and a second call removes the rest.
         """
         with self._index.write() as tables:
-            version = tables.by_digest(sha256)
+            version = tables.find_by_digest(sha256)
             if version is None:
                 return False
-            if version.stage is Stage.PRODUCTION or any(it.sha256 == sha256 for it in tables.pending(version.key)):
+            if version.stage is Stage.PRODUCTION or any(
+                it.sha256 == sha256 for it in tables.pending_installs(version.key)
+            ):
                 raise PreconditionError(
                     f"{version.key} version {version.version} is in production: install another one first"
                 )
-            tables.remove(sha256)
-            self._files.remove(self._files.blob(sha256))  # under the lock, so that nobody registers it meanwhile
+            tables.remove_version(sha256)
+            self._files.remove(self._files.blob_path(sha256))  # under the lock, so that nobody registers it meanwhile
         return True
 
     # ---- metrics, stages and blocks ----
 
     def set_metrics(self, key: ConfigKey, version: int, metrics: Mapping[str, object], now: datetime) -> None:
         """Append measured metrics: plain finite values by name; RulesError names a value that is not."""
-        measured = plain_json(metrics)
+        measured = encode_metrics(metrics)
         with self._index.write() as tables:
-            tables.add_metrics(_known(tables, key, version).sha256, now, measured)
+            tables.add_metrics(_require_version(tables, key, version).sha256, now, measured)
 
     def metrics(self, key: ConfigKey, version: int) -> tuple[Measured, ...]:
         """All metrics of a version, in the order in which they were added."""
         with self._index.read() as tables:
-            return tables.metrics(_known(tables, key, version).sha256)
+            return tables.metrics(_require_version(tables, key, version).sha256)
 
     def transition(self, key: ConfigKey, version: int, stage: Stage, now: datetime, reason: str) -> ModelVersion:
-        """Move a version to another stage; RulesError for steps not in LEGAL (only `install` leads to production)."""
-        _refuse_reason(reason)
+        """Move a version to another stage; RulesError for steps not in LEGAL_TRANSITIONS (only `install` leads to production)."""
+        _validate_reason(reason)
         with self._index.write() as tables:
-            chosen = _known(tables, key, version)
-            if any(install.sha256 == chosen.sha256 for install in tables.pending(key)):
+            chosen = _require_version(tables, key, version)
+            if any(install.sha256 == chosen.sha256 for install in tables.pending_installs(key)):
                 raise PreconditionError(
                     f"{key} version {version} is being installed; call repair() or install it again"
                 )
-            if stage not in LEGAL[chosen.stage]:
-                targets = ", ".join(sorted(target.value for target in LEGAL[chosen.stage])) or (
+            if stage not in LEGAL_TRANSITIONS[chosen.stage]:
+                targets = ", ".join(sorted(target.value for target in LEGAL_TRANSITIONS[chosen.stage])) or (
                     "no other stage, unless another version is installed"
                 )
                 raise PreconditionError(
                     f"{key} version {version} is in {chosen.stage.value}: from there it can move to {targets}, not "
                     f"to {stage.value}"
                 )
-            tables.move(chosen, stage, now, reason)
-            return _known(tables, key, version)
+            tables.set_stage(chosen, stage, now, reason)
+            return _require_version(tables, key, version)
 
     def transitions(self, key: ConfigKey, version: int) -> tuple[Transition, ...]:
         """The stages a version went through, oldest first."""
         with self._index.read() as tables:
-            return tables.transitions(_known(tables, key, version).sha256)
+            return tables.transitions(_require_version(tables, key, version).sha256)
 
     def block(self, sha256: str, reason: str, now: datetime) -> None:
         """Refuse to install this digest without force; it need not be registered. The first reason is kept."""
-        _refuse_reason(reason)
-        if len(sha256) != 64 or not PREFIX.fullmatch(sha256):
+        _validate_reason(reason)
+        if len(sha256) != 64 or not DIGEST_PREFIX.fullmatch(sha256):
             raise InvalidArgumentError(f"a digest must have 64 hex digits, not {sha256[:80]!r}")
         make_folder(self._files.root)
         with self._index.write() as tables:
@@ -249,7 +253,7 @@ class ModelRegistry:
     def blocked(self) -> Mapping[str, str]:
         """The blocked digests, each with the reason."""
         with self._index.read() as tables:
-            return tables.blocked()
+            return tables.blocked_digests()
 
     # ---- production ----
 
@@ -261,7 +265,7 @@ class ModelRegistry:
         already. In that case, and after a kill at any moment, the next install of the configuration or `repair`
         finishes the install; `check` reports it until then.
         """
-        self._finish_begun(key)
+        self._try_finish_pending(key)
         return self._install(self.get(key, version), now, reason, force=force, restores=False)
 
     def restore_backup(self, key: ConfigKey, now: datetime, reason: str, *, force: bool = False) -> ModelVersion:
@@ -269,10 +273,10 @@ class ModelRegistry:
 
         If an earlier call was interrupted, finishes that one instead, so the call can be repeated until it returns.
         """
-        finished = [install for install in self._finish_begun(key) if install.restores]
+        finished = [install for install in self._try_finish_pending(key) if install.restores]
         if finished:
             return self.find(finished[0].sha256)
-        path = self._files.backup(key)
+        path = self._files.backup_path(key)
         if not path.exists():
             raise PreconditionError(f"{key} has no backup ({path})")
         version = self.register(path, now)
@@ -286,14 +290,14 @@ class ModelRegistry:
         Never overwrites a canonical file that is not the production version: somebody put it there. `check` reports it.
         """
         make_folder(self._files.root)
-        done = list(self._settle_all())
-        done += self._index_blobs(now)
+        done = list(self._finish_all_pending())
+        done += self._index_unknown_blobs(now)
         with self._index.write() as tables:
-            for path in self._files.leftovers():
+            for path in self._files.list_temp_files():
                 self._files.remove(path)
                 done.append(f"removed {path.name}, left over from a killed process")
             for key in CONFIG_KEYS:
-                done += self._restore(tables, key, now)
+                done += self._repair_production(tables, key, now)
         return tuple(done)
 
     def check(self) -> tuple[Finding, ...]:
@@ -309,105 +313,109 @@ class ModelRegistry:
 
         These are two transactions, so that an install which is killed in between can be finished later.
         """
-        _refuse_reason(reason)
+        _validate_reason(reason)
         key = chosen.key
         with self._index.write() as tables:
-            chosen = _known(tables, key, chosen.version)
-            _refuse_install(tables, chosen, force=force)
-            for install in tables.pending(key):  # begun by another process a moment ago
-                self._carry_out(tables, install)
-            tables.begin(PendingInstall(key, chosen.sha256, now, reason, restores))
-        self._settle(key)
+            chosen = _require_version(tables, key, chosen.version)
+            _check_installable(tables, chosen, force=force)
+            for install in tables.pending_installs(key):  # begun by another process a moment ago
+                self._apply_install(tables, install)
+            tables.begin_install(PendingInstall(key, chosen.sha256, now, reason, restores))
+        self._finish_pending(key)
         return self.get(key, chosen.version)
 
-    def _finish_begun(self, key: ConfigKey) -> tuple[PendingInstall, ...]:
+    def _try_finish_pending(self, key: ConfigKey) -> tuple[PendingInstall, ...]:
         """Finish an install that a killed process had begun, or give it up so that it does not block the next one."""
         with suppress(StorageError):
-            return self._settle(key)
+            return self._finish_pending(key)
         return ()
 
-    def _settle(self, key: ConfigKey) -> tuple[PendingInstall, ...]:
+    def _finish_pending(self, key: ConfigKey) -> tuple[PendingInstall, ...]:
         """Finish the pending install of a configuration, if any; gives it up when that fails."""
         with self._index.read() as tables:
-            if not tables.pending(key):
+            if not tables.pending_installs(key):
                 return ()
         try:
             with self._index.write() as tables:
-                pending = tables.pending(key)
+                pending = tables.pending_installs(key)
                 for install in pending:
-                    self._carry_out(tables, install)
+                    self._apply_install(tables, install)
                 return pending
         except StorageError:
             with suppress(StorageError):
-                self._give_up(key)
+                self._abandon_install(key)
             raise
 
-    def _settle_all(self) -> Iterator[str]:
+    def _finish_all_pending(self) -> Iterator[str]:
         with self._index.read() as tables:
-            pending = tables.pending()
+            pending = tables.pending_installs()
         for install in pending:
             try:
-                self._settle(install.key)
+                self._finish_pending(install.key)
                 yield f"finished the install of {install.key} {install.sha256[:16]}"
             except StorageError as error:
                 yield f"abandoned the installation of {install.key} {install.sha256[:16]}: {error}"
 
-    def _carry_out(self, tables: RegistryTables, install: PendingInstall) -> None:
+    def _apply_install(self, tables: RegistryTables, install: PendingInstall) -> None:
         """Change the files, then the stages; every step may be repeated. Needs a write transaction of the index."""
         key, sha256 = install.key, install.sha256
         content = self._files.read_blob(sha256)
-        if not has_content(self._files.canonical(key), content):  # else a repeated call, which must not back up the net
-            self._files.put_canonical(key, content)
-        self._files.set_link(key)
-        _promote(tables, install)
+        if not has_content(
+            self._files.canonical_path(key), content
+        ):  # else a repeated call, which must not back up the net
+            self._files.write_canonical(key, content)
+        self._files.link_to_canonical(key)
+        _move_to_production(tables, install)
         tables.unblock(sha256)  # only force installs a blocked digest
-        tables.end(install)
+        tables.end_install(install)
 
-    def _give_up(self, key: ConfigKey) -> None:
+    def _abandon_install(self, key: ConfigKey) -> None:
         """Remove the record of an install that has not replaced the canonical file yet."""
         with self._index.write() as tables:
-            for install in tables.pending(key):
-                if digest_of(self._files.canonical(key)) != install.sha256:
-                    tables.end(install)
+            for install in tables.pending_installs(key):
+                if file_sha256(self._files.canonical_path(key)) != install.sha256:
+                    tables.end_install(install)
 
     # ---- repairing ----
 
-    def _index_blobs(self, now: datetime) -> Iterator[str]:
+    def _index_unknown_blobs(self, now: datetime) -> Iterator[str]:
         """Register undamaged files that the index lacks; leaves the others for `check` to report."""
         with self._index.read() as tables:
             known = {version.sha256 for version in tables.versions()}
-        unknown = [path for path in self._files.blobs() if path.stem not in known and digest_of(path) == path.stem]
+        unknown = [
+            path for path in self._files.list_blobs() if path.stem not in known and file_sha256(path) == path.stem
+        ]
         headers = []
         for path in unknown:
             with suppress(StorageError):
-                headers.append((_load(path, path.stem, None).head, path))
+                headers.append((_load_and_verify(path, path.stem, None).head, path))
         for _, path in sorted(headers, key=lambda pair: (pair[0].trained_at, pair[0].version, pair[1].name)):
             version = self.register(path, now)
             yield f"indexed {path.stem[:16]} as {version.key} version {version.version}"
 
-    def _restore(self, tables: RegistryTables, key: ConfigKey, now: datetime) -> Iterator[str]:
-        production, present = tables.production(key), digest_of(self._files.canonical(key))
+    def _repair_production(self, tables: RegistryTables, key: ConfigKey, now: datetime) -> Iterator[str]:
+        production, present = tables.production(key), file_sha256(self._files.canonical_path(key))
         if production is None and present is not None:
-            production = tables.by_digest(present)
+            production = tables.find_by_digest(present)
             if production is None or production.key != key:
                 return
-            _promote(tables, PendingInstall(key, present, now, "found as canonical file", restores=False))
+            _move_to_production(tables, PendingInstall(key, present, now, "found as canonical file", restores=False))
             yield f"marked {key} version {production.version} as in production, because the canonical file contains it"
         if production is None:
             return
-        blob, sha256 = self._files.blob(production.sha256), production.sha256
-        if digest_of(blob) != sha256 and present == sha256:
-            self._files.add_blob(sha256, read_bounded(self._files.canonical(key), SIZE_MAX))
+        blob, sha256 = self._files.blob_path(production.sha256), production.sha256
+        if file_sha256(blob) != sha256 and present == sha256:
+            self._files.add_blob(sha256, read_bounded(self._files.canonical_path(key), SIZE_MAX))
             yield f"recreated {blob.name} from the canonical file"
-        if present is None and digest_of(blob) == sha256:
-            self._files.put_canonical(key, self._files.read_blob(sha256))
-            yield f"recreated {self._files.canonical(key).name}"
-        if self._files.canonical(key).exists() and not self._files.leads_to_canonical(key):
-            self._files.set_link(key)
-            yield f"recreated {self._files.link(key).name}"
+        if present is None and file_sha256(blob) == sha256:
+            self._files.write_canonical(key, self._files.read_blob(sha256))
+            yield f"recreated {self._files.canonical_path(key).name}"
+        if self._files.canonical_path(key).exists() and not self._files.is_link_valid(key):
+            self._files.link_to_canonical(key)
+            yield f"recreated {self._files.link_path(key).name}"
 
 
-def _load(path: Path, sha256: str, key: ConfigKey | None) -> NetDescription:
+def _load_and_verify(path: Path, sha256: str, key: ConfigKey | None) -> NetDescription:
     """Read a checkpoint with its weights; StorageError when its digest is not `sha256`, or the net is unusable."""
     from ringrift_core.nn.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
     from ringrift_core.nn.output_check import require_finite_outputs  # noqa: PLC0415
@@ -421,9 +429,9 @@ def _load(path: Path, sha256: str, key: ConfigKey | None) -> NetDescription:
     return NetDescription(checkpoint.net.key, checkpoint.net.arch.name, checkpoint.head, checkpoint.net.arch.version)
 
 
-def _convert(path: Path, content: bytes, key: ConfigKey | None) -> tuple[NetDescription, bytes]:
+def _convert_checkpoint(path: Path, content: bytes, key: ConfigKey | None) -> tuple[NetDescription, bytes]:
     """A net as the standard checkpoint that nodes exchange; the same content always gives the same bytes."""
-    from ringrift_core.nn.checkpoint import encode_checkpoint, parse_checkpoint  # noqa: PLC0415 - as in `_load`
+    from ringrift_core.nn.checkpoint import encode_checkpoint, parse_checkpoint  # noqa: PLC0415 - as in `_load_and_verify`
     from ringrift_core.nn.output_check import require_finite_outputs  # noqa: PLC0415
 
     checkpoint = parse_checkpoint(path, content, key)
@@ -456,7 +464,7 @@ def _new_version(
     )
 
 
-def _known(tables: RegistryTables, key: ConfigKey, version: int) -> ModelVersion:
+def _require_version(tables: RegistryTables, key: ConfigKey, version: int) -> ModelVersion:
     found = tables.version(key, version)
     if found is None:
         count = len(tables.versions(key))
@@ -466,23 +474,23 @@ def _known(tables: RegistryTables, key: ConfigKey, version: int) -> ModelVersion
     return found
 
 
-def _refuse_install(tables: RegistryTables, chosen: ModelVersion, *, force: bool) -> None:
-    blocked = tables.blocked().get(chosen.sha256)
+def _check_installable(tables: RegistryTables, chosen: ModelVersion, *, force: bool) -> None:
+    blocked = tables.blocked_digests().get(chosen.sha256)
     if blocked is not None and not force:
         raise PreconditionError(f"{chosen.key} version {chosen.version} ({chosen.sha256}) is blocked: {blocked}")
     if chosen.stage is Stage.REJECTED and not force:
         raise PreconditionError(f"{chosen.key} version {chosen.version} ({chosen.sha256}) was rejected")
 
 
-def _promote(tables: RegistryTables, install: PendingInstall) -> None:
+def _move_to_production(tables: RegistryTables, install: PendingInstall) -> None:
     """Archive the old production version, then move the new one to production."""
-    old, new = tables.production(install.key), tables.by_digest(install.sha256)
+    old, new = tables.production(install.key), tables.find_by_digest(install.sha256)
     if old is not None and old.sha256 != install.sha256:
-        tables.move(old, Stage.ARCHIVED, install.at, f"replaced by {install.sha256[:16]}: {install.reason}")
+        tables.set_stage(old, Stage.ARCHIVED, install.at, f"replaced by {install.sha256[:16]}: {install.reason}")
     if new is not None and new.stage is not Stage.PRODUCTION:
-        tables.move(new, Stage.PRODUCTION, install.at, install.reason)
+        tables.set_stage(new, Stage.PRODUCTION, install.at, install.reason)
 
 
-def _refuse_reason(reason: str) -> None:
+def _validate_reason(reason: str) -> None:
     if not reason.strip() or len(reason) > REASON_MAX:
         raise InvalidArgumentError(f"provide a reason of 1 to {REASON_MAX} characters")

@@ -26,7 +26,7 @@ class Stage(StrEnum):
 
 
 # The steps that `transition` allows. Only `install` moves a version into production, and the old one out of it.
-LEGAL: Mapping[Stage, frozenset[Stage]] = {
+LEGAL_TRANSITIONS: Mapping[Stage, frozenset[Stage]] = {
     Stage.DEVELOPMENT: frozenset({Stage.STAGING, Stage.ARCHIVED, Stage.REJECTED}),
     Stage.STAGING: frozenset({Stage.DEVELOPMENT, Stage.ARCHIVED, Stage.REJECTED}),
     Stage.PRODUCTION: frozenset(),
@@ -107,33 +107,33 @@ class Finding:
     message: str
 
 
-def utc_text(at: datetime) -> str:
+def format_utc(at: datetime) -> str:
     """A time as text that sorts chronologically; InvariantError without a time zone."""
     if at.tzinfo is None:
         raise InvariantError("a time needs a time zone")
     return at.astimezone(UTC).isoformat(timespec="microseconds")
 
 
-def plain_json(values: Mapping[str, object]) -> str:
+def encode_metrics(values: Mapping[str, object]) -> str:
     """Plain finite values as JSON; InvalidArgumentError names a value that is not."""
-    _refuse_unplain("metrics", values, DEPTH_MAX)
+    _require_plain_value("metrics", values, DEPTH_MAX)
     text = json.dumps(values, allow_nan=False, sort_keys=True)
     if len(text) > PLAIN_BYTES_MAX:
         raise InvalidArgumentError(f"metrics: more than {PLAIN_BYTES_MAX} bytes")
     return text
 
 
-def _refuse_unplain(name: str, value: object, depth: int) -> None:
+def _require_plain_value(name: str, value: object, depth: int) -> None:
     if isinstance(value, Mapping | list | tuple) and depth == 0:
         raise InvalidArgumentError(f"{name}: nested too deeply")
     if isinstance(value, Mapping):
         for key, item in value.items():
             if type(key) is not str:
                 raise InvalidArgumentError(f"{name}: the key {key!r} is not a string")
-            _refuse_unplain(f"{name}.{key}", item, depth - 1)
+            _require_plain_value(f"{name}.{key}", item, depth - 1)
     elif isinstance(value, list | tuple):
         for item in value:
-            _refuse_unplain(name, item, depth - 1)
+            _require_plain_value(name, item, depth - 1)
     elif type(value) is float:
         if not math.isfinite(value):
             raise InvalidArgumentError(f"{name}: {value} is not a finite number")

@@ -12,14 +12,14 @@ FORMAT = "ringrift.numbering/1"
 BYTES_MAX = 4096
 
 
-class Numbering(StrEnum):
+class VersionNumbering(StrEnum):
     """A way to number the nets of a game."""
 
     GENERATION = "generation"  # one more than the parent; the same on all nodes
     REGISTRY = "registry"  # in order of arrival at one node
 
 
-def read_numbering(models: Path) -> Numbering | None:
+def read_numbering(models: Path) -> VersionNumbering | None:
     """The numbering of a models folder; None if it is not recorded, StorageError if the file is invalid."""
     path = models / FILE_NAME
     if not exists(path):
@@ -28,19 +28,19 @@ def read_numbering(models: Path) -> Numbering | None:
         content = json.loads(read_bounded(path, BYTES_MAX))
     except (ValueError, RecursionError):
         content = None
-    for numbering in Numbering:
-        if content == _content(numbering):
+    for numbering in VersionNumbering:
+        if content == _to_dict(numbering):
             return numbering
-    choices = " or ".join(json.dumps(_content(numbering)) for numbering in Numbering)
+    choices = " or ".join(json.dumps(_to_dict(numbering)) for numbering in VersionNumbering)
     raise StorageError(f"{path} is damaged or from a newer release; it must contain {choices}")
 
 
-def write_numbering(models: Path, numbering: Numbering) -> None:
+def write_numbering(models: Path, numbering: VersionNumbering) -> None:
     """Replace the file atomically."""
     make_folder(models)
-    write_atomic(models / FILE_NAME, f"{json.dumps(_content(numbering))}\n".encode())
+    write_atomic(models / FILE_NAME, f"{json.dumps(_to_dict(numbering))}\n".encode())
     fsync_folder(models)
 
 
-def _content(numbering: Numbering) -> dict[str, str]:
+def _to_dict(numbering: VersionNumbering) -> dict[str, str]:
     return {"format": FORMAT, "numbering": numbering.value}

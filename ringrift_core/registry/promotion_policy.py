@@ -69,7 +69,7 @@ class PromotionPolicy:
 
     def decide(self, result: GauntletResult, present: PresentState) -> PromotionDecision:
         """Promote unless there is an objection; the reason names the first one."""
-        refusal = next(self._refusals(result, present), None)
+        refusal = next(self._refusal_reasons(result, present), None)
         played = sum(matchup.games for matchup in result.rows)
         return PromotionDecision(
             promoted=refusal is None,
@@ -89,7 +89,7 @@ class PromotionPolicy:
         """
         if not reason.strip():
             raise InvalidArgumentError("a forced promotion needs a reason")
-        refusal = _refuse_state(key, candidate, rules_digest, present)
+        refusal = _state_refusal(key, candidate, rules_digest, present)
         return PromotionDecision(
             promoted=refusal is None,
             reason=refusal or f"{FORCED_PREFIX}{reason}",
@@ -99,10 +99,10 @@ class PromotionPolicy:
             replaces=present.champion,
         )
 
-    def _refusals(self, result: GauntletResult, present: PresentState) -> Iterator[str]:
+    def _refusal_reasons(self, result: GauntletResult, present: PresentState) -> Iterator[str]:
         """All objections to a promotion."""
         key, candidate = ConfigKey.parse(result.config_key), result.candidate
-        foreign = _refuse_state(key, candidate.sha256, result.rules_digest, present)
+        foreign = _state_refusal(key, candidate.sha256, result.rules_digest, present)
         if foreign is not None:
             yield foreign
         if candidate.sha256 in present.blocked:
@@ -130,12 +130,12 @@ def _matchup_refusals(matchup: MatchupResult, rule: MatchupRule, alpha: float) -
         yield f"failed {who}: {score}"
     if not matchup.passes:
         yield f"undecided {who}: {score}"
-    if _laxer(matchup, rule, alpha):
+    if _is_too_lenient(matchup, rule, alpha):
         yield (
             f"tested {who} with H0 {matchup.h0:.4f}, H1 {matchup.h1:.4f}, alpha {matchup.alpha:.6f}, beta {matchup.beta:.6f}, "
             f"which is too lenient; the gate requires {rule.h0:.4f}, {rule.h1:.4f}, {alpha:.6f}, {BETA:.6f}"
         )
-    found = _outcome(matchup)
+    found = _recompute_outcome(matchup)
     if matchup.outcome is not found:
         shown = f"the result of {score} is {found}" if found else f"{score} are not a complete test"
         yield f"inconsistent result {who}: recorded as {matchup.outcome}, but {shown}"
@@ -149,14 +149,14 @@ def _matchup_refusals(matchup: MatchupResult, rule: MatchupRule, alpha: float) -
         yield f"tested {who} with {matchup.agent.sims} simulations for that opponent, but the gate requires {NET_SIMS}"
 
 
-def _laxer(matchup: MatchupResult, rule: MatchupRule, alpha: float) -> bool:
+def _is_too_lenient(matchup: MatchupResult, rule: MatchupRule, alpha: float) -> bool:
     """True when a row's test was easier to pass than the gate's."""
     if rule.needs is PassRule.PROOF:
         return matchup.h0 < rule.h0 - ROUNDING or matchup.alpha > alpha + ROUNDING
     return matchup.h1 < rule.h1 - ROUNDING or matchup.beta < BETA - ROUNDING
 
 
-def _outcome(matchup: MatchupResult) -> SprtOutcome | None:
+def _recompute_outcome(matchup: MatchupResult) -> SprtOutcome | None:
     """Repeat the test of a row on its blocks; None when its parameters are invalid."""
     try:
         return Sprt(matchup.h0, matchup.h1, matchup.alpha, matchup.beta).outcome(matchup.blocks)
@@ -175,25 +175,25 @@ def _opponent_refusals(result: GauntletResult, present: PresentState) -> Iterato
     champion = result.champion.sha256 if result.champion else None
     if champion != present.champion:
         yield (
-            f"the gauntlet is out of date: it was against the champion {_short(champion)}, but the champion is "
-            f"now {_short(present.champion)}"
+            f"the gauntlet is out of date: it was against the champion {_short_digest(champion)}, but the champion is "
+            f"now {_short_digest(present.champion)}"
         )
 
 
-def _refuse_state(key: ConfigKey, candidate: str, rules_digest: str, present: PresentState) -> str | None:
+def _state_refusal(key: ConfigKey, candidate: str, rules_digest: str, present: PresentState) -> str | None:
     checks: tuple[tuple[bool, Callable[[], str]], ...] = (
         (key != present.key, lambda: f"a net for {key} cannot be champion of {present.key}"),
         (
             rules_digest != present.rules_digest,
             lambda: (
-                f"the candidate or its gauntlet was made for rules {_short(rules_digest)}, but this version uses "
-                f"{_short(present.rules_digest)}"
+                f"the candidate or its gauntlet was made for rules {_short_digest(rules_digest)}, but this version uses "
+                f"{_short_digest(present.rules_digest)}"
             ),
         ),
-        (candidate == present.champion, lambda: f"{_short(candidate)} is already champion"),
+        (candidate == present.champion, lambda: f"{_short_digest(candidate)} is already champion"),
     )
     return next((say() for wrong, say in checks if wrong), None)
 
 
-def _short(digest: str | None) -> str:
+def _short_digest(digest: str | None) -> str:
     return "none" if digest is None else digest[:16]

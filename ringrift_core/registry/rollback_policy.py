@@ -21,14 +21,14 @@ from ringrift_core.registry.canary import (
     HOUR_S,
     Baseline,
     CanaryBlock,
+    CanaryScores,
     JobReport,
     Observations,
-    Scores,
     estimated_drop_elo,
-    job_scores,
+    job_success_scores,
     strength_scores,
 )
-from ringrift_core.registry.wager import HALVINGS, FloatArray, log_capital, log_evidence
+from ringrift_core.registry.wager import BISECTION_STEPS, FloatArray, log_capital, log_evidence
 
 __all__ = [
     "Action", "Baseline", "CanaryBlock", "JobReport", "Observations", "RollbackDecision", "RollbackPolicy",
@@ -38,20 +38,20 @@ __all__ = [
 MONTH_H = 720.0  # the time in which at most 1 % of sound nets are rolled back
 ROLLBACKS_MAX = 2  # automatic ones within DAY; after that a person is alerted
 DAY = timedelta(hours=24)
-ELO_MOST = 2000.0  # estimates and bounds of a drop stay within plus and minus this
-CLAIM_LEAST = 1e-9  # distance that claimed means keep from 0 and 1
+ELO_MAX = 2000.0  # estimates and bounds of a drop stay within plus and minus this
+CLAIM_MARGIN = 1e-9  # distance that claimed means keep from 0 and 1
 
 
 @dataclass(frozen=True, slots=True)
-class Budget:
+class FalseAlarmBudget:
     """Probabilities of a false trigger: of the test since the install, and of all windows that begin in a month."""
 
     reign: float
     month: float
 
 
-STRENGTH = Budget(reign=0.005, month=0.003)
-ERRORS = Budget(reign=0.001, month=0.0005)
+STRENGTH_BUDGET = FalseAlarmBudget(reign=0.005, month=0.003)
+ERROR_BUDGET = FalseAlarmBudget(reign=0.001, month=0.0005)
 ALPHA_BASELINES = 0.0005  # probability that a baseline's lower bound is wrong; all of them sum to 1 %
 
 
@@ -67,8 +67,8 @@ class RollbackThresholds:
     settling_seconds: float = 120.0  # no decision so soon after an install: jobs and caches may use the old net
 
     def __post_init__(self) -> None:
-        if not 0 <= self.elo_drop_threshold <= ELO_MOST / 2:
-            raise InvalidArgumentError(f"elo_drop_threshold must be between 0 and {ELO_MOST / 2:.0f}")
+        if not 0 <= self.elo_drop_threshold <= ELO_MAX / 2:
+            raise InvalidArgumentError(f"elo_drop_threshold must be between 0 and {ELO_MAX / 2:.0f}")
         if not 1 <= self.elo_drop_window_hours <= MONTH_H:
             raise InvalidArgumentError(f"elo_drop_window_hours must be between 1 and {MONTH_H:.0f}")
         if not (0 < self.win_rate_drop_threshold < 1 and 0 < self.error_rate_threshold < 1):
@@ -141,7 +141,7 @@ class RollbackDecision:
 
 
 @dataclass(frozen=True, slots=True)
-class Span:
+class EvidenceWindow:
     """The time that one test covers, from `start_h` until now."""
 
     name: str
@@ -150,15 +150,15 @@ class Span:
     recent: bool  # the last window must be bad too
 
 
-def spans_at(now_h: float, window_h: float, budget: Budget) -> Iterator[Span]:
+def open_windows(now_h: float, window_h: float, budget: FalseAlarmBudget) -> Iterator[EvidenceWindow]:
     """The tests at `now_h` hours after the install: since the install, and over the one or two open windows."""
-    yield Span("since the install", -math.inf, budget.reign, recent=True)
+    yield EvidenceWindow("since the install", -math.inf, budget.reign, recent=True)
     step_h = window_h / 2
     alpha = budget.month * step_h / MONTH_H
     last = math.floor(now_h / step_h)
     for number in (last - 1, last):
         if number >= 1 and number * step_h < now_h:  # the test since the install covers the first window
-            yield Span(f"over a window of {window_h:g} h", number * step_h, alpha, recent=False)
+            yield EvidenceWindow(f"over a window of {window_h:g} h", number * step_h, alpha, recent=False)
 
 
 class RollbackPolicy:
@@ -176,27 +176,29 @@ class RollbackPolicy:
             return RollbackDecision(Action.KEEP, None, why, None, RollbackStatistics())
         now_h = (now - observations.installed_at).total_seconds() / HOUR_S
         limits = self.thresholds
-        strength = _DegradationTest.of(
-            strength_scores(observations, ALPHA_BASELINES), now_h, limits, STRENGTH, limits.claimed_share
+        strength = _DegradationTest.from_scores(
+            strength_scores(observations, ALPHA_BASELINES), now_h, limits, STRENGTH_BUDGET, limits.claimed_share
         )
-        errors = _DegradationTest.of(job_scores(observations), now_h, limits, ERRORS, limits.claimed_success)
-        found = _statistics(strength, errors)
-        if errors.rejecting:
+        errors = _DegradationTest.from_scores(
+            job_success_scores(observations), now_h, limits, ERROR_BUDGET, limits.claimed_success
+        )
+        found = _build_statistics(strength, errors)
+        if errors.rejecting_windows:
             trigger, bound = Trigger.AUTO_ERROR, found.error_bound
             reason = (
                 f"{found.error_rate:.1%} of {found.error_games} games failed, significantly more than "
-                f"{limits.error_rate_threshold:.1%} (tested {errors.rejecting})"
+                f"{limits.error_rate_threshold:.1%} (tested {errors.rejecting_windows})"
             )
-        elif strength.rejecting:
+        elif strength.rejecting_windows:
             trigger, bound = Trigger.AUTO_ELO, found.drop_bound_elo
             reason = (
                 f"about {found.drop_elo:.0f} Elo lost over {found.games} games, significantly more than "
                 f"{limits.elo_drop_threshold:g} Elo or {limits.win_rate_drop_threshold:.1%} of the games (tested "
-                f"{strength.rejecting})"
+                f"{strength.rejecting_windows})"
             )
         else:
             return RollbackDecision(Action.KEEP, None, self._keep_reason(found), None, found)
-        return _restrained(observations, now, RollbackDecision(Action.ROLL_BACK, trigger, reason, bound, found))
+        return _halt_if_futile(observations, now, RollbackDecision(Action.ROLL_BACK, trigger, reason, bound, found))
 
     def manual(self, reason: str) -> RollbackDecision:
         """A rollback that a user requests; no limit applies to it. InvalidArgumentError without a reason."""
@@ -218,68 +220,68 @@ class RollbackPolicy:
 class _DegradationTest:
     """Observations up to `now_h`, the tests that run over them, and the claim that these test."""
 
-    scores: Scores
+    scores: CanaryScores
     now_h: float
     window_h: float
     claim: Callable[[FloatArray], FloatArray]  # the least mean [n] that the thresholds allow, for baselines [n]
-    spans: tuple[Span, ...]  # only tests with enough games
+    spans: tuple[EvidenceWindow, ...]  # only tests with enough games
 
     @staticmethod
-    def of(
-        scores: Scores,
+    def from_scores(
+        scores: CanaryScores,
         now_h: float,
         thresholds: RollbackThresholds,
-        budget: Budget,
+        budget: FalseAlarmBudget,
         claim: Callable[[FloatArray], FloatArray],
     ) -> "_DegradationTest":
-        seen = scores.between(0.0, now_h)
+        seen = scores.in_time_range(0.0, now_h)
         spans = tuple(
             span
-            for span in spans_at(now_h, thresholds.elo_drop_window_hours, budget)
-            if seen.between(span.start_h, now_h).games.sum() >= thresholds.min_games_for_evaluation
+            for span in open_windows(now_h, thresholds.elo_drop_window_hours, budget)
+            if seen.in_time_range(span.start_h, now_h).games.sum() >= thresholds.min_games_for_evaluation
         )
         return _DegradationTest(seen, now_h, thresholds.elo_drop_window_hours, claim, spans)
 
     @property
-    def rejecting(self) -> str:
+    def rejecting_windows(self) -> str:
         """The names of the tests that reject the claim; "" when none does."""
-        return " and ".join(span.name for span in self.spans if self._rejects(span))
+        return " and ".join(span.name for span in self.spans if self._rejects_claim(span))
 
-    def _rejects(self, span: Span) -> bool:
+    def _rejects_claim(self, span: EvidenceWindow) -> bool:
         if span.recent:
-            last = self.scores.between(self.now_h - self.window_h, self.now_h)
+            last = self.scores.in_time_range(self.now_h - self.window_h, self.now_h)
             above = last.scores - self.claim(last.expected)
             if above.sum() >= 0 and (above * (1 - last.measured)).sum() >= 0:
                 return False
-        return _Kinds.of(self._of(span)).log_evidence(self.claim) >= -math.log(span.alpha)
+        return _ScoreCounts.from_scores(self._window_scores(span)).log_evidence(self.claim) >= -math.log(span.alpha)
 
-    def bound(self, after: Callable[[FloatArray, float], FloatArray], most: float) -> float | None:
+    def drop_lower_bound(self, after: Callable[[FloatArray, float], FloatArray], most: float) -> float | None:
         """The largest drop, within -most .. most, that a test rejects; None when there is none."""
-        found = [_bound(self._of(span), span.alpha, after, most) for span in self.spans]
+        found = [_largest_rejected_drop(self._window_scores(span), span.alpha, after, most) for span in self.spans]
         return max((bound for bound in found if bound is not None), default=None)
 
-    def _of(self, span: Span) -> Scores:
-        return self.scores.between(span.start_h, self.now_h)
+    def _window_scores(self, span: EvidenceWindow) -> CanaryScores:
+        return self.scores.in_time_range(span.start_h, self.now_h)
 
 
-def _statistics(strength: _DegradationTest, errors: _DegradationTest) -> RollbackStatistics:
+def _build_statistics(strength: _DegradationTest, errors: _DegradationTest) -> RollbackStatistics:
     blocks, jobs = strength.scores, errors.scores
     any_blocks, any_jobs = len(blocks.scores) > 0, len(jobs.scores) > 0
     return RollbackStatistics(
         games=int(blocks.games.sum()),
         share=float(blocks.scores.mean()) if any_blocks else None,
         expected_share=float(blocks.expected.mean()) if any_blocks else None,
-        drop_elo=estimated_drop_elo(blocks, ELO_MOST),
-        drop_bound_elo=strength.bound(win_rate_after_drop, ELO_MOST),
-        drop_bound_share=strength.bound(np.subtract, 1.0),
+        drop_elo=estimated_drop_elo(blocks, ELO_MAX),
+        drop_bound_elo=strength.drop_lower_bound(win_rate_after_drop, ELO_MAX),
+        drop_bound_share=strength.drop_lower_bound(np.subtract, 1.0),
         error_games=int(jobs.games.sum()),
         error_rate=float(((1 - jobs.scores) * jobs.games).sum() / jobs.games.sum()) if any_jobs else None,
-        error_bound=errors.bound(np.subtract, 1.0),
+        error_bound=errors.drop_lower_bound(np.subtract, 1.0),
     )
 
 
 @dataclass(frozen=True, slots=True)
-class _Kinds:
+class _ScoreCounts:
     """The distinct observations of a test, [kinds], and how often each occurred."""
 
     expected: FloatArray
@@ -288,9 +290,9 @@ class _Kinds:
     counts: FloatArray
 
     @staticmethod
-    def of(seen: Scores) -> "_Kinds":
+    def from_scores(seen: CanaryScores) -> "_ScoreCounts":
         kinds, counts = np.unique(np.stack([seen.expected, seen.scores, seen.measured]), axis=1, return_counts=True)
-        return _Kinds(kinds[0], kinds[1], kinds[2], counts.astype(np.float64))
+        return _ScoreCounts(kinds[0], kinds[1], kinds[2], counts.astype(np.float64))
 
     def log_evidence(self, claim: Callable[[FloatArray], FloatArray]) -> float:
         """The logarithm of the evidence against a claim.
@@ -298,18 +300,20 @@ class _Kinds:
         Half of the capital is staked on all scores, half only on those whose baseline was not measured. A measured
         baseline counts with its lower bound, which may hide a drop; such games must not outweigh the others.
         """
-        claimed = np.clip(claim(self.expected), CLAIM_LEAST, 1 - CLAIM_LEAST)
+        claimed = np.clip(claim(self.expected), CLAIM_MARGIN, 1 - CLAIM_MARGIN)
         exact = self.counts * (1 - self.measured)
         capitals = [log_capital(claimed, self.scores, chosen) for chosen in (self.counts, exact)]
         return float(log_evidence(np.concatenate(capitals, axis=-1)))
 
 
-def _bound(scores: Scores, alpha: float, after: Callable[[FloatArray, float], FloatArray], most: float) -> float | None:
+def _largest_rejected_drop(
+    scores: CanaryScores, alpha: float, after: Callable[[FloatArray, float], FloatArray], most: float
+) -> float | None:
     """The largest drop within -most .. most that the test rejects, by bisection; None when it rejects none.
 
     The claim is that the net lost at most this drop, so the evidence against it falls as the drop grows.
     """
-    kinds = _Kinds.of(scores)
+    kinds = _ScoreCounts.from_scores(scores)
 
     def rejected(drop: float) -> bool:
         return kinds.log_evidence(lambda expected: after(expected, drop)) >= -math.log(alpha)
@@ -317,13 +321,13 @@ def _bound(scores: Scores, alpha: float, after: Callable[[FloatArray, float], Fl
     low, high = -most, most
     if not rejected(low):
         return None
-    for _ in range(HALVINGS):
+    for _ in range(BISECTION_STEPS):
         middle = (low + high) / 2
         low, high = (middle, high) if rejected(middle) else (low, middle)
     return low
 
 
-def _restrained(observations: Observations, now: datetime, decision: RollbackDecision) -> RollbackDecision:
+def _halt_if_futile(observations: Observations, now: datetime, decision: RollbackDecision) -> RollbackDecision:
     """The wanted rollback, or a halt when recent ones did not help or no previous net exists."""
     recent = sum(timedelta(0) <= now - at < DAY for at in observations.rollbacks)
     if recent >= ROLLBACKS_MAX:

@@ -18,10 +18,10 @@ FloatArray = npt.NDArray[np.float64]
 
 # Shares of the largest stake: small ones find small drops in many games, large ones large drops in few.
 STAKES = np.array([0.03, 0.08, 0.16, 0.28, 0.45, 0.65, 0.85, 0.95])
-HALVINGS = 40  # bisection steps when a bound is computed
+BISECTION_STEPS = 40  # bisection steps when a bound is computed
 
 
-def log_factors(claimed: npt.ArrayLike, scores: npt.ArrayLike) -> FloatArray:
+def log_capital_factors(claimed: npt.ArrayLike, scores: npt.ArrayLike) -> FloatArray:
     """The change of the logarithm of the capital by one score, [..., stakes]; 0 < claimed < 1, 0 <= scores <= 1."""
     claimed, scores = np.asarray(claimed, np.float64), np.asarray(scores, np.float64)
     gain = (claimed - scores) / (1 - claimed)
@@ -39,11 +39,13 @@ def log_evidence(capital: FloatArray) -> FloatArray:
 
 def log_capital(claimed: npt.ArrayLike, scores: npt.ArrayLike, counts: npt.ArrayLike) -> FloatArray:
     """The logarithms of the capitals, [..., stakes]; claimed, scores, counts are [..., distinct scores]."""
-    capital: FloatArray = (np.asarray(counts, np.float64)[..., None] * log_factors(claimed, scores)).sum(axis=-2)
+    capital: FloatArray = (np.asarray(counts, np.float64)[..., None] * log_capital_factors(claimed, scores)).sum(
+        axis=-2
+    )
     return capital
 
 
-def lowest_credible_mean(counts: npt.ArrayLike, alpha: float) -> FloatArray:
+def mean_lower_bound(counts: npt.ArrayLike, alpha: float) -> FloatArray:
     """Lower bound [...] of a mean, wrong with probability at most alpha; `counts` [..., P + 1] of scores 0, 1/P, .. 1.
 
     In [0, 1) for any counts, and valid whenever the counting stops.
@@ -51,7 +53,7 @@ def lowest_credible_mean(counts: npt.ArrayLike, alpha: float) -> FloatArray:
     counts = np.asarray(counts, np.float64)
     lost = 1 - np.arange(counts.shape[-1]) / (counts.shape[-1] - 1)  # 1 - x; its upper bound gives the result
     low, high = np.zeros(counts.shape[:-1]), np.ones(counts.shape[:-1])
-    for _ in range(HALVINGS):
+    for _ in range(BISECTION_STEPS):
         middle = (low + high) / 2
         refuted = log_evidence(log_capital(middle[..., None], lost, counts)) >= -math.log(alpha)
         low, high = np.where(refuted, low, middle), np.where(refuted, middle, high)

@@ -15,7 +15,7 @@ from p2p.client.nets import NetClient
 from p2p.client.node_http import NodeHttp
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.errors import RingriftError
-from ringrift_core.registry.model_files import SIZE_MAX, digest_of
+from ringrift_core.registry.model_files import SIZE_MAX, file_sha256
 from tests.browser.test_dashboard import STRANGER, browse, go
 from tests.browser.test_settings import ADMIN_TOKEN, check_layout, open_dialog, post, submit, wait_for_text
 from tests.mesh_cluster import Cluster, agreed
@@ -50,7 +50,7 @@ def uploaded(cluster):
     create_net_file(path, GAME, "small", 1, None)
     assert path.stat().st_size > CHUNK_BYTES_MAX
     net = json.loads(run(node_app, "models", "upload", path, "--data-dir", cluster.folder / "a", "--json").stdout)
-    assert (net["sha256"], net["name"], net["role"]) == (digest_of(path), "candidate", None)
+    assert (net["sha256"], net["name"], net["role"]) == (file_sha256(path), "candidate", None)
     cluster.until(lambda _: cluster.request("b", path=f"/models/{net['sha256']}").get("name"))
     return path
 
@@ -80,7 +80,7 @@ def proxy(name, cluster, folder, directive=""):
 def test_the_largest_chunk_and_a_download_pass_each_documented_proxy(cluster, uploaded, tmp_path, name):
     with proxy(name, cluster, tmp_path) as url:
         output = run(node_app, "models", "download", "candidate", "--url", url, "-o", tmp_path / "copy.pth")
-        assert digest_of(tmp_path / "copy.pth") == digest_of(uploaded), output.output
+        assert file_sha256(tmp_path / "copy.pth") == file_sha256(uploaded), output.output
         http, before = NodeHttp(url, ADMIN_TOKEN), list_net_files(cluster)
         upload = json.loads(http.ask("POST", "/admin/uploads", {"size_bytes": 2 * CHUNK_BYTES_MAX}))
         route, chunk = f"/admin/uploads/{upload['id']}", uploaded.read_bytes()[:CHUNK_BYTES_MAX]
@@ -93,7 +93,7 @@ def test_the_largest_chunk_and_a_download_pass_each_documented_proxy(cluster, up
 
 
 def test_names_and_notes_are_text_and_can_be_removed(cluster, uploaded):
-    client, sha256 = NetClient(NodeHttp(follower_url(cluster), ADMIN_TOKEN)), digest_of(uploaded)
+    client, sha256 = NetClient(NodeHttp(follower_url(cluster), ADMIN_TOKEN)), file_sha256(uploaded)
     for text in ("null", "true", "0.003", "[bold]é", ""):
         net = client.label(sha256, text, text)
         assert (net.name, net.note) == (text, text)
@@ -106,7 +106,7 @@ def test_promote_uploads_a_local_file_for_a_dry_run_and_for_a_promotion(cluster,
         command = ("promote", "--model", path, "--url", url, "--json")
         dry_run = run(app, *command, "--dry-run", "--games", 2)
         result = json.loads(dry_run.stdout)
-        assert (dry_run.exit_code, result["dry_run"], result["sha256"]) == (1, True, digest_of(path))
+        assert (dry_run.exit_code, result["dry_run"], result["sha256"]) == (1, True, file_sha256(path))
         assert result["met"][0]["games"] >= 2
         assert cluster.request("a", path=f"/models/{result['sha256']}")["status"] == "unjudged"
         assert json.loads(run(app, *command, "--force").stdout)["promoted"]
@@ -194,7 +194,7 @@ def test_an_admin_uploads_names_and_downloads_a_net_and_others_change_nothing(cl
         await page.js(f"document.querySelector('dialog [name=name]').value = {STRANGER!r}")
         await submit(page)
         await page.until(f"document.querySelector('h1').innerText.includes({STRANGER.strip()!r})")
-        assert digest_of(cluster.folder / f"a/models/versions/{digest_of(path)}.pth") == digest_of(path)
+        assert file_sha256(cluster.folder / f"a/models/versions/{file_sha256(path)}.pth") == file_sha256(path)
         await open_dialog(page, "Edit name and note")
         await page.js(f"document.querySelector('dialog textarea').value = {'lr 0.003' + STRANGER + 'x' * 200!r}")
         await submit(page)
@@ -202,9 +202,9 @@ def test_an_admin_uploads_names_and_downloads_a_net_and_others_change_nothing(cl
         await check_layout(page)
         await page.call("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(tmp_path))
         await page.click(BUTTON % "Download")
-        saved = tmp_path / f"{GAME}-v0-{digest_of(path)[:12]}.pth"
-        await asyncio.to_thread(wait_until, lambda: digest_of(saved) == digest_of(path), "the download")
-        await check_rights(page, url, digest_of(path))
+        saved = tmp_path / f"{GAME}-v0-{file_sha256(path)[:12]}.pth"
+        await asyncio.to_thread(wait_until, lambda: file_sha256(saved) == file_sha256(path), "the download")
+        await check_rights(page, url, file_sha256(path))
         page.errors[:] = [error for error in page.errors if "responded with a status" not in error]
 
     with proxy("nginx", cluster, tmp_path) as url:

@@ -67,7 +67,7 @@ class Node:
         make_folder(self.folder.net(sha256).parent)
         self.folder.net(sha256).write_bytes(content)
         with ModelRegistry(self.folder.models)._index.write() as rows:
-            rows.add(version_of(sha256, len(content)), "a test")
+            rows.add_version(version_of(sha256, len(content)), "a test")
         return sha256
 
     def shards(self) -> set[str]:

@@ -22,7 +22,7 @@ from p2p.consensus.state_copy import write_state_copy
 from p2p.membership.recovery import prepare_recovery, recover_as_new_cluster
 from p2p.membership.resting import NON_VOTER_FACT, write_node_facts
 from p2p.node.running import running_node
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.selfplay.manifest import ARRAYS
 from tests.training_shards import shard
 from tests.typed import typed
@@ -75,7 +75,7 @@ def test_a_new_cluster_goes_on_with_what_the_old_one_had(old: Path, tmp_path: Pa
             champion = state.learner(GAME).champion
             assert champion is not None
             async with asyncio.timeout(INSTALLED_S):
-                while digest_of(canonical) != champion:  # noqa: ASYNC110 - nobody tells
+                while file_sha256(canonical) != champion:  # noqa: ASYNC110 - nobody tells
                     await asyncio.sleep(0.1)
             assert state.cluster_id != old_state["cluster_id"]
             assert list(state.members) == ["other"]

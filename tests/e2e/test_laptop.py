@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from managers.runtime.node_folder import NodeFolder
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.model_files import file_sha256
 from tests.killer.cluster import learning_settings
 from tests.mesh_cluster import JsonResponse
 from tests.skips import slow
@@ -51,7 +51,7 @@ def test_a_laptop_behind_nat_trains_a_champion_for_all_and_nothing_is_lost_with_
     sha256 = champion(cluster.request("a"))
     for name in "abcl":
         installed = NodeFolder(cluster.folder / name).models / f"canonical_{GAME}.pth"
-        cluster.until(lambda _found, path=installed: path.exists() and digest_of(path) == sha256)
+        cluster.until(lambda _found, path=installed: path.exists() and file_sha256(path) == sha256)
     cluster.until(lambda found: all(knows(it, sha256) for it in found))
 
     counted = games(cluster)

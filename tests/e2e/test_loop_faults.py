@@ -31,7 +31,7 @@ from managers.state.jobs import Job, JobStatus
 from managers.state.machine import StateMachine
 from managers.state.ports import JobMessage
 from ringrift_core.registry import ModelRegistry
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.selfplay.shard import write_shard
 from ringrift_core.storage import TEMP_PREFIX
 from tests.e2e.loop_process import GAME, tiny
@@ -306,7 +306,7 @@ def test_what_a_killed_writer_left_in_the_registry_is_taken_away_at_the_start(tm
     settings = tiny(tmp_path, {"node.disable_local_tasks": True})
     registry = ModelRegistry(NodeFolder(tmp_path).models)
     registry.block("ab" * 32, "so that there is an index", datetime(2026, 1, 31, tzinfo=UTC))
-    left = registry.files.blob("cd" * 32).with_name(f"{TEMP_PREFIX}left")
+    left = registry.files.blob_path("cd" * 32).with_name(f"{TEMP_PREFIX}left")
     left.parent.mkdir(exist_ok=True)
     left.write_bytes(b"half a net")
     assert [finding.path for finding in registry.check()] == [left]
@@ -325,7 +325,7 @@ def test_a_flipped_byte_in_a_canonical_file_is_reported_and_left_alone(tmp_path:
     net = saved_net(tmp_path / "nets", 1)
     registry = ModelRegistry(folder.models)
     version = registry.register(net.path, datetime(2026, 1, 31, tzinfo=UTC))
-    canonical = registry.files.canonical(version.key)
+    canonical = registry.files.canonical_path(version.key)
 
     async def run() -> None:
         async with node(settings, World()) as pipeline:
@@ -333,7 +333,7 @@ def test_a_flipped_byte_in_a_canonical_file_is_reported_and_left_alone(tmp_path:
             crown = Promote(game=GAME, candidate=net.sha256, expected=None, how="manual", reason="first")
             for body in (added, crown):
                 assert (await pipeline.node.proposer("person").propose(body)).accepted
-            await until(lambda: digest_of(canonical) == net.sha256)
+            await until(lambda: file_sha256(canonical) == net.sha256)
             damaged = bytearray(canonical.read_bytes())
             damaged[len(damaged) // 2] ^= 1
             canonical.write_bytes(damaged)

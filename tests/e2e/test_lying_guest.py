@@ -41,7 +41,7 @@ from ringrift_core.evaluation.thresholds import OpponentRole
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.player import HeuristicPlayer, RandomPlayer
 from ringrift_core.players.roster import Agent, load_agent
-from ringrift_core.registry.admission import admit
+from ringrift_core.registry.admission import admit_net
 from tests.commanded import Commanded
 from tests.exchange_files import Holder
 from tests.mesh_cluster import SETTINGS, Cluster
@@ -166,7 +166,7 @@ async def the_story(cluster: Cluster, folder: Path) -> None:
             await liar.say(ReportDataCount(node=liar.name, game=GAME, count=count))
         training = await liar.job("training")
         net = saved_net(folder, 1)
-        admit(liar.folder.models, net.path, KEY, NOW)
+        admit_net(liar.folder.models, net.path, KEY, NOW)
         made = TrainingOutcome(
             candidate=net.sha256, size_bytes=net.path.stat().st_size, version=1, steps=1, samples_total=1, rows=1,
             evaluations=0,

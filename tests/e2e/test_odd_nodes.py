@@ -13,7 +13,7 @@ from managers.cluster.versions import PROTOCOL_OLDEST
 from managers.report.status_records import NodeStatus
 from managers.runtime.node_folder import NodeFolder
 from p2p.client.node_http import NodeHttp
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.model_files import file_sha256
 from tests.mesh_cluster import Cluster, JsonResponse, agreed
 from tests.unit.registry.nets import saved_net
 
@@ -41,7 +41,7 @@ def peer(status: JsonResponse, name: str) -> JsonResponse:
 
 def canonical(cluster: Cluster, name: str) -> str:
     path = NodeFolder(cluster.folder / name).models / f"canonical_{GAME}.pth"
-    return (digest_of(path) or "") if path.exists() else ""
+    return (file_sha256(path) or "") if path.exists() else ""
 
 
 def crowned(cluster: Cluster) -> str:

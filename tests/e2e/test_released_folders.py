@@ -14,7 +14,7 @@ from managers.state.cluster_state import ClusterState
 from p2p.cli.report import report
 from p2p.membership.recovery import prepare_recovery
 from ringrift_core.jobs.spec import TrainingSpec
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.training.train_state import read_state
 from tests.e2e.tutorial import run_tutorial
 from tests.ports import free_port
@@ -89,7 +89,7 @@ def test_three_nodes_go_on_with_their_champion(folders: Path, resumed: tuple[Pat
 
     root, ended = resumed
     cluster = root / "out/demo"
-    assert [digest_of(Path(path)) for path in ended["files"][GAME]] == [CHAMPION] * len(NODES)
+    assert [file_sha256(Path(path)) for path in ended["files"][GAME]] == [CHAMPION] * len(NODES)
     now = state_of(cluster / "node-1")
     assert now.learners[GAME] == known.learners[GAME]
     assert known.jobs.finished.keys() <= now.jobs.finished.keys()

@@ -28,7 +28,7 @@ from time import monotonic, sleep
 from typing import Any
 
 from config.yaml_file import Plain
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.model_files import file_sha256
 from tests.e2e.loop_process import GAME, TINY
 from tests.killer import Line, say
 from tests.killer.processes import Marks
@@ -370,7 +370,7 @@ class Killer:
             for name in self.names:
                 champions: Any = self.status(name).get("champions") or {}
                 path = self._folder / name / "models" / f"canonical_{GAME}.pth"
-                found[name] = (champions.get(GAME, {}).get("sha256"), digest_of(path))
+                found[name] = (champions.get(GAME, {}).get("sha256"), file_sha256(path))
             if set(found.values()) == {(champion, champion)}:
                 return
             if monotonic() > until:

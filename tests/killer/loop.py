@@ -24,7 +24,7 @@ import numpy as np
 import psutil
 
 from managers.runtime.node_folder import NodeFolder
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.model_files import file_sha256
 from tests.e2e import loop_process
 from tests.killer import Line, say
 from tests.killer.processes import Marks, exit_code, fork, slay
@@ -281,7 +281,7 @@ class Killer:
         until = time.monotonic() + UP_S
         reigns = self.ledger.reigns
         path = self.folder.models / f"canonical_{loop_process.GAME}.pth"
-        while reigns and digest_of(path) != reigns[max(reigns)]["sha256"] and time.monotonic() < until:
+        while reigns and file_sha256(path) != reigns[max(reigns)]["sha256"] and time.monotonic() < until:
             time.sleep(0.2)
         time.sleep(QUIET_S)  # the stages in the index follow the file
 

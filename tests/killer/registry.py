@@ -21,7 +21,7 @@ from unittest import mock
 import torch
 
 from ringrift_core.registry import model_files, model_registry
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.registry.model_registry import ModelRegistry
 from tests.killer import Line, say
 from tests.killer.processes import die, exit_code, fork
@@ -97,11 +97,11 @@ def look(registry: ModelRegistry) -> Line:
     """What stands on the disk and in the index."""
     production = registry.production(KEY)
     return {
-        "canonical": digest_of(registry.files.canonical(KEY)),
-        "backup": digest_of(registry.files.backup(KEY)),
+        "canonical": file_sha256(registry.files.canonical_path(KEY)),
+        "backup": file_sha256(registry.files.backup_path(KEY)),
         "production": None if production is None else production.sha256,
         "versions": [version.sha256 for version in registry.versions(KEY)],
-        "best": digest_of(registry.files.link(KEY)),
+        "best": file_sha256(registry.files.link_path(KEY)),
         "faults": [finding.fault.name for finding in registry.check()],
     }
 

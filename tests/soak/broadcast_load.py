@@ -22,7 +22,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint import save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointMetadata
 from ringrift_core.nn.net import Net
-from ringrift_core.registry.admission import admit_read
+from ringrift_core.registry.admission import admit_verified
 from tests.soak.servers import NAMES, Servers, crown, hindered, servers
 
 OTHER = "square8_2p"
@@ -42,7 +42,7 @@ def nets(models: Path, net: Net, seconds: float, turn: int) -> list[str]:
     for number in range(count):
         now = datetime.now(UTC)
         save_checkpoint(path := models / "new.pth", net, CheckpointMetadata(turn * count + number, now.isoformat()))
-        known = admit_read(models, path, net.key, now, lambda _: True)
+        known = admit_verified(models, path, net.key, now, lambda _: True)
         assert known is not None, "every checkpoint says what it is"
         found.append(known.sha256)
         path.unlink()

@@ -18,7 +18,7 @@ from time import monotonic, sleep
 from benchmarks.many_shards import ShardMaker
 from managers.runtime.node_folder import NodeFolder
 from ringrift_core.commands.net import create_net_file
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.selfplay.fault import ShardError
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.selfplay.shard_folder import shards_in
@@ -52,10 +52,10 @@ def faults(cluster: Servers, champion: str) -> Iterator[str]:
     for name in NAMES:
         folder = NodeFolder(cluster.folder / name)
         canonical = folder.models / f"canonical_{GAME}.pth"
-        if canonical.exists() and digest_of(canonical) != champion:
+        if canonical.exists() and file_sha256(canonical) != champion:
             yield f"{canonical} is not the champion"
         for net in (folder.models / "versions").glob("*.pth"):
-            if digest_of(net) != net.stem:
+            if file_sha256(net) != net.stem:
                 yield f"{net} is damaged"
         for shards in (folder.shards(GAME), folder.fetched_shards(GAME)):
             for path in shards_in(shards) if shards.exists() else ():
@@ -70,7 +70,7 @@ def faults(cluster: Servers, champion: str) -> Iterator[str]:
 def has_champion(cluster: Servers, name: str, champion: str) -> bool:
     """Whether a node has installed it."""
     path = NodeFolder(cluster.folder / name).models / f"canonical_{GAME}.pth"
-    return path.exists() and digest_of(path) == champion
+    return path.exists() and file_sha256(path) == champion
 
 
 def kill_in_the_middle(cluster: Servers, leader: str, others: Iterable[str]) -> None:
@@ -96,7 +96,7 @@ def run(cluster: Servers) -> list[str]:
     filler = fill(cluster.folder / FULL)
     net = cluster.folder / "big.pth"
     create_net_file(net, GAME, "base", 1)
-    champion = digest_of(net)
+    champion = file_sha256(net)
     leader = str(cluster.until(agreed)[0]["leader_id"])
     source, *others = [name for name in NAMES if name not in {leader, FULL}]  # `source` has trained it
     promote(cluster, source, net)

@@ -14,7 +14,7 @@ from managers.state.jobs import JobStatus
 from managers.state.machine import StateMachine
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.selfplay.check import check_folder
 from ringrift_core.selfplay.shard_index import ShardIndex
 from tests.e2e.loop_process import GAME, NODE, Fact
@@ -124,7 +124,7 @@ def unsound(folder: NodeFolder, state: ClusterState) -> list[str]:
     if len({version.version for version in versions}) < len(versions):
         faults.append("two nets have one version")
     faults += [f"net {it[:16]} is not registered" for it in learner.nets.keys() - {it.sha256 for it in versions}]
-    production, canonical = registry.production(key), digest_of(registry.files.canonical(key))
+    production, canonical = registry.production(key), file_sha256(registry.files.canonical_path(key))
     if {learner.champion} != {canonical, None if production is None else production.sha256}:
         faults.append(f"champion {learner.champion}, in production {production}, canonical {canonical}")
     verdicts = check_folder(folder.shards(GAME), 0.0).verdicts if folder.shards(GAME).exists() else ()

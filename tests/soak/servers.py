@@ -25,7 +25,7 @@ import pytest
 
 from managers.runtime.node_folder import NodeFolder
 from p2p.net.node_socket import read_socket_record
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.model_files import file_sha256
 from tests.mesh_cluster import SETTINGS, Cluster, JsonResponse, agreed
 from tests.skips import NEEDS_ROOT, skip_missing
 from tests.unit.registry.nets import saved_net
@@ -203,7 +203,7 @@ def crown(cluster: Servers, names: Collection[str] = NAMES) -> str:
     net, leader = saved_net(cluster.folder, 1), str(cluster.until(healthy)[0]["leader_id"])
     promote(cluster, leader, net.path)
     places = [NodeFolder(cluster.folder / name).models / f"canonical_{GAME}.pth" for name in names]
-    cluster.until(lambda _found: {digest_of(it) if it.exists() else "" for it in places} == {net.sha256})
+    cluster.until(lambda _found: {file_sha256(it) if it.exists() else "" for it in places} == {net.sha256})
     return net.sha256
 
 

@@ -27,7 +27,7 @@ from managers.runtime.node_folder import NodeFolder
 from p2p.exchange.byte_planes import encode_frame
 from p2p.exchange.refs import NET_CHUNK_BYTES
 from ringrift_core.commands.net import create_net_file
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.model_files import file_sha256
 from tests.soak.servers import GAME, Servers, agreed, hindered, hosts, servers
 
 ROOT = Path(__file__).parents[2]
@@ -129,7 +129,7 @@ def deliver(cluster: Servers, label: str, *, restart: bool = False, **fields: st
     create_net_file(net, GAME, SIZE, seed)
     models.mkdir(exist_ok=True)
     shutil.copy(net, models)
-    content, sha256 = net.read_bytes(), digest_of(net)
+    content, sha256 = net.read_bytes(), file_sha256(net)
     offsets = range(0, len(content), NET_CHUNK_BYTES)
     wire_bytes = sum(len(encode_frame(content[offset : offset + NET_CHUNK_BYTES])) for offset in offsets)
     request = {"model_path": net.name, "board_type": "hex8", "num_players": 2, "force": True, **fields}

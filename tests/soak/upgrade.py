@@ -27,7 +27,7 @@ from time import monotonic, sleep
 from typing import Any
 
 from managers.runtime.node_folder import NodeFolder
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.model_files import file_sha256
 from tests.mesh_cluster import SETTINGS as QUIET
 from tests.mesh_cluster import Cluster, JsonResponse, agreed, at_work
 from tests.soak.servers import Servers, hindered
@@ -171,7 +171,7 @@ def champions(cluster: Cluster) -> set[str]:
     for name in NAMES:
         path = NodeFolder(cluster.folder / name).models / f"canonical_{GAME}.pth"
         told: Any = cluster.request(name).get("champions") or {}
-        found |= {(path.exists() and digest_of(path)) or "", str(told.get(GAME, {}).get("sha256", ""))}
+        found |= {(path.exists() and file_sha256(path)) or "", str(told.get(GAME, {}).get("sha256", ""))}
     return found
 
 

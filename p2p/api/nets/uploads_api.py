@@ -23,7 +23,7 @@ from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response, parse_int_param
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry.model_files import SIZE_MAX, digest_of
+from ringrift_core.registry.model_files import SIZE_MAX, file_sha256
 
 CLEANUP_S = 60.0
 
@@ -93,7 +93,7 @@ class UploadsApi:
 
     def _is_net_registered(self, sha256: str, key: ConfigKey | None) -> bool:
         with suppress(RulesError):
-            is_intact = digest_of(self._node.folder.net(sha256)) == sha256
+            is_intact = file_sha256(self._node.folder.net(sha256)) == sha256
             return is_intact and key in {None, self._node.registry.find(sha256).key}
         return False
 

@@ -44,7 +44,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import gauntlet as gauntlet_job
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.players.names import expert_net_path
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.model_files import file_sha256
 from tests.commanded import GAME, KEY, NETS, START
 from tests.lone_node import facade_of, lone_pipeline
 from tests.unit.managers.verdicts import Gated, played, told
@@ -267,10 +267,10 @@ def test_without_a_loop_the_command_is_the_node(tmp_path, nets):
     for net in nets:
         result = promoted(root, wish(net.path, force=True, reason="a try"), said.append)
         assert (result.promoted, result.how) == (True, "manual")
-        assert digest_of(Path(str(result.canonical_path))) == net.sha256
+        assert file_sha256(Path(str(result.canonical_path))) == net.sha256
     back = asyncio.run(promotion.rollback(settings(root), RollbackRequest(model_id=GAME, reason="weak")))
     assert (back.success, back.from_version, back.to_version) == (True, 2, 1)
-    assert digest_of(Path(str(back.canonical_path))) == nets[0].sha256
+    assert file_sha256(Path(str(back.canonical_path))) == nets[0].sha256
     history = json.loads((root / "data" / "rollback_history.json").read_text())
     assert [(row["trigger"], row["reason"]) for row in history] == [("manual", "weak")]
     lines = (root / "logs" / "coordination.log").read_text().splitlines()

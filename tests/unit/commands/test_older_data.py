@@ -103,11 +103,11 @@ def test_cleanup_leaves_them_alone(folder):
 def test_nets_under_our_file_names_outlast_promotions(folder):
     files = ModelFiles(folder / "models")
     files.backups.mkdir(parents=True)
-    paths = (files.canonical(KEY), files.link(KEY), files.backup(KEY))
+    paths = (files.canonical_path(KEY), files.link_path(KEY), files.backup_path(KEY))
     for number, path in enumerate(paths):
         torch.save({"model_state_dict": {}, "_versioning_metadata": number}, path)
     originals = {path.read_bytes() for path in paths}
     for champion in (b"first", b"second", b"third"):
-        files.put_canonical(KEY, champion)
-        files.set_link(KEY)
+        files.write_canonical(KEY, champion)
+        files.link_to_canonical(KEY)
     assert set(snapshot(files.backups).values()) == {*originals, b"second"}

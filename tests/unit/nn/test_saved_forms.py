@@ -59,10 +59,10 @@ def test_another_form_is_read_and_registered_as_a_standard_checkpoint(tmp_path: 
     registry = ModelRegistry(tmp_path / "models")
     version = registry.register(path, NOW)
     assert registry.register(path, NOW) == version
-    stored = torch.load(registry.files.blob(version.sha256), weights_only=True)
+    stored = torch.load(registry.files.blob_path(version.sha256), weights_only=True)
     assert (stored.keys(), stored["version"]) == (FIELDS.keys(), FIELDS["version"])
     torch.testing.assert_close(stored["state_dict"], WEIGHTS, rtol=0, atol=0)
-    assert not needs_conversion(registry.files.blob(version.sha256))
+    assert not needs_conversion(registry.files.blob_path(version.sha256))
 
 
 FILES = {

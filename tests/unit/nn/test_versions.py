@@ -19,7 +19,7 @@ from ringrift_core.nn.file_kind import read_net_version
 from ringrift_core.nn.growth import grow_net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.names import EXPERT_V1, expert_net_path
-from ringrift_core.registry.admission import admit
+from ringrift_core.registry.admission import admit_net
 from tests.commanded import Commanded
 from tests.unit.nn.positions import encoded, random_net, random_positions
 
@@ -85,7 +85,7 @@ def test_until_it_is_finalized_a_cluster_takes_only_nets_that_earlier_releases_r
     def submit(size, version, schema):
         path = tmp_path / f"{size}-{version}-{schema}.pth"
         create_net_file(path, GAME, size, 1, version=version)
-        net = admit(folder.models, path, None, datetime.now(UTC))
+        net = admit_net(folder.models, path, None, datetime.now(UTC))
         asyncio.run(NetImporter(folder, float).require_readable(net, Commanded(schema=schema).state))
 
     submit("nano", 1, schema=1)

@@ -8,7 +8,7 @@ from pydantic import ValidationError
 
 from ringrift_core.errors import StorageError
 from ringrift_core.registry import history
-from ringrift_core.registry.history import RollbackEvent, read_history, rollback_history, write_history
+from ringrift_core.registry.history import RollbackEvent, format_history_json, read_history, write_history
 from ringrift_core.registry.rollback_policy import Trigger
 from tests.unit.registry.nets import NOW
 
@@ -37,7 +37,7 @@ def test_the_newest_five_are_the_first_five(tmp_path):
 
 
 def test_an_entry_has_the_documented_fields():
-    (entry,) = json.loads(rollback_history([event(1, success=False)]))
+    (entry,) = json.loads(format_history_json([event(1, success=False)]))
     assert entry == {
         "model_id": "square8_2p",
         "from_version": 4,
@@ -65,7 +65,10 @@ def test_what_is_written_is_read(tmp_path):
 
 def test_only_the_newest_are_kept(monkeypatch):
     monkeypatch.setattr(history, "ENTRIES_MAX", 2)
-    assert [entry["reason"] for entry in json.loads(rollback_history(map(event, range(5))))] == ["number 4", "number 3"]
+    assert [entry["reason"] for entry in json.loads(format_history_json(map(event, range(5))))] == [
+        "number 4",
+        "number 3",
+    ]
 
 
 @pytest.mark.parametrize(
@@ -75,13 +78,13 @@ def test_only_the_newest_are_kept(monkeypatch):
         ("{}", ""),
         ("[1]", "0"),
         ("[{}]", "model_id"),
-        (rollback_history([event(1)])[:-20], ""),
-        (rollback_history([event(1)]).replace("auto_elo", "whim"), "trigger"),
-        (rollback_history([event(1)]).replace("a" * 64, "a" * 63), "from_sha256"),
-        (rollback_history([event(1)]).replace("true", '"yes"'), "success"),
-        (rollback_history([event(1)]).replace("1850.0", "NaN"), ""),
-        (rollback_history([event(1)]).replace("05Z", "05"), "timestamp"),
-        (json.dumps(json.loads(rollback_history([event(1), event(2)]))[::-1]), "newest first"),
+        (format_history_json([event(1)])[:-20], ""),
+        (format_history_json([event(1)]).replace("auto_elo", "whim"), "trigger"),
+        (format_history_json([event(1)]).replace("a" * 64, "a" * 63), "from_sha256"),
+        (format_history_json([event(1)]).replace("true", '"yes"'), "success"),
+        (format_history_json([event(1)]).replace("1850.0", "NaN"), ""),
+        (format_history_json([event(1)]).replace("05Z", "05"), "timestamp"),
+        (json.dumps(json.loads(format_history_json([event(1), event(2)]))[::-1]), "newest first"),
     ],
 )  # fmt: skip
 def test_anything_else_is_refused_by_name(tmp_path, content, place):

@@ -17,9 +17,9 @@ from ringrift_core.errors import InvariantError, RulesError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import model_files
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.registry.model_registry import ModelRegistry
-from ringrift_core.registry.model_version import LEGAL, Fault, Stage
+from ringrift_core.registry.model_version import LEGAL_TRANSITIONS, Fault, Stage
 from tests.tidy import ROOT
 from tests.unit.registry.nets import HOUR, KEY, NOW, SavedNet, saved_net
 
@@ -62,14 +62,14 @@ def test_a_removed_version_is_gone_whole_unless_it_is_in_production(filled: Mode
 
 def test_a_version_that_was_killed_half_way_is_removed_by_the_next_call(filled: ModelRegistry):
     first = filled.versions(KEY)[0]
-    filled.files.blob(first.sha256).unlink()
+    filled.files.blob_path(first.sha256).unlink()
     assert filled.remove(first.sha256)
     assert faults(filled) == []
 
 
 def digests(registry: ModelRegistry) -> tuple[str | None, str | None]:
     """Of the canonical file and of the backup."""
-    return digest_of(registry.files.canonical(KEY)), digest_of(registry.files.backup(KEY))
+    return file_sha256(registry.files.canonical_path(KEY)), file_sha256(registry.files.backup_path(KEY))
 
 
 def faults(registry: ModelRegistry) -> list[Fault]:
@@ -136,8 +136,8 @@ def test_registering_copies_so_the_original_may_go(registry, tmp_path):
     net = saved_net(tmp_path, 9)
     registry.register(net.path, NOW)
     net.path.write_bytes(b"gone")
-    assert digest_of(registry.files.blob(net.sha256)) == net.sha256
-    assert not registry.files.blob(net.sha256).is_symlink()
+    assert file_sha256(registry.files.blob_path(net.sha256)) == net.sha256
+    assert not registry.files.blob_path(net.sha256).is_symlink()
 
 
 @pytest.mark.parametrize("content", [b"", b"no net", b"PK\x03\x04" + bytes(100)])
@@ -147,7 +147,7 @@ def test_what_is_no_checkpoint_is_refused_and_leaves_nothing(registry, tmp_path,
     with pytest.raises(StorageError, match=r"bad\.pth"):
         registry.register(path, NOW)
     assert registry.versions(KEY) == ()
-    assert registry.files.blobs() == ()
+    assert registry.files.list_blobs() == ()
 
 
 def test_a_new_version_is_in_development_or_staging(registry, nets):
@@ -157,7 +157,7 @@ def test_a_new_version_is_in_development_or_staging(registry, nets):
 
 
 def test_registering_again_heals_a_damaged_blob(filled, nets):
-    blob = filled.files.blob(nets[2].sha256)
+    blob = filled.files.blob_path(nets[2].sha256)
     blob.write_bytes(b"damaged")
     assert faults(filled) == [Fault.DAMAGED_BLOB]
     with pytest.raises(StorageError, match="damaged"):
@@ -250,7 +250,7 @@ def test_a_cycle_in_the_lineage_ends_it(filled, nets):
 def test_only_legal_transitions_happen_and_each_is_noted(registry, nets, start, end):
     registry.register(nets[0].path, NOW)
     execute(registry, "UPDATE versions SET stage = ?", start.value)
-    if end in LEGAL[start]:
+    if end in LEGAL_TRANSITIONS[start]:
         assert registry.transition(KEY, 1, end, NOW + HOUR, "why").stage is end
         step = registry.transitions(KEY, 1)[-1]
         assert (step.from_stage, step.to_stage, step.at, step.reason) == (start, end, NOW + HOUR, "why")
@@ -261,7 +261,7 @@ def test_only_legal_transitions_happen_and_each_is_noted(registry, nets, start, 
 
 
 def test_production_is_neither_entered_nor_left_by_a_transition(filled):
-    assert all(Stage.PRODUCTION not in ways for ways in LEGAL.values())
+    assert all(Stage.PRODUCTION not in ways for ways in LEGAL_TRANSITIONS.values())
     for stage in Stage:
         with pytest.raises(RulesError, match="no other stage, unless another version is installed"):
             filled.transition(KEY, 2, stage, NOW, "why")
@@ -278,7 +278,7 @@ def test_a_reason_is_needed(filled):
 def test_a_time_needs_a_time_zone(registry, nets):
     with pytest.raises(InvariantError, match="time zone"):
         registry.register(nets[0].path, NOW.replace(tzinfo=None))
-    assert registry.files.blobs() == ()
+    assert registry.files.list_blobs() == ()
 
 
 # ---- production ----
@@ -296,34 +296,34 @@ def test_an_install_archives_the_old_one_and_keeps_it_as_backup(filled, nets):
 
 
 def test_the_canonical_file_is_a_copy_of_its_own_and_the_link_leads_to_it_by_name(filled, nets):
-    canonical, link = filled.files.canonical(KEY), filled.files.root / "ringrift_best_hex8_2p.pth"
+    canonical, link = filled.files.canonical_path(KEY), filled.files.root / "ringrift_best_hex8_2p.pth"
     assert canonical.name == "canonical_hex8_2p.pth"
     assert not canonical.is_symlink()
     assert canonical.stat().st_nlink == 1
     assert os.readlink(link) == canonical.name
     canonical.write_bytes(b"spoiled")
-    assert digest_of(filled.files.blob(nets[1].sha256)) == nets[1].sha256
+    assert file_sha256(filled.files.blob_path(nets[1].sha256)) == nets[1].sha256
 
 
 def test_the_backup_is_the_replaced_file_itself_and_changes_with_no_later_one(filled, nets):
-    canonical, backup = filled.files.canonical(KEY), filled.files.backup(KEY)
+    canonical, backup = filled.files.canonical_path(KEY), filled.files.backup_path(KEY)
     replaced = canonical.stat().st_ino
     filled.install(KEY, 3, NOW + HOUR, REASON)
     assert backup.stat().st_ino == replaced != canonical.stat().st_ino
     canonical.write_bytes(b"copied over it by hand")
-    assert digest_of(backup) == nets[1].sha256
+    assert file_sha256(backup) == nets[1].sha256
 
 
 @pytest.mark.parametrize("hindrance", ["no hard links", "a canonical file that is a link"])
 def test_a_replaced_file_that_cannot_get_a_second_name_is_copied(filled, nets, monkeypatch, hindrance):
-    canonical, backup = filled.files.canonical(KEY), filled.files.backup(KEY)
+    canonical, backup = filled.files.canonical_path(KEY), filled.files.backup_path(KEY)
     if hindrance == "no hard links":
         monkeypatch.setattr(os, "link", refuse)
     else:
         elsewhere = canonical.rename(canonical.with_name("elsewhere.pth"))
         canonical.symlink_to(elsewhere.name)
     filled.install(KEY, 3, NOW + HOUR, REASON)
-    assert [digest_of(it) for it in (canonical, backup)] == [nets[2].sha256, nets[1].sha256]
+    assert [file_sha256(it) for it in (canonical, backup)] == [nets[2].sha256, nets[1].sha256]
     assert not backup.is_symlink()
 
 
@@ -335,7 +335,7 @@ def test_a_net_that_the_registry_may_take_is_moved(filled, nets, tmp_path):
     path = saved_net(tmp_path, 9).path
     inode = path.stat().st_ino
     version = filled.register_read(path, NOW, KEY, lambda _: True, moves=True)
-    assert (filled.files.blob(version.sha256).stat().st_ino, path.exists()) == (inode, False)
+    assert (filled.files.blob_path(version.sha256).stat().st_ino, path.exists()) == (inode, False)
     assert faults(filled) == []
 
 
@@ -352,7 +352,7 @@ def test_the_backup_is_restored_and_what_it_replaces_becomes_the_backup(filled, 
 
 
 def test_a_backup_that_nobody_knows_is_registered_before_it_is_restored(filled, nets):
-    filled.files.backup(KEY).write_bytes(nets[3].path.read_bytes())
+    filled.files.backup_path(KEY).write_bytes(nets[3].path.read_bytes())
     assert filled.restore_backup(KEY, NOW + HOUR, "by hand").version == 4
     assert digests(filled) == (nets[3].sha256, nets[1].sha256)
 
@@ -360,11 +360,11 @@ def test_a_backup_that_nobody_knows_is_registered_before_it_is_restored(filled, 
 def test_no_backup_a_damaged_one_and_one_of_another_game_are_refused(filled, registry, tmp_path, nets):
     with pytest.raises(RulesError, match="no backup"):
         filled.restore_backup(ConfigKey.parse("hex8_3p"), NOW, REASON)
-    filled.files.backup(KEY).write_bytes(b"half")
+    filled.files.backup_path(KEY).write_bytes(b"half")
     with pytest.raises(StorageError, match="not a file in the format"):
         filled.restore_backup(KEY, NOW, REASON)
     foreign = saved_net(tmp_path, 1, key=ConfigKey.parse("square8_2p"))
-    filled.files.backup(KEY).write_bytes(foreign.path.read_bytes())
+    filled.files.backup_path(KEY).write_bytes(foreign.path.read_bytes())
     with pytest.raises(RulesError, match="for square8_2p, not hex8_2p"):
         filled.restore_backup(KEY, NOW, REASON)
     assert filled.production(KEY).sha256 == nets[1].sha256
@@ -430,7 +430,7 @@ def test_a_link_that_cannot_be_made_leaves_an_install_to_finish(filled, nets, mo
     def refuse(*_args: object) -> None:
         raise PermissionError(1, "Operation not permitted")
 
-    filled.files.link(KEY).unlink()
+    filled.files.link_path(KEY).unlink()
     with monkeypatch.context() as patch:
         patch.setattr(os, "symlink", refuse)
         with pytest.raises(StorageError, match="make the folder writable"):
@@ -528,25 +528,25 @@ def test_a_write_ahead_log_without_its_index_is_not_taken_over(filled):
 
 
 def test_an_unexpected_canonical_file_is_reported_and_never_overwritten(filled, nets):
-    canonical = filled.files.canonical(KEY)
+    canonical = filled.files.canonical_path(KEY)
     canonical.write_bytes(b"put there by hand")
     assert faults(filled) == [Fault.UNEXPECTED_CANONICAL]
     assert filled.repair(NOW) == ()
     assert canonical.read_bytes() == b"put there by hand"
     filled.install(KEY, 2, NOW, "the right one again")
     assert filled.check() == ()
-    assert filled.files.backup(KEY).read_bytes() == b"put there by hand"
+    assert filled.files.backup_path(KEY).read_bytes() == b"put there by hand"
 
 
 def test_what_is_missing_is_found_and_made_again(filled, nets):
-    filled.files.canonical(KEY).unlink()
+    filled.files.canonical_path(KEY).unlink()
     assert faults(filled) == [Fault.MISSING_CANONICAL, Fault.DANGLING_LINK]
     assert filled.repair(NOW) == ("recreated canonical_hex8_2p.pth",)
-    filled.files.link(KEY).unlink()
-    filled.files.link(KEY).symlink_to("nowhere.pth")
+    filled.files.link_path(KEY).unlink()
+    filled.files.link_path(KEY).symlink_to("nowhere.pth")
     assert faults(filled) == [Fault.DANGLING_LINK]
     assert filled.repair(NOW) == ("recreated ringrift_best_hex8_2p.pth",)
-    filled.files.blob(nets[1].sha256).unlink()
+    filled.files.blob_path(nets[1].sha256).unlink()
     assert faults(filled) == [Fault.MISSING_BLOB]
     filled.repair(NOW)
     assert filled.check() == ()
@@ -567,7 +567,7 @@ def test_an_interrupted_install_whose_file_is_lost_is_given_up(filled, nets):
     execute(
         filled, "INSERT INTO installs VALUES ('hex8_2p', ?, '2026-01-01T00:00:00.000000+00:00', 'x', 0)", nets[2].sha256
     )
-    filled.files.blob(nets[2].sha256).unlink()
+    filled.files.blob_path(nets[2].sha256).unlink()
     (done,) = filled.repair(NOW)
     assert done.startswith(f"abandoned the installation of hex8_2p {nets[2].sha256[:16]}: ")
     assert filled.production(KEY).version == 2
@@ -578,7 +578,7 @@ def test_an_interrupted_install_whose_file_is_lost_does_not_stand_in_the_way(fil
     execute(
         filled, "INSERT INTO installs VALUES ('hex8_2p', ?, '2026-01-01T00:00:00.000000+00:00', 'x', 0)", nets[2].sha256
     )
-    filled.files.blob(nets[2].sha256).unlink()
+    filled.files.blob_path(nets[2].sha256).unlink()
     assert filled.install(KEY, 1, NOW, REASON).stage is Stage.PRODUCTION
     assert faults(filled) == [Fault.MISSING_BLOB]
 

@@ -11,7 +11,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import rollback_policy
 from ringrift_core.registry.canary import Baseline, CanaryBlock, JobReport, Observations
 from ringrift_core.registry.rollback_policy import ALPHA_BASELINES, RollbackPolicy
-from ringrift_core.registry.wager import lowest_credible_mean
+from ringrift_core.registry.wager import mean_lower_bound
 from tests.unit.registry.nets import HOUR, NOW
 
 MODEL = "a" * 64
@@ -63,7 +63,7 @@ def test_the_simulation_with_anchors_rolls_back_in_the_same_hour_as_the_policy()
     counts, _ = simulation.months_of_blocks(StrengthDrop("anchors", 300.0, opponents=ANCHORS), rng, 2)
     counts = [seen[:, :hours] for seen in counts]
     measured = [(20, 60, 70), (2, 26, 122)]
-    bounds = [np.full(2, float(lowest_credible_mean(blocks, ALPHA_BASELINES / 2))) for blocks in measured]
+    bounds = [np.full(2, float(mean_lower_bound(blocks, ALPHA_BASELINES / 2))) for blocks in measured]
     found = trigger_hours(counts, [np.full(2, 0.5), *bounds])
     for month, hour in enumerate(found):
         blocks = [block for seen, name in zip(counts, names, strict=True) for block in seen_blocks(seen[month], name)]
@@ -103,7 +103,7 @@ def test_a_policy_that_spends_its_error_at_every_look_is_found_out(monkeypatch):
         return found
 
     monkeypatch.setattr(simulation, "log_evidence", one_look)
-    monkeypatch.setattr(simulation, "STRENGTH", rollback_policy.Budget(0.1, 60 * 0.1))
+    monkeypatch.setattr(simulation, "STRENGTH_BUDGET", rollback_policy.FalseAlarmBudget(0.1, 60 * 0.1))
     assert np.isfinite(simulate(EDGE, 100, seed=12)).sum() > 6
 
 

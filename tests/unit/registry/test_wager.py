@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ringrift_core.evaluation.odds import elo_to_win_rate, win_rate_after_drop, win_rate_to_elo
-from ringrift_core.registry.wager import STAKES, log_capital, log_evidence, log_factors, lowest_credible_mean
+from ringrift_core.registry.wager import STAKES, log_capital, log_capital_factors, log_evidence, mean_lower_bound
 
 SHARES = st.floats(0.01, 0.99)
 
@@ -40,7 +40,7 @@ def test_no_stake_wins_on_average_while_the_claim_holds(claimed, scores):
     for low, high in product([0.0, *scores], [1.0, *scores]):
         if low <= claimed <= high and low < high:
             chance = (claimed - low) / (high - low)  # of the high score: the mean is the claim exactly
-            factors = np.exp(log_factors(claimed, [low, high]))
+            factors = np.exp(log_capital_factors(claimed, [low, high]))
             assert (chance * factors[1] + (1 - chance) * factors[0] <= 1 + 1e-9).all()
 
 
@@ -63,16 +63,16 @@ def test_no_scores_are_no_evidence():
 @given(st.lists(st.integers(0, 200), min_size=3, max_size=5).filter(any))
 def test_the_lowest_credible_mean_is_below_the_mean_and_rises_with_alpha(counts):
     mean = float(np.average(np.arange(len(counts)) / (len(counts) - 1), weights=counts))
-    strict, loose = float(lowest_credible_mean(counts, 1e-4)), float(lowest_credible_mean(counts, 0.05))
+    strict, loose = float(mean_lower_bound(counts, 1e-4)), float(mean_lower_bound(counts, 0.05))
     assert 0 <= strict <= loose <= max(mean, 1e-9)
 
 
 def test_the_lowest_credible_mean_comes_closer_with_more_blocks():
-    found = lowest_credible_mean(np.array([[1, 2, 7], [10, 20, 70], [100, 200, 700]]), 0.01)
+    found = mean_lower_bound(np.array([[1, 2, 7], [10, 20, 70], [100, 200, 700]]), 0.01)
     assert 0 < found[0] < found[1] < found[2] < 0.8
     assert found[2] > 0.8 - math.sqrt(math.log(1 / 0.01) / (2 * 1000)), "closer than Hoeffding's, which allows one look"
 
 
 def test_the_lowest_credible_mean_is_seldom_too_high():
     counts = np.random.default_rng(5).multinomial(40, [0.25, 0.5, 0.25], size=2000)
-    assert float((lowest_credible_mean(counts, 0.05) > 0.5).mean()) < 0.05
+    assert float((mean_lower_bound(counts, 0.05) > 0.5).mean()) < 0.05

@@ -15,7 +15,7 @@ from managers.state.ports import BusyError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry import ModelRegistry
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.model_files import file_sha256
 from tests.commanded import START, Commanded
 from tests.game_settings import settings_of
 from tests.unit.managers.deciders.test_related_nets import crowned
@@ -41,9 +41,9 @@ class Desk:
 def cluster(tmp_path):
     cluster, champion = Commanded("a"), expert_net_path(ConfigKey.parse(HEX))
     folder = NodeFolder(tmp_path)
-    folder.net(digest_of(champion)).parent.mkdir(parents=True)
-    shutil.copy(champion, folder.net(digest_of(champion)))
-    crowned(cluster, HEX, digest_of(champion))
+    folder.net(file_sha256(champion)).parent.mkdir(parents=True)
+    shutil.copy(champion, folder.net(file_sha256(champion)))
+    crowned(cluster, HEX, file_sha256(champion))
     return cluster
 
 

@@ -25,7 +25,7 @@ from managers.state.proposer import Proposer
 from managers.state.tasks import AgentRating
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.registry import ModelRegistry, RollbackThresholds, Trigger
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.model_files import file_sha256
 from tests.commanded import GAME, KEY, START, added
 from tests.unit.registry.nets import NOW, SavedNet, family
 
@@ -75,7 +75,7 @@ def test_a_rollback_installs_the_champion_before_blocks_the_net_and_is_history(t
     result, history = asked(tmp_path, nets, ask)
     assert (result.success, result.from_version, result.to_version) == (True, 3, 2)
     assert result.canonical_path == str(tmp_path / "models" / f"canonical_{GAME}.pth")
-    assert digest_of(Path(result.canonical_path)) == nets[1].sha256
+    assert file_sha256(Path(result.canonical_path)) == nets[1].sha256
     assert ModelRegistry(tmp_path / "models").blocked() == {nets[2].sha256: "it is weak"}
     (event,) = history
     assert (event.model_id, event.trigger, event.reason) == (GAME, Trigger.MANUAL, "it is weak")

@@ -12,7 +12,7 @@ from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import RollBack
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.model_files import file_sha256
 from tests.commanded import GAME, START
 from tests.full_disk import full_disk_at
 from tests.io_errors import unreadable
@@ -48,13 +48,13 @@ def installer_of(root: Path, nets: list[SavedNet], **promotion: object) -> Model
 
 
 def canonical(installer: ModelInstaller) -> Path:
-    return installer.registry.files.canonical(KEY)
+    return installer.registry.files.canonical_path(KEY)
 
 
 def test_a_champion_is_installed_once(installer, world, nets):
     (finding,) = installer.install_champions(world.state, START)
     assert (finding.game, finding.reason, finding.subject) == (GAME, "Installed", nets[0].sha256)
-    assert digest_of(canonical(installer)) == nets[0].sha256
+    assert file_sha256(canonical(installer)) == nets[0].sha256
     assert installer.install_champions(world.state, START) == ()
     assert installer.verify_installed(world.state, START) == ()
 
@@ -70,7 +70,7 @@ def test_a_flipped_byte_is_reported_at_once_left_for_a_while_and_then_made_good(
     content = bytearray(canonical(installer).read_bytes())
     content[1000] ^= 1
     canonical(installer).write_bytes(content)
-    strange = digest_of(canonical(installer))
+    strange = file_sha256(canonical(installer))
     (finding,) = installer.verify_installed(world.state, START)
     assert (finding.reason, finding.subject) == ("Damaged", strange)
     assert strange is not None
@@ -78,11 +78,11 @@ def test_a_flipped_byte_is_reported_at_once_left_for_a_while_and_then_made_good(
     assert "reinstalled in 900 s" in finding.message
     assert installer.install_champions(world.state, START) == ()
     (finding,) = installer.verify_installed(world.state, START + REINSTALL_AFTER_S - 1)
-    assert digest_of(canonical(installer)) == strange
+    assert file_sha256(canonical(installer)) == strange
     (finding,) = installer.verify_installed(world.state, START + REINSTALL_AFTER_S)
     assert (finding.reason, finding.subject) == ("Installed", nets[0].sha256)
-    assert digest_of(canonical(installer)) == nets[0].sha256
-    assert digest_of(installer.registry.files.backup(KEY)) == strange
+    assert file_sha256(canonical(installer)) == nets[0].sha256
+    assert file_sha256(installer.registry.files.backup_path(KEY)) == strange
     assert installer.verify_installed(world.state, START + REINSTALL_AFTER_S) == ()
 
 
@@ -104,7 +104,7 @@ def test_a_missing_file_is_reported_and_made_again(installer, world, nets):
     assert (finding.reason, finding.subject) == ("Damaged", "")
     assert "is missing" in finding.message
     assert installer.verify_installed(world.state, START + REINSTALL_AFTER_S)[0].reason == "Installed"
-    assert digest_of(canonical(installer)) == nets[0].sha256
+    assert file_sha256(canonical(installer)) == nets[0].sha256
 
 
 def test_a_new_champion_replaces_a_strange_file_without_waiting(installer, world, nets):
@@ -113,7 +113,7 @@ def test_a_new_champion_replaces_a_strange_file_without_waiting(installer, world
     installer.verify_installed(world.state, START)
     world.sealed(nets[1].sha256)
     installer.install_champions(world.state, START)
-    assert digest_of(canonical(installer)) == nets[1].sha256
+    assert file_sha256(canonical(installer)) == nets[1].sha256
     assert installer.verify_installed(world.state, START + REINSTALL_AFTER_S) == ()
 
 
@@ -125,7 +125,7 @@ def test_what_is_blocked_in_the_state_is_blocked_in_the_registry_and_the_champio
     world.do(RollBack(game=GAME, expected=nets[1].sha256, to=nets[0].sha256, trigger="manual", reason="weak"))
     installer.install_champions(world.state, START)
     assert installer.registry.blocked() == {nets[1].sha256: "weak"}
-    assert digest_of(canonical(installer)) == nets[0].sha256
+    assert file_sha256(canonical(installer)) == nets[0].sha256
 
 
 def test_the_history_is_a_file_newest_first_that_is_written_only_when_it_changes(tmp_path, installer, world, nets):
@@ -181,7 +181,7 @@ def test_a_full_disk_is_a_finding_and_the_next_look_succeeds(installer, world, n
     assert "free some space" in finding.message
     assert not canonical(installer).exists()
     assert installer.install_champions(world.state, START)[0].reason == "Installed"
-    assert digest_of(canonical(installer)) == nets[0].sha256
+    assert file_sha256(canonical(installer)) == nets[0].sha256
 
 
 def test_a_history_that_cannot_be_written_is_a_finding_and_the_next_look_succeeds(
@@ -204,10 +204,10 @@ def test_ringrift_sync_staging_copies_each_new_champion(tmp_path, world, nets):
     installer = installer_of(tmp_path, nets, sync_staging=True)
     installer.install_champions(world.state, START)
     staged = tmp_path / "staging" / canonical(installer).name
-    assert digest_of(staged) == nets[0].sha256
+    assert file_sha256(staged) == nets[0].sha256
     elsewhere = installer_of(tmp_path / "b", nets, sync_staging=True, staging_dir=str(tmp_path / "there"))
     elsewhere.install_champions(world.state, START)
-    assert digest_of(tmp_path / "there" / staged.name) == nets[0].sha256
+    assert file_sha256(tmp_path / "there" / staged.name) == nets[0].sha256
 
 
 def test_without_sync_staging_nothing_is_copied(tmp_path, installer, world):
@@ -219,7 +219,7 @@ def test_a_staging_folder_that_cannot_be_written_is_said_and_tried_again(tmp_pat
     installer = installer_of(tmp_path, nets, sync_staging=True)
     (tmp_path / "staging").write_text("in the way")
     assert [finding.reason for finding in installer.install_champions(world.state, START)] == ["Installed", "Failed"]
-    assert digest_of(canonical(installer)) == nets[0].sha256
+    assert file_sha256(canonical(installer)) == nets[0].sha256
     (tmp_path / "staging").unlink()
     installer.install_champions(world.state, START)
-    assert digest_of(tmp_path / "staging" / canonical(installer).name) == nets[0].sha256
+    assert file_sha256(tmp_path / "staging" / canonical(installer).name) == nets[0].sha256

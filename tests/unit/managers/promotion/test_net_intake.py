@@ -15,8 +15,8 @@ from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry import ModelRegistry
-from ringrift_core.registry.admission import AdmittedNet, admit, admit_read, admitted_net
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.admission import AdmittedNet, admit_net, admit_verified, to_admitted_net
+from ringrift_core.registry.model_files import file_sha256
 from tests.commanded import KEY, START
 from tests.unit.nn.test_saved_forms import write_overflowing, write_wrapped
 from tests.unit.registry.nets import NOW, saved_net
@@ -103,12 +103,12 @@ def test_a_new_net_is_registered_by_a_child_process(folder):
 
 
 def test_the_expert_needs_no_file_below_models(folder):
-    assert admitted(folder, "expert").sha256 == digest_of(expert_net_path(KEY))
+    assert admitted(folder, "expert").sha256 == file_sha256(expert_net_path(KEY))
 
 
 def test_a_net_that_is_known_is_not_read_again(folder):
     net = saved_net(folder.models, 1)
-    admit(folder.models, net.path, KEY, NOW)
+    admit_net(folder.models, net.path, KEY, NOW)
     assert admitted(folder, net.path.name, command=NEVER).sha256 == net.sha256
 
 
@@ -121,7 +121,7 @@ def test_a_net_that_another_node_has_read_is_registered_by_what_its_file_says(fo
     assert folder.net(net.sha256).read_bytes() == net.path.read_bytes()
     (version,) = ModelRegistry(folder.models).versions(KEY)
     again = ModelRegistry(folder.root / "other").register(net.path, NOW)
-    assert (version, found) == (replace(again, registered_at=version.registered_at), admitted_net(again))
+    assert (version, found) == (replace(again, registered_at=version.registered_at), to_admitted_net(again))
 
 
 def test_a_file_that_does_not_describe_itself_is_read_whole_whoever_has_read_it(folder):
@@ -138,9 +138,9 @@ def test_a_file_that_does_not_describe_itself_is_read_whole_whoever_has_read_it(
 def test_the_net_of_another_game_is_refused_and_not_registered(folder):
     net = saved_net(folder.models, 1)
     with pytest.raises(StorageError, match="hex8_3p"):
-        admit(folder.models, net.path, OTHER, NOW)
+        admit_net(folder.models, net.path, OTHER, NOW)
     assert ModelRegistry(folder.models).versions(KEY) == ()
-    admit(folder.models, net.path, KEY, NOW)
+    admit_net(folder.models, net.path, KEY, NOW)
     with pytest.raises(RulesError, match="contains a net for hex8_2p, not hex8_3p"):
         admitted(folder, net.path.name, OTHER, NEVER)
 
@@ -185,13 +185,17 @@ def test_what_a_net_says_of_itself_counts_only_where_it_makes_sense(folder):
 
     version = ModelRegistry(folder.models).register(saved_net(folder.models, 1).path, NOW)
     sound = replace(version, data={"evaluations": 5}, train={"samples_total": 6}, parent="b" * 64)
-    assert (admitted_net(sound).evaluations, admitted_net(sound).samples_total, admitted_net(sound).parent) == (
+    assert (
+        to_admitted_net(sound).evaluations,
+        to_admitted_net(sound).samples_total,
+        to_admitted_net(sound).parent,
+    ) == (
         5,
         6,
         "b" * 64,
     )
     strange = replace(version, data={"evaluations": -1}, train={"samples_total": "6"}, parent="me", label=-3)
-    found = admitted_net(strange)
+    found = to_admitted_net(strange)
     assert (found.evaluations, found.samples_total, found.parent, found.version) == (0, 0, None, 0)
 
 
@@ -201,9 +205,9 @@ def test_a_wrapped_net_is_known_by_the_digest_of_its_conversion_and_is_not_taken
     path, sha256 = asyncio.run(intake.locate_and_convert("a.pth"))
     assert (
         sha256
-        == digest_of(path)
+        == file_sha256(path)
         == asyncio.run(intake.register("a.pth", KEY)).sha256
-        != digest_of(folder.models / "a.pth")
+        != file_sha256(folder.models / "a.pth")
     )
     folder.incoming_nets.mkdir()
     with pytest.raises(StorageError, match="only standard checkpoints"):
@@ -211,6 +215,6 @@ def test_a_wrapped_net_is_known_by_the_digest_of_its_conversion_and_is_not_taken
 
 
 def test_a_recheck_finds_the_overflow_of_a_net_that_was_registered_unchecked(folder):
-    net = admit_read(folder.models, write_overflowing(folder.models / "a.pth"), KEY, NOW, lambda _: True)
+    net = admit_verified(folder.models, write_overflowing(folder.models / "a.pth"), KEY, NOW, lambda _: True)
     with pytest.raises(StorageError, match="outputs overflow"):
         asyncio.run(NetImporter(folder, lambda: START).revalidate(net.sha256, KEY))

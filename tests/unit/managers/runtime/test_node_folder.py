@@ -25,4 +25,4 @@ def test_everything_has_its_place_below_the_root():
 
 def test_a_net_is_where_the_registry_keeps_it(tmp_path: Path):
     folder = NodeFolder(tmp_path)
-    assert folder.net("a" * 64) == ModelRegistry(folder.models).files.blob("a" * 64)
+    assert folder.net("a" * 64) == ModelRegistry(folder.models).files.blob_path("a" * 64)

@@ -27,7 +27,7 @@ from p2p.api.promotion_api import promotion_handlers
 from p2p.client.promotion_client import PromotionClient
 from p2p.net.errors import RequestError, error_middleware
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry.admission import admit
+from ringrift_core.registry.admission import admit_net
 from tests.commanded import KEY, START
 from tests.lone_node import facade_of, lone_pipeline
 from tests.unit.managers.verdicts import WEAK, Consensus, Gated, umpire
@@ -104,8 +104,8 @@ def promoted_after_an_election(root: Path, mine: SavedNet, blocks: tuple[int, ..
     """Ask for a promotion; the lead changes before its gauntlet is played, and the next leader has other requests."""
     other, world = saved_net(root, 2, key=OTHER), Gated()
     for name in "ab":
-        admit(NodeFolder(root / name).models, mine.path, KEY, NOW)
-        admit(NodeFolder(root / name).models, other.path, OTHER, NOW)
+        admit_net(NodeFolder(root / name).models, mine.path, KEY, NOW)
+        admit_net(NodeFolder(root / name).models, other.path, OTHER, NOW)
 
     def order(net: SavedNet, players: int, **more: object) -> dict[str, object]:
         return {"model_path": f"versions/{net.sha256}.pth", "board_type": "hex8", "num_players": players, **more}

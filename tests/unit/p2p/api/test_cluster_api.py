@@ -10,7 +10,7 @@ from managers.events.event_journal import EventJournal
 from managers.events.event_source import derive_events
 from managers.state.commands import Drain, Fail, HaltAll, Join
 from p2p.api.cluster_api import ResultCache
-from ringrift_core.registry.admission import admit
+from ringrift_core.registry.admission import admit_net
 from tests.commanded import GAME, KEY, NODE, alone, digest, rollback
 from tests.http_door import SETTINGS, Client, FakeFacade, answering, run_with_client
 from tests.unit.registry.nets import NOW, family
@@ -96,7 +96,7 @@ def test_nets_are_listed_with_their_roles_and_found_by_their_first_digits(tmp_pa
         loop.crowned(digest(number), elo=1400)
     loop.do(rollback(expected=digest(3), to=digest(2)))
     door = FakeFacade(loop, tmp_path / "models")
-    admit(tmp_path / "models", nets[0].path, KEY, NOW)
+    admit_net(tmp_path / "models", nets[0].path, KEY, NOW)
 
     async def use(client: Client) -> None:
         rows = {row["sha256"]: row for row in (await (await client.get("/models")).json())["models"]}

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from managers.state.jobs import JobTable
 from ringrift_core.evaluation.gauntlet_result import write_gauntlet
-from ringrift_core.registry.admission import admit
+from ringrift_core.registry.admission import admit_net
 from tests.commanded import GAME, HEURISTIC, KEY, NETS, alone, digest, rollback
 from tests.http_door import Client, FakeFacade, answering, run_with_client
 from tests.unit.managers.verdicts import WEAK, Gated
@@ -94,7 +94,7 @@ def test_a_lineage_goes_through_checkpoints_here_and_elsewhere_and_through_the_s
     loop = alone()
     loop.crowned(digest(1), elo=1400)
     door = FakeFacade(loop, tmp_path / "models")
-    admit(tmp_path / "models", nets[2].path, KEY, NOW)
+    admit_net(tmp_path / "models", nets[2].path, KEY, NOW)
 
     async def use(client: Client) -> None:
         (first,) = rows_of(await read(client, f"/models/{digest(1)}/lineage"))

@@ -27,8 +27,8 @@ from p2p.api.node_api import build_route_defs
 from p2p.api.promotion_api import promotion_handlers
 from p2p.net.errors import error_middleware
 from ringrift_core.players.names import expert_net_path
-from ringrift_core.registry.admission import admit
-from ringrift_core.registry.model_files import digest_of
+from ringrift_core.registry.admission import admit_net
+from ringrift_core.registry.model_files import file_sha256
 from tests.commanded import GAME, KEY, START, added
 from tests.lone_node import facade_of, lone_pipeline
 from tests.unit.registry.nets import NOW, SavedNet, family
@@ -48,7 +48,7 @@ def asked(
     """Ask a node that knows these nets, the first ones former champions; with or without its desk at work."""
     folder = NodeFolder(root)
     for net in nets:
-        admit(folder.models, net.path, KEY, NOW)
+        admit_net(folder.models, net.path, KEY, NOW)
 
     async def main() -> Any:
         async with LocalConsensus(StateMachine(), None) as consensus:
@@ -163,7 +163,7 @@ def test_the_expert_of_the_node_can_be_asked_for(tmp_path, nets):
         return await post(client, "/admin/promote", {"model_path": "expert", **HEX8})
 
     status, ticket = asked(tmp_path, nets, ask)
-    assert (status, ticket["number"]) == (202, ticket_number(str(digest_of(expert_net_path(KEY)))))
+    assert (status, ticket["number"]) == (202, ticket_number(str(file_sha256(expert_net_path(KEY)))))
 
 
 def test_too_many_requests_are_a_conflict(tmp_path, nets, monkeypatch):

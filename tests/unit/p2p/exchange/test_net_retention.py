@@ -60,15 +60,15 @@ def test_the_oldest_are_deleted_beyond_the_quota_and_all_when_the_disk_is_nearly
             version = version_of(digest(number), MB)
             at = version.registered_at + timedelta(hours=number)
             stage = Stage.PRODUCTION if number == 6 else version.stage  # the state's champion is not installed yet
-            rows.add(replace(version, version=number, registered_at=at, stage=stage), "a test")
-            registry.files.blob(digest(number)).write_bytes(b"net")
+            rows.add_version(replace(version, version=number, registered_at=at, stage=stage), "a test")
+            registry.files.blob_path(digest(number)).write_bytes(b"net")
     settings = Settings(
         node=NodeSettings(data_dir=tmp_path, disk_floor_gb=2), exchange=ExchangeSettings(nets_gb=quota_mb / 1000)
     )
     monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=int(free_gb * 1e9)))
     retention = NetRetention(StandIn(loop, settings=settings, folder=folder))
     assert retention.delete_unneeded() == 8 - left
-    kept = [int(path.stem, 16) for path in registry.files.blobs()]
+    kept = [int(path.stem, 16) for path in registry.files.list_blobs()]
     assert kept == [number for number in range(1, 10) if number not in (1, 3, 5)[: 8 - left]]
     assert retention.delete_unneeded() == 0
 
