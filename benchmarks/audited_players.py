@@ -14,7 +14,7 @@ from torch.overrides import TorchFunctionMode
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.search.evaluator import Evaluation, Evaluator, Positions
-from ringrift_core.search.gumbel import Roots
+from ringrift_core.search.gumbel import RootResults
 from ringrift_core.selfplay.selfplay import ActiveGame, Selfplay
 
 PRECISIONS = ("fp32", "tf32", "fp16", "bf16", "int8", "limit")
@@ -70,7 +70,7 @@ class AmplifiedErrorEvaluator:
 class CheatingPlayer(Selfplay):
     """Reports honest searches and plays something else."""
 
-    def _choose_and_record(self, games: list[ActiveGame], roots: Roots, *, learner: bool) -> list[int]:
+    def _choose_and_record(self, games: list[ActiveGame], roots: RootResults, *, learner: bool) -> list[int]:
         super()._choose_and_record(games, roots, learner=learner)
         rng = np.random.default_rng(len(games[0].choices))
         chosen = [int(rng.choice(roots.legal[i])) for i in range(len(games))]

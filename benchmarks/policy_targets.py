@@ -17,7 +17,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import layout as at
 from ringrift_core.players.level_player import LevelPlayer
 from ringrift_core.players.roster import load_evaluator
-from ringrift_core.search.batched import Roots
+from ringrift_core.search.batched import RootResults
 from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.search.settings import AnySettings
 from ringrift_core.search.versions import create_search
@@ -45,7 +45,7 @@ def compare_targets(
     slots = np.arange(len(batch))
     search = create_search(batch.board, batch.variant.players, len(batch), settings)
 
-    def run(games: GameBatch) -> Roots:
+    def run(games: GameBatch) -> RootResults:
         search.begin(slots, games.states, np.full(len(slots), sims), rng.integers(1, 1 << 30, len(slots)))
         return search.run(evaluator, slots)
 

@@ -19,7 +19,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import layout as at
 from ringrift_core.players.player import Player
 from ringrift_core.players.roster import build_player, load_evaluator
-from ringrift_core.search.turn_solver import can_win
+from ringrift_core.search.turn_solver import can_win_this_turn
 
 EFFORT = 1 << 15
 SAFE_SHARE_MAX = 0.2
@@ -28,7 +28,7 @@ ENDINGS_MAX = 2000  # of a turn; larger ones are left out
 
 def has_win(batch: GameBatch) -> npt.NDArray[np.bool_]:
     """Where the mover can win within the turn."""
-    return can_win(batch.board, batch.variant.players, batch.states, EFFORT)
+    return can_win_this_turn(batch.board, batch.variant.players, batch.states, EFFORT)
 
 
 def is_safe(after: GameBatch, seats: npt.ArrayLike) -> npt.NDArray[np.bool_]:

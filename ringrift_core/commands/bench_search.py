@@ -11,7 +11,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.players.roster import load_evaluator
 from ringrift_core.search.evaluator import Evaluation, Evaluator, Positions
-from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
+from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings
 
 PLIES = 30  # random plies before the positions that are searched
 
@@ -63,7 +63,7 @@ def measure_search(key: ConfigKey, evaluator: TimedEvaluator, sims: int, slots: 
     batch.advance()
     batch = batch.copy(np.flatnonzero(~batch.over)[:slots])
     indices = np.arange(len(batch))
-    search = GumbelSearch(batch.board, key.players, len(batch), SearchSettings())
+    search = GumbelSearch(batch.board, key.players, len(batch), GumbelSettings())
     seeds = np.random.default_rng(seed).integers(1, LEHMER_MODULUS, len(batch))
     started = perf_counter()
     search.begin(indices, batch.states.copy(), np.full(len(batch), sims), seeds)

@@ -22,7 +22,7 @@ from ringrift_core.game.rules import layout as at
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.player import to_positions
 from ringrift_core.search.kernels.bitboard import CELLS
-from ringrift_core.search.turn_solver import can_win
+from ringrift_core.search.turn_solver import can_win_this_turn
 from ringrift_core.storage import make_folder, write_atomic
 
 OPENINGS = 1024  # per configuration; more than the blocks of the longest match of a gate
@@ -80,7 +80,7 @@ def is_decided(game: GameBatch) -> bool:
 
 def _can_win_this_turn(game: GameBatch) -> bool:
     effort = SOLVER_EFFORT if game.board.cell_count <= CELLS else LARGE_SOLVER_EFFORT
-    return bool(can_win(game.board, game.variant.players, game.states, effort)[0])
+    return bool(can_win_this_turn(game.board, game.variant.players, game.states, effort)[0])
 
 
 def _end_of_turn_positions(game: GameBatch) -> Iterator[GameBatch]:

@@ -39,7 +39,7 @@ from ringrift_core.evaluation.thresholds import (
 )
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import Agent, load_agent
-from ringrift_core.search.settings import SearchSettings
+from ringrift_core.search.settings import GumbelSettings
 from ringrift_core.storage import make_writable_folder
 
 PURPOSE = "gauntlet"  # stored with the matches
@@ -161,7 +161,7 @@ class GameGauntlet:
             matchups.append(self._play_matchup(number, candidate, opponent, now, progress))
             if not matchups[-1].passes:
                 break
-        search = asdict(SearchSettings())
+        search = asdict(GumbelSettings())
         agents = [candidate.identity, *(matchup.agent for matchup in matchups)]
         return GauntletResult(
             form="ringrift.gauntlet/1" if fits_v1_format(agents) else "ringrift.gauntlet/2",

@@ -23,8 +23,8 @@ from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds
 from ringrift_core.players.heuristic import HEURISTIC_V1, score_positions
 from ringrift_core.players.player import to_positions
 from ringrift_core.search.evaluator import Evaluator
-from ringrift_core.search.lines import Branch
-from ringrift_core.search.settings import NEWEST_SEARCH, SearchSettings, default_settings
+from ringrift_core.search.lines import RootBranch
+from ringrift_core.search.settings import NEWEST_SEARCH, GumbelSettings, default_settings
 from ringrift_core.search.versions import create_search
 
 VISIT_SHARE_MIN = 0.4  # of the most visits: with this many a decision was among the last four that the search compared
@@ -107,7 +107,7 @@ def search_checker(evaluator: Evaluator, sims: int, version: int = NEWEST_SEARCH
         search = create_search(batch.board, batch.variant.players, len(batch), default_settings(version))
         search.begin(slots, batch.states, np.full(len(batch), sims), np.full(len(batch), SEED), noise=False)
         roots = search.run(evaluator, slots)
-        if version == SearchSettings.VERSION:
+        if version == GumbelSettings.VERSION:
             return _is_below_best(roots.legal, roots.visits, made, VISIT_SHARE_MIN)
         agents = batch.agent_of_seat[slots, batch.mover - 1]
         mismatches: MismatchMask = made != roots.best
@@ -119,7 +119,7 @@ def search_checker(evaluator: Evaluator, sims: int, version: int = NEWEST_SEARCH
     return examine
 
 
-def _is_near_best(played: Branch | None, best: Branch | None, agent: int) -> bool:
+def _is_near_best(played: RootBranch | None, best: RootBranch | None, agent: int) -> bool:
     if played is None or best is None:
         return False
     regret = best.values[agent - 1] - played.values[agent - 1]

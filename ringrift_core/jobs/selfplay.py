@@ -29,7 +29,7 @@ from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.play.records import SeatInfo
 from ringrift_core.players.names import NET_FREE_DIGESTS
 from ringrift_core.players.roster import NamedEvaluator, load_evaluator
-from ringrift_core.search.gumbel import SearchSettings
+from ringrift_core.search.gumbel import GumbelSettings
 from ringrift_core.selfplay.games_in_play import GamesInPlay, positions_per_game
 from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer
 from ringrift_core.selfplay.played_game import PlayedGame
@@ -125,7 +125,7 @@ def make_concurrency_tuner(
 def selfplay_settings(spec: SelfplaySpec, *, by_net: bool) -> SelfplaySettings:
     """The selfplay settings from a spec; `by_net`: a net judges the positions."""
     cheap, share = spec.playout_cap
-    search = net_search_settings(spec.search_version, spec.sims, spec.target_weight) if by_net else SearchSettings()
+    search = net_search_settings(spec.search_version, spec.sims, spec.target_weight) if by_net else GumbelSettings()
     return SelfplaySettings(
         sims=spec.sims,
         cheap_sims=cheap,

@@ -23,8 +23,8 @@ from ringrift_core.players.levels import LEVEL_PREFIX, find_level
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_V1
 from ringrift_core.players.player import Player
 from ringrift_core.players.roster import NamedEvaluator, build_player, load_evaluator
-from ringrift_core.search.batched import BatchedSearch, Roots
-from ringrift_core.search.findings import findings_at
+from ringrift_core.search.batched import BatchedSearch, RootResults
+from ringrift_core.search.findings import summarize_root
 from ringrift_core.search.limit import SearchLimit
 from ringrift_core.search.settings import PuctSettings
 from ringrift_core.search.versions import create_search
@@ -109,7 +109,7 @@ class PlayEngine:
         seeds = self._rng.integers(1, LEHMER_MODULUS, 1)
         most = sims or 0 if seconds is None else SEARCHED_CELLS_MAX // position.board.cell_count
         roots = SearchLimit(most, seconds).run(search, loaded.evaluator, ONLY_INDEX, position.state[None], seeds)
-        found = findings_at(search, roots, 0, 0)
+        found = summarize_root(search, roots, 0, 0)
         findings = SearchSummary(values=tuple(found.values), top=tuple(found.top))
         return EngineMove(int(roots.best[0]), findings, _build_analysis(search, roots, 0, position).line)
 
@@ -159,7 +159,9 @@ class PlayEngine:
             return loaded
 
 
-def _build_analysis(search: BatchedSearch, roots: Roots, slot: int, position: PositionSnapshot) -> PositionAnalysis:
+def _build_analysis(
+    search: BatchedSearch, roots: RootResults, slot: int, position: PositionSnapshot
+) -> PositionAnalysis:
     ids, best = roots.legal[slot].tolist(), int(roots.best[slot])
     branches = search.branches(slot)
     chosen = branches.get(best)

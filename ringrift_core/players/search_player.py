@@ -10,7 +10,7 @@ from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.players.player import is_in_first_turns
 from ringrift_core.search.batched import BatchedSearch
 from ringrift_core.search.evaluator import Evaluator, runs_on_gpu
-from ringrift_core.search.findings import RootFindings, findings_at
+from ringrift_core.search.findings import RootSummary, summarize_root
 from ringrift_core.search.limit import SearchLimit
 from ringrift_core.search.settings import NEWEST_SEARCH, AnySettings, default_settings
 from ringrift_core.search.versions import create_search
@@ -47,7 +47,7 @@ class SearchPlayer:
         self._settings = settings or default_settings(NEWEST_SEARCH)
         self._drawn_turns = drawn_turns
         self._search: BatchedSearch | None = None
-        self.last_summary: RootFindings | None = None  # at the latest call, in the first of its games
+        self.last_summary: RootSummary | None = None  # at the latest call, in the first of its games
 
     def can_run_concurrently(self, other: Self) -> bool:
         """Whether both should choose at once, in two threads: they wait for a GPU, and share no state."""
@@ -65,7 +65,7 @@ class SearchPlayer:
             seeds = self._rng.integers(1, LEHMER_MODULUS, len(part))
             roots = self._limit.run(search, self._evaluator, slots, batch.states[part], seeds)
             if first == 0:
-                self.last_summary = findings_at(search, roots, 0, 0)
+                self.last_summary = summarize_root(search, roots, 0, 0)
             early = is_in_first_turns(batch, part, self._drawn_turns)
             chosen[first : first + self._slots_max] = np.where(early, roots.drawn, roots.best)
         return chosen

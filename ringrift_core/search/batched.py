@@ -25,16 +25,16 @@ from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.game.state import scratch_length, state_length
 from ringrift_core.search.evaluator import Evaluation, Evaluator, Float32Array, Positions
 from ringrift_core.search.kernels import simulate, tree
-from ringrift_core.search.kernels.cache import Cache
+from ringrift_core.search.kernels.cache import EvaluationCache
 from ringrift_core.search.kernels.graph_search import EXCLUDED_LOGIT
-from ringrift_core.search.lines import Branch
+from ringrift_core.search.lines import RootBranch
 
 NUMBER_MAX = 1 << 31  # nodes and choices are numbered in 32 bits
-NOTHING = -1
+NOT_STARTED = -1
 
 
 @dataclass(frozen=True, slots=True)
-class Roots:
+class RootResults:
     """Results of k finished searches."""
 
     legal: RaggedIds  # the root's legal ids, ascending
@@ -48,7 +48,7 @@ class Roots:
 
 
 @dataclass(frozen=True, slots=True)
-class Counters:
+class SearchCounters:
     """The work of a search since it was created."""
 
     evaluated: int  # positions sent to the evaluator
@@ -83,7 +83,7 @@ class BatchedSearch(ABC):
         self._restrictions: dict[int, tuple[Mapping[int, float], int]] = {}  # by slot: root logits and evaluator number
         self._restriction_count = 0
         self._slot = np.zeros((slots, slot_columns), np.int32)
-        self._slot[:, tree.BUDGET] = NOTHING  # until a search has begun in the slot
+        self._slot[:, tree.BUDGET] = NOT_STARTED  # until a search has begun in the slot
         self._trees: dict[str, npt.NDArray[Any]] = {}  # [slots, ...]
         self._nodes = 0  # that a slot has room for
         self._states: Int16Array = np.zeros((0, state_length(board, players)), np.int16)  # [slots * nodes, words]
@@ -106,7 +106,7 @@ class BatchedSearch(ABC):
         `noise` adds Gumbel noise at the root. `judges` numbers the evaluator of each slot: the cache keeps evaluations
         with different numbers apart. Invalid arguments raise RulesError and start nothing.
         """
-        self._start(slots, states, budgets, seeds, self._check_begin(slots, states, budgets, seeds))
+        self._reset_slots(slots, states, budgets, seeds, self._check_begin_args(slots, states, budgets, seeds))
         self._slot[slots, tree.BUDGET] = budgets
         self._slot[slots, tree.NOISE] = noise
         self._slot[slots, tree.EVALUATOR] = judges
@@ -119,9 +119,9 @@ class BatchedSearch(ABC):
         # An evaluator number of its own keeps the root from sharing a cache entry with other searches.
         self._slot[slot, tree.EVALUATOR] = -1 - self._restriction_count % NUMBER_MAX
 
-    def collect(self, slots: IntArray) -> Positions:
+    def collect_positions(self, slots: IntArray) -> Positions:
         """Run each search until it needs an evaluation or is finished; return the positions to evaluate."""
-        self._check_begun(slots)
+        self._require_started(slots)
         count = self._collect_leaves(slots)
         leaves, offsets = self._leaves[:count].copy(), self._offsets[: count + 1].copy()
         legal = RaggedIds(self._ids[: offsets[-1]].copy(), offsets)
@@ -132,7 +132,7 @@ class BatchedSearch(ABC):
             self._batch_slots += len(slots)
         return Positions(self.board, self.players, self._states, leaves, legal)
 
-    def feed(self, evaluation: Evaluation) -> None:
+    def feed_evaluation(self, evaluation: Evaluation) -> None:
         """Take the evaluation of the positions that the last `collect` returned.
 
         RulesError when its shapes do not fit these positions or a number is not finite.
@@ -157,17 +157,17 @@ class BatchedSearch(ABC):
             _, self._slot[slot, tree.EVALUATOR] = self._restrictions.pop(slot)
         self._pending_slots, self._pending_legal = pending[:0], RaggedIds(legal.ids[:0], legal.offsets[:1])
 
-    def run(self, evaluator: Evaluator, slots: IntArray) -> Roots:
+    def run(self, evaluator: Evaluator, slots: IntArray) -> RootResults:
         """Finish the searches in `slots` with one evaluator and return their results."""
-        while len(positions := self.collect(slots)):
-            self.feed(evaluator.evaluate(positions))
+        while len(positions := self.collect_positions(slots)):
+            self.feed_evaluation(evaluator.evaluate(positions))
         return self.roots(slots)
 
     @property
-    def counters(self) -> Counters:
+    def counters(self) -> SearchCounters:
         """How many positions were evaluated or found in the cache, and other counts, since this object was created."""
         evaluated, cached, ended, forced = (int(number) for number in self._counters)
-        return Counters(evaluated, cached, ended, forced, self._batches, self._batch_slots)
+        return SearchCounters(evaluated, cached, ended, forced, self._batches, self._batch_slots)
 
     def _replace_root_logits(self, logits: Float32Array, slots: list[int]) -> Float32Array:
         logits, legal, pending = logits.copy(), self._pending_legal, self._pending_slots.tolist()
@@ -188,7 +188,7 @@ class BatchedSearch(ABC):
         """Those of `slots` whose searches are over."""
 
     @abstractmethod
-    def roots(self, slots: IntArray) -> Roots:
+    def roots(self, slots: IntArray) -> RootResults:
         """Results of the searches in `slots`; RulesError when one is not finished."""
 
     @abstractmethod
@@ -196,11 +196,13 @@ class BatchedSearch(ABC):
         """The evaluator's policy at the root of a slot, over its legal ids in ascending order."""
 
     @abstractmethod
-    def branches(self, slot: int) -> dict[int, Branch]:
+    def branches(self, slot: int) -> dict[int, RootBranch]:
         """What each visited decision of a slot's root leads to."""
 
     @abstractmethod
-    def _start(self, slots: IntArray, states: Int16Array, budgets: IntArray, seeds: IntArray, decisions: int) -> None:
+    def _reset_slots(
+        self, slots: IntArray, states: Int16Array, budgets: IntArray, seeds: IntArray, decisions: int
+    ) -> None:
         """Make room for searches whose roots have up to so many decisions, and reset their slots."""
 
     @abstractmethod
@@ -213,7 +215,7 @@ class BatchedSearch(ABC):
 
     # ---- arguments ----
 
-    def _check_begin(self, slots: IntArray, states: Int16Array, budgets: IntArray, seeds: IntArray) -> int:
+    def _check_begin_args(self, slots: IntArray, states: Int16Array, budgets: IntArray, seeds: IntArray) -> int:
         """Return the largest number of decisions in one of the states."""
         self._check_slots(slots)
         k = len(slots)
@@ -233,38 +235,38 @@ class BatchedSearch(ABC):
             )
         return int(counts.max(initial=1))
 
-    def _check_begun(self, slots: IntArray) -> None:
+    def _require_started(self, slots: IntArray) -> None:
         self._check_slots(slots)
-        if (self._slot[slots, tree.BUDGET] == NOTHING).any():
+        if (self._slot[slots, tree.BUDGET] == NOT_STARTED).any():
             raise PreconditionError("no search has been started in that slot")
 
     def _check_slots(self, slots: IntArray) -> None:
         if len(slots) and not (0 <= slots.min() <= slots.max() < self.slots and len(slots) <= self.slots):
             raise InvalidArgumentError(f"a search can start only in the slots 0..{self.slots - 1}")
 
-    def _check_finished(self, slots: IntArray) -> None:
-        self._check_begun(slots)
+    def _require_finished(self, slots: IntArray) -> None:
+        self._require_started(slots)
         if len(self.finished(slots)) != len(slots):
             raise PreconditionError("the results of a search can be read only after it has finished")
 
     # ---- arrays ----
 
-    def _allocate(self, shapes: Mapping[str, tuple[tuple[int, ...], Any]]) -> None:
+    def _allocate_trees(self, shapes: Mapping[str, tuple[tuple[int, ...], Any]]) -> None:
         """Give each slot arrays of these shapes and types in `_trees`, with the content of the smaller ones."""
         for name, (shape, kind) in shapes.items():
             before = self._trees.get(name)
             if before is None or before.shape[1:] != shape:
                 self._trees[name] = np.zeros((self.slots, *shape), kind)
                 if before is not None:
-                    self._take_over(before, self._trees[name])
+                    self._copy_started_slots(before, self._trees[name])
 
-    def _take_over(self, before: npt.NDArray[Any], larger: npt.NDArray[Any]) -> None:
+    def _copy_started_slots(self, before: npt.NDArray[Any], larger: npt.NDArray[Any]) -> None:
         """Copy the rows of slots in which a search has begun; the others take no memory until they are written to."""
-        for slot in np.flatnonzero(self._slot[:, tree.BUDGET] != NOTHING):
+        for slot in np.flatnonzero(self._slot[:, tree.BUDGET] != NOT_STARTED):
             larger[slot][tuple(slice(length) for length in before.shape[1:])] = before[slot]
 
 
-def allocate_cache(entries: int, logits: int) -> Cache:
+def allocate_cache(entries: int, logits: int) -> EvaluationCache:
     """An empty cache for so many evaluations, with room for so many logits in all."""
     arrays = (
         np.zeros(entries, np.int64),
@@ -273,4 +275,4 @@ def allocate_cache(entries: int, logits: int) -> Cache:
         np.zeros(logits, np.float32),
         np.zeros(1, np.int64),
     )
-    return Cache(*(jit.as_kernel_arg(array) for array in arrays))
+    return EvaluationCache(*(jit.as_kernel_arg(array) for array in arrays))

@@ -4,26 +4,26 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from ringrift_core.search.batched import BatchedSearch, Roots
+from ringrift_core.search.batched import BatchedSearch, RootResults
 
-TOP = 8  # decisions that are kept
+SUMMARY_DECISIONS = 8  # decisions that are kept
 
 
 @dataclass(frozen=True, slots=True)
-class RootFindings:
+class RootSummary:
     """The values of a root and the decisions with the most visits."""
 
     values: list[float]  # win probability by agent
     top: list[tuple[int, float, int]]  # id, prior, visits; most visits first
 
 
-def findings_at(search: BatchedSearch, roots: Roots, i: int, slot: int) -> RootFindings:
+def summarize_root(search: BatchedSearch, roots: RootResults, i: int, slot: int) -> RootSummary:
     """What the search in `slot` found, whose results are number `i` of `roots`."""
     first, last = roots.legal.offsets[i : i + 2]
     visits, prior = roots.visits[first:last], search.prior(slot)
-    order = np.lexsort((-prior, -visits))[:TOP]
+    order = np.lexsort((-prior, -visits))[:SUMMARY_DECISIONS]
     ids = roots.legal.ids[first:last]
-    return RootFindings(
+    return RootSummary(
         [round(float(value), 4) for value in roots.values[i]],
         [(int(ids[it]), round(float(prior[it]), 4), int(visits[it])) for it in order],
     )

@@ -16,14 +16,14 @@ from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds, Uint16Arra
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
 from ringrift_core.game.state import state_length
-from ringrift_core.search.batched import NUMBER_MAX, BatchedSearch, Counters, Roots, allocate_cache
+from ringrift_core.search.batched import NUMBER_MAX, BatchedSearch, RootResults, SearchCounters, allocate_cache
 from ringrift_core.search.evaluator import Float32Array
 from ringrift_core.search.kernels import simulate, tree
 from ringrift_core.search.kernels.choices import KEPT_SHARE
-from ringrift_core.search.lines import Branch, branches_of
-from ringrift_core.search.settings import SearchSettings
+from ringrift_core.search.lines import RootBranch, extract_branches
+from ringrift_core.search.settings import GumbelSettings
 
-__all__ = ["Counters", "GumbelSearch", "Roots", "SearchSettings"]
+__all__ = ["GumbelSearch", "GumbelSettings", "RootResults", "SearchCounters"]
 
 KEPT_PER_CELL = 4  # most choices of a node below the root, for each cell of the board; hardly any has more decisions
 CACHE_LOGITS_PER_ENTRY = 128
@@ -33,7 +33,7 @@ class GumbelSearch(BatchedSearch):
     """Gumbel search with sequential halving at the root; batched.py shows the calls."""
 
     def __init__(
-        self, board: Board, players: int, slots: int, settings: SearchSettings, *, parallel_leaves: bool = False
+        self, board: Board, players: int, slots: int, settings: GumbelSettings, *, parallel_leaves: bool = False
     ) -> None:
         """`parallel_leaves`: collect all independent leaves of a slot at once, for larger batches and equal results."""
         self._leaves_max = settings.considered if parallel_leaves else 1
@@ -50,7 +50,7 @@ class GumbelSearch(BatchedSearch):
             "scores": np.zeros(board.actions.size, np.float32),
         }
         self._choices = self._decisions = 0  # that a slot has room for
-        self._grow(1, 1)
+        self._grow_trees(1, 1)
 
     def restrict_root(self, slot: int, logits: Mapping[int, float]) -> None:
         """Search only these legal decisions at the root, with these logits; call it once, directly after `begin`."""
@@ -68,9 +68,9 @@ class GumbelSearch(BatchedSearch):
         ready: IntArray = slots[done]
         return ready
 
-    def roots(self, slots: IntArray) -> Roots:
+    def roots(self, slots: IntArray) -> RootResults:
         """Results of the searches in `slots`; RulesError when one is not finished."""
-        self._check_finished(slots)
+        self._require_finished(slots)
         k = len(slots)
         offsets = np.zeros(k + 1, np.int64)
         np.cumsum(self._trees["node"][slots, 0, tree.COUNT], out=offsets[1:])
@@ -83,7 +83,16 @@ class GumbelSearch(BatchedSearch):
         arrays = (slots, offsets, target, visits, values, surprise, best, drawn)
         simulate.read_roots(self._tree, *(jit.as_kernel_arg(array) for array in arrays))
         values = values[:, : self.players].copy()
-        return Roots(RaggedIds(ids, offsets), target, values, surprise, best, drawn, self._distinct(slots), visits)
+        return RootResults(
+            RaggedIds(ids, offsets),
+            target,
+            values,
+            surprise,
+            best,
+            drawn,
+            self._count_distinct_positions(slots),
+            visits,
+        )
 
     def prior(self, slot: int) -> Float32Array:
         """The evaluator's policy at the root of a slot, over its legal ids in ascending order."""
@@ -94,13 +103,15 @@ class GumbelSearch(BatchedSearch):
         count = self._slot[slot, tree.NODES]
         return self._trees["node"][slot, :count], self._trees["stat"][slot, :count]
 
-    def branches(self, slot: int) -> dict[int, Branch]:
+    def branches(self, slot: int) -> dict[int, RootBranch]:
         """What each visited decision of a slot's root leads to."""
         ids = self._trees["root_ids"][slot, : self._trees["node"][slot, 0, tree.COUNT]].tolist()
-        return branches_of(*self.nodes(slot), ids, self.players)
+        return extract_branches(*self.nodes(slot), ids, self.players)
 
-    def _start(self, slots: IntArray, states: Int16Array, budgets: IntArray, seeds: IntArray, decisions: int) -> None:
-        self._grow(int(budgets.max(initial=0)) + 1, decisions)
+    def _reset_slots(
+        self, slots: IntArray, states: Int16Array, budgets: IntArray, seeds: IntArray, decisions: int
+    ) -> None:
+        self._grow_trees(int(budgets.max(initial=0)) + 1, decisions)
         self._states[slots * self._nodes] = states
         self._slot[slots] = 0
         self._slot[slots, tree.CONSIDERED] = self.settings.considered
@@ -121,7 +132,7 @@ class GumbelSearch(BatchedSearch):
         )
         simulate.feed(self._tree, *(jit.as_kernel_arg(array) for array in arrays))
 
-    def _distinct(self, slots: IntArray) -> IntArray:
+    def _count_distinct_positions(self, slots: IntArray) -> IntArray:
         """Number of distinct positions in the tree of each slot."""
         counts = self._slot[slots, tree.NODES]
         keys = self._trees["keys"][slots, : counts.max(initial=1)]
@@ -132,7 +143,7 @@ class GumbelSearch(BatchedSearch):
 
     # ---- arrays ----
 
-    def _grow(self, nodes: int, decisions: int) -> None:
+    def _grow_trees(self, nodes: int, decisions: int) -> None:
         """Make room for `nodes` nodes and a root with `decisions` decisions in each slot."""
         if nodes <= self._nodes and decisions <= self._decisions:
             return
@@ -159,10 +170,10 @@ class GumbelSearch(BatchedSearch):
             "root_ids": ((self._decisions,), np.uint16),
             "root_priors": ((self._decisions,), np.float32),
         }
-        self._allocate(shapes)
-        self._bind()
+        self._allocate_trees(shapes)
+        self._bind_kernel_arrays()
 
-    def _bind(self) -> None:
+    def _bind_kernel_arrays(self) -> None:
         """Give the kernels the arrays of the trees, those of nodes with one row for each."""
         trees = self._trees
         rows = {name: trees[name].reshape(-1, trees[name].shape[2]) for name in ("states", "node", "stat")}

@@ -7,7 +7,7 @@ from time import perf_counter
 import numpy as np
 
 from ringrift_core.game.batch import Int16Array, IntArray
-from ringrift_core.search.batched import BatchedSearch, Roots
+from ringrift_core.search.batched import BatchedSearch, RootResults
 from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.search.puct import PuctSearch
 
@@ -25,7 +25,7 @@ class SearchLimit:
 
     def run(
         self, search: BatchedSearch, evaluator: Evaluator, slots: IntArray, states: Int16Array, seeds: IntArray
-    ) -> Roots:
+    ) -> RootResults:
         """Search the positions `states` [k, words] in `slots` without noise.
 
         A search needs to know its budget. So a search by time is repeated with as many simulations as the time left
@@ -34,8 +34,8 @@ class SearchLimit:
 
         def finishes(sims: int, deadline: float = inf) -> bool:
             search.begin(slots, states, np.full(len(slots), sims), seeds, noise=False)
-            while len(positions := search.collect(slots)):
-                search.feed(evaluator.evaluate(positions))
+            while len(positions := search.collect_positions(slots)):
+                search.feed_evaluation(evaluator.evaluate(positions))
                 if deadline < inf and perf_counter() > deadline:
                     return False
             return True

@@ -9,7 +9,7 @@ from ringrift_core.search.evaluator import Float32Array
 from ringrift_core.search.kernels import tree
 
 
-class Branch(NamedTuple):
+class RootBranch(NamedTuple):
     """A visited decision of the root."""
 
     visits: int
@@ -17,10 +17,12 @@ class Branch(NamedTuple):
     line: list[int]  # this decision and the most visited ones after it, without forced decisions
 
 
-def branches_of(node: npt.NDArray[np.int32], stat: Float32Array, ids: list[int], players: int) -> dict[int, Branch]:
+def extract_branches(
+    node: npt.NDArray[np.int32], stat: Float32Array, ids: list[int], players: int
+) -> dict[int, RootBranch]:
     """The branches by decision, from the arrays of `GumbelSearch.nodes` and the legal ids of the root."""
     agents, parents, decisions, visits = node[:, [tree.AGENT, tree.PARENT, tree.DECISION, tree.VISITS]].T.tolist()
-    values = (stat[:, tree.WORTH : tree.WORTH + players] / np.maximum(node[:, tree.VISITS, None], 1)).tolist()
+    values = (stat[:, tree.VALUE_SUM : tree.VALUE_SUM + players] / np.maximum(node[:, tree.VISITS, None], 1)).tolist()
     followed: dict[int, tuple[int, float, int]] = {}  # by node: visits, value and number of its most visited child
     for child, parent in enumerate(parents[1:], 1):
         rank = visits[child], values[child][agents[parent]], child
@@ -31,5 +33,5 @@ def branches_of(node: npt.NDArray[np.int32], stat: Float32Array, ids: list[int],
         while last in followed:
             last = followed[last][2]
             line.append(decisions[last])
-        branches[line[0]] = Branch(visits[child], values[child], line)
+        branches[line[0]] = RootBranch(visits[child], values[child], line)
     return branches

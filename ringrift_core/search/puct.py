@@ -14,14 +14,14 @@ from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
 from ringrift_core.game.rules import layout as at
-from ringrift_core.search.batched import BatchedSearch, Roots, allocate_cache
+from ringrift_core.search.batched import BatchedSearch, RootResults, allocate_cache
 from ringrift_core.search.evaluator import Float32Array
 from ringrift_core.search.kernels import graph as gr
 from ringrift_core.search.kernels import tree
 from ringrift_core.search.kernels.graph_batches import PREFETCH_MAX, collect_leaves, feed_leaves
-from ringrift_core.search.kernels.graph_proofs import EFFORT_MAX, MID_TURN_FACTOR, Shared
+from ringrift_core.search.kernels.graph_proofs import EFFORT_MAX, MID_TURN_FACTOR, SharedArrays
 from ringrift_core.search.kernels.graph_results import read_results
-from ringrift_core.search.lines import Branch
+from ringrift_core.search.lines import RootBranch
 from ringrift_core.search.settings import PuctSettings
 from ringrift_core.search.turn_solver import allocate_solver
 
@@ -44,10 +44,10 @@ class PuctSearch(BatchedSearch):
         self._prefetch_slots_max = slots if parallel_leaves else PREFETCH_SLOTS_MAX
         super().__init__(board, players, slots, slots + PREFETCH_MAX * self._prefetch_slots_max, gr.SLOT_COLUMNS)
         self.settings = settings
-        self._parameters = gr.Parameters(*(float(getattr(settings, name)) for name in gr.Parameters._fields))
+        self._parameters = gr.PuctParameters(*(float(getattr(settings, name)) for name in gr.PuctParameters._fields))
         self._solver = allocate_solver(board, players, EFFORT_MAX * MID_TURN_FACTOR)
         self._cached_nodes = 0
-        self._grow(0)
+        self._grow_graphs(0)
 
     def stop(self, slots: IntArray) -> None:
         """End searches with the simulations that they have made; call it after `feed`, when none waits."""
@@ -59,9 +59,9 @@ class PuctSearch(BatchedSearch):
         ready: IntArray = slots[self._slot[slots, gr.IS_FINISHED] > self._slot[slots, tree.WAITING]]
         return ready
 
-    def roots(self, slots: IntArray) -> Roots:
+    def roots(self, slots: IntArray) -> RootResults:
         """Results of the searches in `slots`; RulesError when one is not finished."""
-        self._check_finished(slots)
+        self._require_finished(slots)
         k = len(slots)
         offsets = np.zeros(k + 1, np.int64)
         np.cumsum(self._trees["node"][slots, gr.ROOT, gr.FIRST_CHOICE], out=offsets[1:])
@@ -73,13 +73,13 @@ class PuctSearch(BatchedSearch):
         read_results(self._graphs, self._parameters, *(jit.as_kernel_arg(array) for array in arrays))
         distinct = self._slot[slots, tree.NODES].astype(np.int64) - gr.ROOT
         by_agent = values[:, : self.players].copy()
-        return Roots(RaggedIds(ids, offsets), target, by_agent, surprise, best, drawn, distinct, visits)
+        return RootResults(RaggedIds(ids, offsets), target, by_agent, surprise, best, drawn, distinct, visits)
 
     def prior(self, slot: int) -> Float32Array:
         """The evaluator's policy at the root of a slot, over its legal ids in ascending order."""
         return self._trees["priors"][slot, : self._trees["node"][slot, gr.ROOT, gr.FIRST_CHOICE]].copy()
 
-    def branches(self, slot: int) -> dict[int, Branch]:
+    def branches(self, slot: int) -> dict[int, RootBranch]:
         """What each visited decision of a slot's root leads to."""
         node, stat, ids = (self._trees[name][slot] for name in ("node", "stat", "ids"))
         edges = self._trees["edge"][slot, : self._slot[slot, gr.EDGES]]
@@ -95,14 +95,16 @@ class PuctSearch(BatchedSearch):
             while targets[line[-1]] in followed:
                 line.append(followed[targets[line[-1]]])
             values = stat[targets[first], gr.MEAN : gr.MEAN + self.players].tolist()
-            branches[decisions[first]] = Branch(int(visits[first]), values, [decisions[edge] for edge in line])
+            branches[decisions[first]] = RootBranch(int(visits[first]), values, [decisions[edge] for edge in line])
         return branches
 
-    def _start(self, slots: IntArray, states: Int16Array, budgets: IntArray, seeds: IntArray, _decisions: int) -> None:
-        self._grow(int(budgets.max(initial=0)))
+    def _reset_slots(
+        self, slots: IntArray, states: Int16Array, budgets: IntArray, seeds: IntArray, _decisions: int
+    ) -> None:
+        self._grow_graphs(int(budgets.max(initial=0)))
         self._trees["states"][slots, gr.ROOT] = states
         rows = np.zeros((len(slots), gr.SLOT_COLUMNS), np.int32)
-        rows[:, gr.NODE_LIMIT], rows[:, gr.CHOICE_LIMIT], rows[:, gr.DESCENTS_LEFT] = self._limits(budgets)
+        rows[:, gr.NODE_LIMIT], rows[:, gr.CHOICE_LIMIT], rows[:, gr.DESCENTS_LEFT] = self._size_limits(budgets)
         rows[:, gr.SEED] = seeds
         self._slot[slots] = rows
 
@@ -116,20 +118,20 @@ class PuctSearch(BatchedSearch):
         arrays = (self._pending_slots, self._pending_nodes, self._pending_legal.offsets, logits, values)
         feed_leaves(self._graphs, self._shared.cache, self._parameters, *(jit.as_kernel_arg(array) for array in arrays))
 
-    def _limits(self, budgets: IntArray) -> tuple[IntArray, IntArray, IntArray]:
+    def _size_limits(self, budgets: IntArray) -> tuple[IntArray, IntArray, IntArray]:
         """The most nodes, choices and descents of searches. Verification may take a quarter more simulations."""
         nodes = gr.ROOT + 2 + budgets + budgets // 4
         return nodes, nodes * CHOICES_PER_CELL * self.board.cell_count, DESCENTS_PER_SIMULATION * budgets
 
-    def _grow(self, budget: int) -> None:
+    def _grow_graphs(self, budget: int) -> None:
         """Make room in each slot for a search with this budget."""
-        nodes, choices, edges = map(int, self._limits(np.array(budget)))
+        nodes, choices, edges = map(int, self._size_limits(np.array(budget)))
         nodes += PREFETCH_MAX
         if nodes <= self._nodes:
             return
         choices += DECISIONS_PER_CELL_MAX * self.board.cell_count  # of the node that crosses the limit
         words = self._states.shape[1]
-        self._allocate(
+        self._allocate_trees(
             {
                 "states": ((nodes, words), np.int16),
                 "node": ((nodes, gr.NODE_COLUMNS), np.int64),
@@ -142,7 +144,10 @@ class PuctSearch(BatchedSearch):
             }
         )
         self._nodes, self._states = nodes, self._trees["states"].reshape(-1, words)
-        self._graphs = gr.Graphs(_by_slot(self._slot), **{name: _by_slot(rows) for name, rows in self._trees.items()})
+        self._graphs = gr.Graphs(
+            _kernel_arrays_by_slot(self._slot),
+            **{name: _kernel_arrays_by_slot(rows) for name, rows in self._trees.items()},
+        )
         self._grow_caches(min(max(self.slots * budget, CACHED_NODES_MIN), CACHED_NODES_MAX))
 
     def _grow_caches(self, nodes: int) -> None:
@@ -151,8 +156,8 @@ class PuctSearch(BatchedSearch):
             cache = allocate_cache(entries, nodes * CACHE_LOGITS_PER_CELL * self.board.cell_count)
             verdicts = jit.as_kernel_arg(np.zeros(entries + 1, np.int64))
             legal, counters = jit.as_kernel_arg(self._out), jit.as_kernel_arg(self._counters)
-            self._shared = Shared(cache, verdicts, self._solver, legal, counters)
+            self._shared = SharedArrays(cache, verdicts, self._solver, legal, counters)
 
 
-def _by_slot(array: npt.NDArray[Any]) -> Any:  # noqa: ANN401 - as jit.as_kernel_arg
+def _kernel_arrays_by_slot(array: npt.NDArray[Any]) -> Any:  # noqa: ANN401 - as jit.as_kernel_arg
     return array if jit.COMPILED else [jit.as_kernel_arg(part) for part in array]

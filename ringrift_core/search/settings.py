@@ -15,7 +15,7 @@ TEMPERATURE_MIN = 0.01
 
 
 @dataclass(frozen=True, slots=True)
-class SearchSettings:
+class GumbelSettings:
     """Parameters of version 1; equal settings, seeds and evaluations give equal results."""
 
     VERSION: ClassVar[int] = 1
@@ -56,11 +56,11 @@ class PuctSettings:
                 raise InvalidArgumentError(f"{name} must be between {lowest:g} and {PARAMETER_MAX:g}, not {value}")
 
 
-AnySettings = SearchSettings | PuctSettings
+AnySettings = GumbelSettings | PuctSettings
 
 
 def default_settings(version: int) -> AnySettings:
     """The settings with which a version plays matches; InvalidArgumentError for an unknown version."""
-    if version not in {SearchSettings.VERSION, PuctSettings.VERSION}:
+    if version not in {GumbelSettings.VERSION, PuctSettings.VERSION}:
         raise InvalidArgumentError(f"unknown search version {version}; choose 1 or 2")
-    return SearchSettings() if version == SearchSettings.VERSION else PuctSettings()
+    return GumbelSettings() if version == GumbelSettings.VERSION else PuctSettings()

@@ -20,7 +20,9 @@ EFFORT_MAX = 1 << 20
 DEPTH_MAX = 64  # decisions in a turn, in a search with the full rules
 
 
-def solve(board: Board, players: int, states: Int16Array, effort: int = DEFAULT_EFFORT) -> npt.NDArray[np.int8]:
+def solve_positions(
+    board: Board, players: int, states: Int16Array, effort: int = DEFAULT_EFFORT
+) -> npt.NDArray[np.int8]:
     """WIN, NO_WIN or UNKNOWN (kernels/turn_solver.py) for each of `states` [k, words].
 
     `effort` limits the work: chains of captures can branch into millions of positions.
@@ -33,9 +35,11 @@ def solve(board: Board, players: int, states: Int16Array, effort: int = DEFAULT_
     return verdicts
 
 
-def can_win(board: Board, players: int, states: Int16Array, effort: int = DEFAULT_EFFORT) -> npt.NDArray[np.bool_]:
+def can_win_this_turn(
+    board: Board, players: int, states: Int16Array, effort: int = DEFAULT_EFFORT
+) -> npt.NDArray[np.bool_]:
     """For each of `states` [k, words], whether the solver proves a win within the turn."""
-    wins: npt.NDArray[np.bool_] = solve(board, players, states, effort) == WIN
+    wins: npt.NDArray[np.bool_] = solve_positions(board, players, states, effort) == WIN
     return wins
 
 
@@ -43,7 +47,7 @@ def allocate_solver(board: Board, players: int, effort_max: int) -> SolverArrays
     """The arrays that one thread needs to solve positions with up to this effort."""
     frames = effort_max + turn_claims.PENDING_MAX + 1
     arrays = (
-        _build_tables(board).copy(),
+        _build_bitboard_tables(board).copy(),
         np.zeros(turn_frames.QUEUE + frames * turn_frames.FRAME_WORDS_MAX, np.int64),
         np.empty((DEPTH_MAX, state_length(board, players)), np.int16),
         np.empty((DEPTH_MAX, board.actions.size), np.uint16),
@@ -54,7 +58,7 @@ def allocate_solver(board: Board, players: int, effort_max: int) -> SolverArrays
 
 
 @cache
-def _build_tables(board: Board) -> IntArray:
+def _build_bitboard_tables(board: Board) -> IntArray:
     """The `tables` of kernels/bitboard.py."""
     if board.cell_count > bitboard.CELLS:
         return np.zeros(1, np.int64)

@@ -14,18 +14,18 @@ from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import jit
 from ringrift_core.game.state import scratch_length
-from ringrift_core.search.gumbel import Roots
+from ringrift_core.search.gumbel import RootResults
 from ringrift_core.search.kernels.winning_turn import mark_wins
 
-DEPTH_MAX = 12  # decisions in a turn
+WIN_DEPTH_MAX = 12  # decisions in a turn
 TRIES_MAX = 128  # positions after each decision; chain captures and orders of regions can have millions
-SURPRISE = 10.0  # nats; gives these rare rows the highest weight in training
-CELLS_MAX = 64  # of a board; a turn on a large one takes about a hundred times as long
+WIN_SURPRISE = 10.0  # nats; gives these rare rows the highest weight in training
+WIN_CELLS_MAX = 64  # of a board; a turn on a large one takes about a hundred times as long
 
 
 def can_find_wins(key: ConfigKey) -> bool:
     """Whether the board is small enough to look for such wins at every decision."""
-    return Board.of(key.board_type).cell_count <= CELLS_MAX
+    return Board.of(key.board_type).cell_count <= WIN_CELLS_MAX
 
 
 def winning_decisions(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.bool_]:
@@ -39,15 +39,15 @@ def winning_decisions(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.bool_]
         jit.as_kernel_arg(legal.ids),
         TRIES_MAX,
         jit.as_kernel_arg(np.zeros(scratch_length(board), np.int16)),
-        jit.as_kernel_arg(np.empty((DEPTH_MAX, states.shape[1]), np.int16)),
-        jit.as_kernel_arg(np.empty((DEPTH_MAX, board.actions.size), np.uint16)),
-        jit.as_kernel_arg(np.empty(DEPTH_MAX, np.int64)),
+        jit.as_kernel_arg(np.empty((WIN_DEPTH_MAX, states.shape[1]), np.int16)),
+        jit.as_kernel_arg(np.empty((WIN_DEPTH_MAX, board.actions.size), np.uint16)),
+        jit.as_kernel_arg(np.empty(WIN_DEPTH_MAX, np.int64)),
         jit.as_kernel_arg(wins),
     )
     return wins.view(np.bool_)
 
 
-def with_wins(roots: Roots, batch: GameBatch, rows: IntArray) -> Roots:
+def override_with_wins(roots: RootResults, batch: GameBatch, rows: IntArray) -> RootResults:
     """The results of searches in these games; where the mover can win in this turn, only such decisions count."""
     wins, offsets = winning_decisions(batch, rows), roots.legal.offsets
     target, values, surprise = roots.target.copy(), roots.values.copy(), roots.surprise.copy()
@@ -57,5 +57,5 @@ def with_wins(roots: Roots, batch: GameBatch, rows: IntArray) -> Roots:
         best[i] = drawn[i] = roots.legal.ids[own][np.where(wins[own], target[own], -1).argmax()]
         target[own] = wins[own] / wins[own].sum()
         values[i] = np.arange(1, values.shape[1] + 1) == batch.deciding_agents(rows[i : i + 1])
-        surprise[i] = 0 if wins[own].all() else SURPRISE
+        surprise[i] = 0 if wins[own].all() else WIN_SURPRISE
     return replace(roots, target=target, values=values, surprise=surprise, best=best, drawn=drawn)

@@ -1,6 +1,6 @@
 """How nets search in selfplay, for the job that plays and the node that checks its shards. Loads no kernels."""
 
-from ringrift_core.search.settings import AnySettings, PuctSettings, SearchSettings
+from ringrift_core.search.settings import AnySettings, GumbelSettings, PuctSettings
 
 # Version 1: with these, 16 simulations give targets as good as 32 do with the settings of matches. The heuristic's
 # values are too confident for such a weight.
@@ -14,7 +14,7 @@ SOLVER_EFFORT = 1.0
 
 def net_search_settings(version: int, sims: int, target_weight: float | None = None) -> AnySettings:
     """The settings for searches of `sims` simulations; `target_weight` replaces that of version 2."""
-    if version == SearchSettings.VERSION:
-        return SearchSettings(max(2, min(CONSIDERED_MAX, sims // 2)), value_weight=NET_VALUE_WEIGHT)
+    if version == GumbelSettings.VERSION:
+        return GumbelSettings(max(2, min(CONSIDERED_MAX, sims // 2)), value_weight=NET_VALUE_WEIGHT)
     weight = TARGET_WEIGHT if target_weight is None else target_weight
     return PuctSettings(root_width=ROOT_WIDTH, solver_effort=SOLVER_EFFORT, early_stop=0.0, target_weight=weight)

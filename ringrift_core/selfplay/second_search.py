@@ -22,9 +22,9 @@ from ringrift_core.game.board import Board
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.search.evaluator import Evaluator, Float32Array
 from ringrift_core.search.noisy_evaluator import NoisyEvaluator
-from ringrift_core.search.settings import AnySettings, SearchSettings, default_settings
+from ringrift_core.search.settings import AnySettings, GumbelSettings, default_settings
 from ringrift_core.search.versions import create_search
-from ringrift_core.search.winning_turn import can_find_wins, with_wins
+from ringrift_core.search.winning_turn import can_find_wins, override_with_wins
 from ringrift_core.selfplay.columns import IntArray, offsets_of, quantised, restored
 from ringrift_core.selfplay.played_game import FULL, OPENING
 from ringrift_core.selfplay.samples import Samples
@@ -130,7 +130,9 @@ class _Searched:
         search.begin(slots, samples.states, np.full(count, sims), rng.integers(1, LEHMER_MODULUS, count))
         roots = search.run(evaluator, slots)
         if shard.manifest.header.search.get("find_wins") and can_find_wins(key):
-            roots = with_wins(roots, GameBatch(search.board, GameBatch.start(key, 1).variant, samples.states), slots)
+            roots = override_with_wins(
+                roots, GameBatch(search.board, GameBatch.start(key, 1).variant, samples.states), slots
+            )
         packed = np.concatenate([quantised(roots.target[a:b]) for a, b in pairwise(samples.offsets)])
         values = np.take_along_axis(roots.values, samples.agents, 1)
         return _Searched(samples, restored(packed, samples.offsets), values, roots.best, roots.drawn, drawn_decisions)
@@ -166,7 +168,7 @@ def _settings(search: Mapping[str, Any]) -> tuple[int, int, AnySettings]:
         raise StorageError(
             f"the search of this shard cannot be repeated, because its recorded settings are invalid: {error!r}"
         ) from None
-    if sims < 0 or (isinstance(settings, SearchSettings) and settings.cache_entries > SearchSettings().cache_entries):
+    if sims < 0 or (isinstance(settings, GumbelSettings) and settings.cache_entries > GumbelSettings().cache_entries):
         raise StorageError(
             f"the search of this shard cannot be repeated, because its recorded settings are out of range: {sims} "
             f"simulations, {settings}"

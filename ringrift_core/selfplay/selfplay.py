@@ -15,12 +15,12 @@ from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.play.game_watch import GameRecorder
-from ringrift_core.search.batched import Roots
+from ringrift_core.search.batched import RootResults
 from ringrift_core.search.evaluator import Evaluator, Float32Array
-from ringrift_core.search.findings import findings_at
-from ringrift_core.search.settings import AnySettings, SearchSettings
+from ringrift_core.search.findings import summarize_root
+from ringrift_core.search.settings import AnySettings, GumbelSettings
 from ringrift_core.search.versions import create_search
-from ringrift_core.search.winning_turn import with_wins
+from ringrift_core.search.winning_turn import override_with_wins
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING, Ending, PlayedGame
 from ringrift_core.selfplay.unfinished import no_ending, replayed
 
@@ -37,7 +37,7 @@ class SelfplaySettings:
     opening_max: int = 6  # a game begins with a random number of random decisions, at most this
     drawn_decisions: int = 20  # after the opening this many decisions are sampled from the policy target
     opponent_shares: tuple[float, ...] = ()  # shares of the games against players 1, 2, ... of the table
-    search: AnySettings = field(default_factory=SearchSettings)
+    search: AnySettings = field(default_factory=GumbelSettings)
     find_wins: bool = False  # play wins within a turn; no job sets it, but audits meet it in shards of 0.3.0
 
     def __post_init__(self) -> None:
@@ -280,9 +280,9 @@ class Selfplay:
             slots = np.flatnonzero(self._searching == player)
             if not len(slots):
                 continue
-            positions = self.search.collect(slots)
+            positions = self.search.collect_positions(slots)
             if len(positions):
-                self.search.feed(evaluator.evaluate(positions))
+                self.search.feed_evaluation(evaluator.evaluate(positions))
             if room:
                 self.tally.batch_positions += len(positions)
                 self.tally.batch_room += room
@@ -294,9 +294,9 @@ class Selfplay:
             return
         roots = self.search.roots(slots)
         if self._settings.find_wins:
-            roots = with_wins(roots, self._batch, slots)
+            roots = override_with_wins(roots, self._batch, slots)
         if self._watch is not None and slots[0] == 0:
-            self._watch.record_search(findings_at(self.search, roots, 0, 0))
+            self._watch.record_search(summarize_root(self.search, roots, 0, 0))
         chosen = np.array(
             self._choose_and_record([self._game(slot) for slot in slots.tolist()], roots, learner=learner)
         )
@@ -306,7 +306,7 @@ class Selfplay:
         self.tally.simulations += int(roots.visits.sum())
         self.tally.distinct += int(roots.distinct.sum())
 
-    def _choose_and_record(self, games: list[ActiveGame], roots: Roots, *, learner: bool) -> list[int]:
+    def _choose_and_record(self, games: list[ActiveGame], roots: RootResults, *, learner: bool) -> list[int]:
         """Choose and record a decision in each game; returns the ids."""
         drawn_decisions = self._settings.drawn_decisions
         best, drawn, surprise = roots.best.tolist(), roots.drawn.tolist(), roots.surprise.tolist()

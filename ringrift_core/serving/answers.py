@@ -22,7 +22,7 @@ from ringrift_core.play.winning_line import extend_winning_line
 from ringrift_core.players.level_player import sample_plausible
 from ringrift_core.players.roster import NamedEvaluator
 from ringrift_core.search.limit import FIRST_SIMS
-from ringrift_core.search.settings import AnySettings, PuctSettings, SearchSettings
+from ringrift_core.search.settings import AnySettings, GumbelSettings, PuctSettings
 from ringrift_core.serving.orders import MoveSpec
 from ringrift_core.serving.records import (
     SIMS_MAX,
@@ -75,7 +75,7 @@ def compute_move(start: Game, spec: MoveSpec, evaluator: NamedEvaluator, task: s
     if game.outcome is not None:
         values = [float(agent == game.outcome.winner_agent) for agent in sorted(game.agent_of_seat)]
         return _build_response(spec, start, game, values, [_forced(start, game, values)], 0)
-    settings = PUCT_SETTINGS[task] if spec.search == PuctSettings.VERSION else SearchSettings()
+    settings = PUCT_SETTINGS[task] if spec.search == PuctSettings.VERSION else GumbelSettings()
     search = partial(_searched, game, evaluator, settings, until=spec.until, clock=clock)
     if game.plies:  # the ply is forced, so the chances are those at the next choice; a move needs no search for them
         found = yield from search(spec.sims if task == "analysis" else 0)

@@ -14,10 +14,10 @@ from ringrift_core.game import Game
 from ringrift_core.game.batch import IntArray
 from ringrift_core.players.levels import LEVEL_SEARCH
 from ringrift_core.players.roster import NamedEvaluator
-from ringrift_core.search.batched import Roots
+from ringrift_core.search.batched import RootResults
 from ringrift_core.search.evaluator import Evaluator, Float32Array
-from ringrift_core.search.lines import Branch
-from ringrift_core.search.settings import AnySettings, SearchSettings, default_settings
+from ringrift_core.search.lines import RootBranch
+from ringrift_core.search.settings import AnySettings, GumbelSettings, default_settings
 from ringrift_core.search.versions import create_search
 from ringrift_core.serving.records import SIMS_MAX
 
@@ -50,7 +50,7 @@ class SearchResult:
     priors: Float32Array  # [ids]
     values: list[float]  # chance to win, by agent
     best: int
-    branches: dict[int, Branch]  # of the decisions that were visited
+    branches: dict[int, RootBranch]  # of the decisions that were visited
     sims: int  # the part of the budget that was spent
 
 
@@ -64,7 +64,7 @@ class Lane:
         """A lane for the game and the evaluator of a question; `longest` is a key of SLOTS."""
         slots = SLOTS[longest] // (1 if first.game.board.cell_count <= SMALL_CELLS else LARGE_SHARE)
         settings = first.settings
-        if isinstance(settings, SearchSettings):
+        if isinstance(settings, GumbelSettings):
             settings = replace(settings, cache_entries=CACHED_SEARCHES * (longest + 1) * slots)
         self._search = create_search(first.game.board, first.game.variant.players, slots, settings)
         self.evaluator = first.net.evaluator
@@ -83,8 +83,8 @@ class Lane:
         search = self._search
         self._begin_waiting()
         slots = np.fromiter(self._running, np.int64)
-        if len(positions := search.collect(slots)):
-            search.feed(self.evaluator.evaluate(positions))
+        if len(positions := search.collect_positions(slots)):
+            search.feed_evaluation(self.evaluator.evaluate(positions))
         now = clock()
         if late := [slot for slot, (_, it) in self._running.items() if it.until <= now]:
             search.stop(np.array(late))
@@ -116,7 +116,7 @@ class Lane:
         roots = self._search.roots(slots)
         return [self._pop_result(roots, i, slot) for i, slot in enumerate(slots.tolist())]
 
-    def _pop_result(self, roots: Roots, i: int, slot: int) -> tuple[int, SearchResult]:
+    def _pop_result(self, roots: RootResults, i: int, slot: int) -> tuple[int, SearchResult]:
         number, query = self._running.pop(slot)
         priors, branches = self._search.prior(slot), self._search.branches(slot)
         sims = min(query.sims, sum(branch.visits for branch in branches.values()))  # proofs add visits for free

@@ -14,7 +14,7 @@ from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.rules import layout as at
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.search.evaluator import Evaluation, Evaluator, Positions
-from ringrift_core.search.gumbel import GumbelSearch, Roots, SearchSettings
+from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings, RootResults
 from tests.forced_wins import winning_decisions
 
 PUZZLES = json.loads((Path(__file__).parent / "puzzles.json").read_text())
@@ -46,14 +46,14 @@ def position_of(puzzle: dict[str, Any]) -> GameBatch:
     return batch
 
 
-def search(batch: GameBatch, judge: Evaluator, sims: int, considered: int = 16) -> Roots:
+def search(batch: GameBatch, judge: Evaluator, sims: int, considered: int = 16) -> RootResults:
     slots = np.zeros(1, np.int64)
-    tree = GumbelSearch(batch.board, batch.variant.players, 1, SearchSettings(considered=considered))
+    tree = GumbelSearch(batch.board, batch.variant.players, 1, GumbelSettings(considered=considered))
     tree.begin(slots, batch.states, np.array([sims]), np.array([77]), noise=False)
     return tree.run(judge, slots)
 
 
-def target_of(roots: Roots, decision: int) -> float:
+def target_of(roots: RootResults, decision: int) -> float:
     return float(roots.target[roots.legal[0].tolist().index(decision)])
 
 

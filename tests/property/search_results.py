@@ -11,9 +11,9 @@ import numpy as np
 from ringrift_core.game import Board, GameBatch
 from ringrift_core.game.rules import jit
 from ringrift_core.game.rules.phases import list_legal
-from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
+from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings
 from ringrift_core.search.kernels import simulate
-from ringrift_core.search.turn_solver import solve
+from ringrift_core.search.turn_solver import solve_positions
 from ringrift_core.search.winning_turn import winning_decisions
 from tests.property.random_games import guard_kernels
 from tests.unit.search.judges import HashEvaluator, late_states, middle_states
@@ -29,7 +29,7 @@ def results() -> dict[str, object]:
     for key, parallel in (("hex8_2p", False), ("square8_3p", True)):
         states = np.concatenate([middle_states(key, 2, 3, 30), late_states(key, 2, 8)])
         slots = np.arange(len(states))
-        settings = SearchSettings(cache_entries=5)
+        settings = GumbelSettings(cache_entries=5)
         search = GumbelSearch(Board.of(key[:-3]), int(key[-2]), len(states), settings, parallel_leaves=parallel)
         for sims in (3, 24):
             search.begin(slots, states, np.full(len(states), sims), slots + 1)
@@ -41,7 +41,7 @@ def results() -> dict[str, object]:
         roots = run(make_batch(key, states), 8, noise=parallel)
         visits += roots.visits.tolist()
         targets += roots.target.tolist()
-        wins += solve(search.board, search.players, late_states(key, 6, 1), 4).tolist()
+        wins += solve_positions(search.board, search.players, late_states(key, 6, 1), 4).tolist()
     return {"compiled": jit.COMPILED, "visits": visits, "targets": targets, "forced": forced, "wins": wins}
 
 

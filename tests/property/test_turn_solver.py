@@ -9,7 +9,7 @@ from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.rules import layout as at
 from ringrift_core.players.player import random_legal_ids
 from ringrift_core.search.kernels.turn_solver import NO_WIN, UNKNOWN, WIN
-from ringrift_core.search.turn_solver import solve
+from ringrift_core.search.turn_solver import solve_positions
 from tests.property import SCALE
 
 POSITIONS_MAX = 3000  # at one depth of an exhaustive search; larger turns are left out
@@ -48,22 +48,22 @@ def test_the_solver_agrees_with_exhaustive_search(key):
     expected = np.array([search_exhaustively(batch.copy([row])) for row in range(len(batch))])
     states, expected = batch.states[expected != UNKNOWN], expected[expected != UNKNOWN]
     assert set(expected) == {WIN, NO_WIN}
-    assert solve(batch.board, batch.variant.players, states, 1 << 18).tolist() == expected.tolist()
+    assert solve_positions(batch.board, batch.variant.players, states, 1 << 18).tolist() == expected.tolist()
     for effort in (1, 4, 16):
-        verdicts = solve(batch.board, batch.variant.players, states, effort)
+        verdicts = solve_positions(batch.board, batch.variant.players, states, effort)
         assert ((verdicts == expected) | (verdicts == UNKNOWN)).all()
 
 
 @pytest.mark.parametrize("effort", [1, 16])
 def test_a_verdict_does_not_depend_on_earlier_positions(effort):
     batch = sample_positions("square8_3p", 20, 200)
-    verdicts = solve(batch.board, 3, batch.states, effort)
+    verdicts = solve_positions(batch.board, 3, batch.states, effort)
     assert set(verdicts) == {WIN, NO_WIN, UNKNOWN}
-    assert verdicts.tolist() == solve(batch.board, 3, batch.states[::-1], effort)[::-1].tolist()
+    assert verdicts.tolist() == solve_positions(batch.board, 3, batch.states[::-1], effort)[::-1].tolist()
 
 
 @pytest.mark.parametrize(("players", "effort"), [(3, 1), (2, 0), (2, 1 << 40)])
 def test_states_of_another_game_and_impossible_efforts_are_refused(players, effort):
     batch = GameBatch.start("hex8_2p", 1)
     with pytest.raises(RulesError, match="the solver needs"):
-        solve(batch.board, players, batch.states, effort)
+        solve_positions(batch.board, players, batch.states, effort)

@@ -36,7 +36,7 @@ WORD_MASK = (1 << CELLS) - 1
 INT64, FALSE = ir.IntType(64), ir.IntType(1)(0)
 
 
-def instruction(interpreted: Callable[[int], int], emit: Callable[[Any, Any], Any]) -> Callable[[int], int]:
+def define_intrinsic(interpreted: Callable[[int], int], emit: Callable[[Any, Any], Any]) -> Callable[[int], int]:
     """A function of an int64 for kernels: the LLVM code that `emit(builder, x)` writes, or else `interpreted`."""
 
     def define(_typing: object, _x: object) -> tuple[object, object]:
@@ -46,34 +46,36 @@ def instruction(interpreted: Callable[[int], int], emit: Callable[[Any, Any], An
     return function
 
 
-bit = instruction(lambda cell: (-1 if cell == CELLS - 1 else 1) << cell, lambda builder, x: builder.shl(INT64(1), x))
-popcount = instruction(lambda x: (x & WORD_MASK).bit_count(), lambda builder, x: builder.ctpop(x))
-lowest = instruction(lambda x: (x & -x).bit_length() - 1, lambda builder, x: builder.cttz(x, FALSE))
-highest = instruction(
+bit = define_intrinsic(
+    lambda cell: (-1 if cell == CELLS - 1 else 1) << cell, lambda builder, x: builder.shl(INT64(1), x)
+)
+popcount = define_intrinsic(lambda x: (x & WORD_MASK).bit_count(), lambda builder, x: builder.ctpop(x))
+lowest_bit = define_intrinsic(lambda x: (x & -x).bit_length() - 1, lambda builder, x: builder.cttz(x, FALSE))
+highest_bit = define_intrinsic(
     lambda x: (x & WORD_MASK).bit_length() - 1, lambda builder, x: builder.sub(INT64(63), builder.ctlz(x, FALSE))
 )
 
 
 @kernel
-def open_upwards(ray: int, blocked: int) -> int:
+def free_ray_up(ray: int, blocked: int) -> int:
     """The part of a ray towards higher cells before its first blocked cell."""
     hits = ray & blocked
     return ray & ~(hits | -hits)
 
 
 @kernel
-def open_downwards(ray: int, blocked: int) -> int:
+def free_ray_down(ray: int, blocked: int) -> int:
     """The part of a ray towards lower cells before its first blocked cell."""
     hits = ray & blocked
-    return ray & ~hits & (-1 << highest(hits | 1))
+    return ray & ~hits & (-1 << highest_bit(hits | 1))
 
 
 @kernel
-def reachable(tables: Words, cell: int, blocked: int) -> int:
+def reachable_cells(tables: Words, cell: int, blocked: int) -> int:
     """The cells on the rays of a cell before the first blocked ones."""
     cells = 0
     for ray in range(cell * DIRECTIONS, (cell + 1) * DIRECTIONS):
-        cells |= open_upwards(tables[RAY_UP + ray], blocked) | open_downwards(tables[RAY_DOWN + ray], blocked)
+        cells |= free_ray_up(tables[RAY_UP + ray], blocked) | free_ray_down(tables[RAY_DOWN + ray], blocked)
     return cells
 
 
@@ -97,7 +99,7 @@ def flood_fill(tables: Words, step: int, seed: int, within: int) -> int:
 
 
 @kernel
-def memo_entry(memo: int, cells: int) -> int:
+def memo_offset(memo: int, cells: int) -> int:
     """The offset of a set's entry in a memo. An unused entry holds the result for the empty set, 0."""
     return memo + 2 * (((cells * HASH_FACTOR) >> (CELLS - MEMO_BITS)) & ((1 << MEMO_BITS) - 1))
 
@@ -105,25 +107,25 @@ def memo_entry(memo: int, cells: int) -> int:
 @kernel
 def first_component(tables: Words, cells: int) -> int:
     """The connected component of a set that contains its lowest cell."""
-    entry = memo_entry(COMPONENT_MEMO, cells)
+    entry = memo_offset(COMPONENT_MEMO, cells)
     if tables[entry] != cells:
         tables[entry] = cells
-        tables[entry + 1] = flood_fill(tables, SIDE_STEP, bit(lowest(cells)), cells) if cells != 0 else 0
+        tables[entry + 1] = flood_fill(tables, SIDE_STEP, bit(lowest_bit(cells)), cells) if cells != 0 else 0
     return tables[entry + 1]
 
 
 @kernel
 def longest_run(tables: Words, markers: int) -> int:
     """The largest number of these markers that stand in a row."""
-    entry = memo_entry(RUN_MEMO, markers)
+    entry = memo_offset(RUN_MEMO, markers)
     if tables[entry] != markers:
         longest = 0
         remaining = markers
         while remaining != 0:
-            cell = lowest(remaining)
+            cell = lowest_bit(remaining)
             remaining ^= bit(cell)
             for ray in range(cell * DIRECTIONS, (cell + 1) * DIRECTIONS):
-                longest = max(longest, 1 + popcount(open_upwards(tables[RAY_UP + ray], ~markers)))
+                longest = max(longest, 1 + popcount(free_ray_up(tables[RAY_UP + ray], ~markers)))
         tables[entry] = markers
         tables[entry + 1] = longest
     return tables[entry + 1]

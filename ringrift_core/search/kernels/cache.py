@@ -17,7 +17,7 @@ KEY_MULTIPLIER = 1181783497276652981  # odd, spreads judges over all bits
 KEY_MAX = (1 << 62) - 1
 
 
-class Cache(NamedTuple):
+class EvaluationCache(NamedTuple):
     """The arrays of the cache."""
 
     keys: Words  # int64 [entries] key + 1, 0 = empty
@@ -28,7 +28,7 @@ class Cache(NamedTuple):
 
 
 ARGUMENTS["cache"] = types.NamedTuple(
-    tuple(ARGUMENTS[name] for name in ("longs", "longs_rows", "floats_rows", "floats", "longs")), Cache
+    tuple(ARGUMENTS[name] for name in ("longs", "longs_rows", "floats_rows", "floats", "longs")), EvaluationCache
 )
 
 
@@ -39,7 +39,7 @@ def cache_key(state_hash: int, evaluator: int) -> int:
 
 
 @kernel
-def find_evaluation(cache: Cache, key: int, count: int) -> int:
+def find_evaluation(cache: EvaluationCache, key: int, count: int) -> int:
     """Entry of a key with `count` legal decisions, -1 if it is not cached."""
     entry = key % len(cache.keys)
     if cache.keys[entry] != key + 1 or cache.places[entry][1] != count:
@@ -50,13 +50,13 @@ def find_evaluation(cache: Cache, key: int, count: int) -> int:
 
 
 @kernel
-def cached_logits(cache: Cache, entry: int) -> int:
+def logits_offset(cache: EvaluationCache, entry: int) -> int:
     """Place of the entry's first logit in the ring buffer."""
     return cache.places[entry][0] % len(cache.logits)
 
 
 @kernel
-def store_evaluation(cache: Cache, key: int, logits: Floats, first: int, count: int, values: Floats) -> None:
+def store_evaluation(cache: EvaluationCache, key: int, logits: Floats, first: int, count: int, values: Floats) -> None:
     """Store a judgement, in place of whatever had its entry."""
     capacity = len(cache.logits)
     if count > capacity:

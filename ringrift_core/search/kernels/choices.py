@@ -15,16 +15,16 @@ from ringrift_core.search.kernels.tree import (
     CONSIDERED,
     COUNT,
     DONE,
+    EXPANDED,
     FIRST,
     KEPT,
     NOISE,
     PARENT,
-    SEEN,
     SORTED,
     VISITS,
     Floats,
     Tree,
-    root_of,
+    root_index,
 )
 
 PRIOR_MIN = 1e-9  # keeps the weighted mean of visited decisions defined where the evaluator gives one no chance
@@ -34,13 +34,13 @@ MARGIN = 1.00001  # for rounding, where a bound spares the noise
 
 
 @kernel
-def first_choice(t: Tree, slot: int, node: int) -> int:
+def first_choice_index(t: Tree, slot: int, node: int) -> int:
     """Index of a node's first choice."""
     return slot * t.choices + t.node[node][FIRST]
 
 
 @kernel
-def weigh(t: Tree, logits: Floats, first: int, count: int) -> float:
+def exponentiate_logits(t: Tree, logits: Floats, first: int, count: int) -> float:
     """Write `count` logits less the largest one, and their exponentials; return the sum of these."""
     largest = logits[first]
     for i in range(1, count):
@@ -54,7 +54,7 @@ def weigh(t: Tree, logits: Floats, first: int, count: int) -> float:
 
 
 @kernel
-def insert(t: Tree, first: int, end: int, decision: int, score: float) -> None:
+def insert_sorted(t: Tree, first: int, end: int, decision: int, score: float) -> None:
     """Put a choice among the sorted ones at first..end-1, whose last one moves to `end`; equal ones stay before it."""
     k = end
     while k > first and t.choice_scores[k - 1] < score:
@@ -75,16 +75,16 @@ def visits_left(t: Tree, slot: int, node: int) -> int:
     budget = t.slot[slot][BUDGET]
     if budget - t.slot[slot][DONE] <= 1:
         return 0
-    parent = root_of(t, slot) + t.node[node][PARENT]
+    parent = root_index(t, slot) + t.node[node][PARENT]
     return min(budget - t.slot[slot][DONE] - 1, t.schedule[slot][budget - 1] - t.node[parent][VISITS])
 
 
 @kernel
-def keep_probable(t: Tree, slot: int, node: int, ids: Words, start: int, total: float, capacity: int) -> None:
+def keep_top_priors(t: Tree, slot: int, node: int, ids: Words, start: int, total: float, capacity: int) -> None:
     """Keep the choices of a weighed node with the legal ids ids[start:], for `capacity` simulations: all or the best."""
     count = t.node[node][COUNT]
     t.node[node][FIRST] = t.slot[slot][CHOICES]
-    first = first_choice(t, slot, node)
+    first = first_choice_index(t, slot, node)
     kept = count
     if count <= min(KEPT_SHARE * capacity, t.kept_max):
         for i in range(count):
@@ -97,14 +97,14 @@ def keep_probable(t: Tree, slot: int, node: int, ids: Words, start: int, total: 
         t.node[node][SORTED] = 0
     else:
         kept = min(capacity, t.kept_max)
-        t.rest[node] = sort_best(t, first, kept, ids, start, total, count)
+        t.rest[node] = sort_top_priors(t, first, kept, ids, start, total, count)
         t.node[node][SORTED] = kept
     t.node[node][KEPT] = kept
     t.slot[slot][CHOICES] += kept
 
 
 @kernel
-def sort_best(t: Tree, first: int, capacity: int, ids: Words, start: int, total: float, count: int) -> float:
+def sort_top_priors(t: Tree, first: int, capacity: int, ids: Words, start: int, total: float, count: int) -> float:
     """Write the `capacity` best of `count` weighed decisions, best first; return the sum of all priors."""
     for i in range(count):
         t.priors[i] = max(t.priors[i] / total, PRIOR_MIN)
@@ -117,18 +117,18 @@ def sort_best(t: Tree, first: int, capacity: int, ids: Words, start: int, total:
         if prior > lowest:
             if kept < capacity:
                 kept += 1
-            insert(t, first, first + kept - 1, ids[start + i], prior)
+            insert_sorted(t, first, first + kept - 1, ids[start + i], prior)
             if kept == capacity:
                 lowest = t.choice_scores[first + capacity - 1]
     return rest
 
 
 @kernel
-def next_choice(t: Tree, slot: int, node: int) -> int:
+def best_unvisited_choice(t: Tree, slot: int, node: int) -> int:
     """Index of the best choice without a node, the one with the lowest id of equal ones. There must be one."""
-    first = first_choice(t, slot, node)
-    place = first + t.node[node][SEEN]
-    if t.node[node][SEEN] < t.node[node][SORTED]:
+    first = first_choice_index(t, slot, node)
+    place = first + t.node[node][EXPANDED]
+    if t.node[node][EXPANDED] < t.node[node][SORTED]:
         return place
     best = place
     for i in range(place + 1, first + t.node[node][KEPT]):
@@ -141,17 +141,17 @@ def next_choice(t: Tree, slot: int, node: int) -> int:
     t.choice_ids[best] = t.choice_ids[place]
     t.choice_scores[place] = score
     t.choice_ids[place] = decision
-    t.node[node][SORTED] = t.node[node][SEEN] + 1
+    t.node[node][SORTED] = t.node[node][EXPANDED] + 1
     return place
 
 
 @kernel
 def sample_gumbel_top_k(t: Tree, slot: int) -> None:
     """Draw the noise of a weighed root and keep its choices, those with the largest noise + logit."""
-    root = root_of(t, slot)
+    root = root_index(t, slot)
     count = t.node[root][COUNT]
     capacity = min(count, t.slot[slot][CONSIDERED], max(1, t.slot[slot][BUDGET]))
-    first = first_choice(t, slot, root)
+    first = first_choice_index(t, slot, root)
     noisy = t.slot[slot][NOISE] == 1
     kept = 0
     needed = math.inf
@@ -169,7 +169,7 @@ def sample_gumbel_top_k(t: Tree, slot: int) -> None:
             kept += 1
         elif t.scores[i] <= t.choice_scores[first + capacity - 1]:
             continue
-        insert(t, first, first + kept - 1, i, t.scores[i])
+        insert_sorted(t, first, first + kept - 1, i, t.scores[i])
         if kept == capacity:
             needed = MARGIN * math.exp(-t.choice_scores[first + capacity - 1])
     t.seeds[slot] = seed

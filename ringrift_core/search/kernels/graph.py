@@ -53,7 +53,7 @@ PREVIOUS = 4  # edge of the same parent, or NONE
 EDGE_COLUMNS = 5
 
 
-class Parameters(NamedTuple):
+class PuctParameters(NamedTuple):
     """The fields of PuctSettings that kernels read."""
 
     c_puct: float
@@ -94,7 +94,7 @@ class Graphs(NamedTuple):
     path: Rows
 
 
-ARGUMENTS["parameters"] = types.NamedUniTuple(types.float64, len(Parameters._fields), Parameters)
+ARGUMENTS["parameters"] = types.NamedUniTuple(types.float64, len(PuctParameters._fields), PuctParameters)
 ARGUMENTS["graphs"] = types.NamedTuple(
     (
         ARGUMENTS["ints_rows"],
@@ -113,7 +113,7 @@ def slot_graph(graphs: Graphs, i: int) -> Graph:
 
 
 @kernel
-def prove(graph: Graph, node: int, winner: int) -> None:
+def mark_proven_win(graph: Graph, node: int, winner: int) -> None:
     """Record that an agent wins from a node."""
     graph.node[node][WINNER] = winner
     for agent in range(AGENTS_MAX):
@@ -121,10 +121,10 @@ def prove(graph: Graph, node: int, winner: int) -> None:
 
 
 @kernel
-def clear(graph: Graph) -> None:
+def clear_graph(graph: Graph) -> None:
     """Remove all nodes but those that stand for the winners."""
     for agent in range(AGENTS_MAX):
-        prove(graph, agent, agent)
+        mark_proven_win(graph, agent, agent)
         graph.node[agent][LAST_EDGE] = at.NONE
     for i in range(2 * graph.slot[NODE_LIMIT]):
         graph.table[i] = 0
@@ -132,7 +132,7 @@ def clear(graph: Graph) -> None:
 
 
 @kernel
-def table_index(graph: Graph, state_hash: int, turn: int) -> int:
+def probe_hash_table(graph: Graph, state_hash: int, turn: int) -> int:
     """Where `table` has the node of a position, or would have it."""
     size = 2 * graph.slot[NODE_LIMIT]
     i = state_hash % size
@@ -165,7 +165,7 @@ def add_node(graph: Graph, legal: Words, count: int) -> None:
     row[CHOICE_COUNT] = count
     for i in range(count):
         graph.ids[first + i] = legal[i]
-    graph.table[table_index(graph, row[HASH], row[TURN])] = graph.slot[NODES]
+    graph.table[probe_hash_table(graph, row[HASH], row[TURN])] = graph.slot[NODES]
     graph.slot[CHOICES] += count
     graph.slot[NODES] += 1
 

@@ -9,10 +9,10 @@ from ringrift_core.game.rules.hashing import state_hash
 from ringrift_core.game.rules.jit import Table, Words, entry, kernel
 from ringrift_core.search.kernels import graph as gr
 from ringrift_core.search.kernels import tree
-from ringrift_core.search.kernels.cache import Cache, cache_key, find_evaluation, store_evaluation
-from ringrift_core.search.kernels.graph import ROOT, Graph, Graphs, Parameters
-from ringrift_core.search.kernels.graph_proofs import Shared
-from ringrift_core.search.kernels.graph_search import evaluate_leaf, play_next_choice, run_graph
+from ringrift_core.search.kernels.cache import EvaluationCache, cache_key, find_evaluation, store_evaluation
+from ringrift_core.search.kernels.graph import ROOT, Graph, Graphs, PuctParameters
+from ringrift_core.search.kernels.graph_proofs import SharedArrays
+from ringrift_core.search.kernels.graph_search import evaluate_leaf, play_next_choice, run_until_cache_miss
 from ringrift_core.search.kernels.simulate import append_leaf
 from ringrift_core.search.kernels.tree import NODES, FloatRows, Floats
 
@@ -21,7 +21,7 @@ RECENT_NODES = 8
 
 
 @kernel
-def prefetch_child(g: Table, graph: Graph, shared: Shared, parent: int, spare: int) -> int:
+def prefetch_child(g: Table, graph: Graph, shared: SharedArrays, parent: int, spare: int) -> int:
     """Put the position after a node's next choice into a spare node; its number of decisions, or 0 if not needed."""
     row, choice = graph.node[parent], gr.next_choice(graph, parent)
     if choice <= row[gr.PREFETCHED] or row[gr.WINNER] != at.NONE:
@@ -35,7 +35,7 @@ def prefetch_child(g: Table, graph: Graph, shared: Shared, parent: int, spare: i
 
 @entry("g graphs shared parameters int longs ids longs longs")
 def collect_leaves(
-    g: Table, graphs: Graphs, shared: Shared, p: Parameters, prefetch: int, slots: Words, ids: Words, leaves: Words,
+    g: Table, graphs: Graphs, shared: SharedArrays, p: PuctParameters, prefetch: int, slots: Words, ids: Words, leaves: Words,
     offsets: Words,
 ) -> int:  # fmt: skip
     """Run each slot up to its next leaf, and add up to `prefetch` positions for each; return how many there are.
@@ -45,7 +45,7 @@ def collect_leaves(
     k = 0
     for i in range(len(slots)):
         graph = gr.slot_graph(graphs, slots[i])
-        run_graph(g, graph, shared, p)
+        run_until_cache_miss(g, graph, shared, p)
         if graph.slot[tree.WAITING] == 0:
             continue
         first, leaf, depth = slots[i] * len(graph.node), graph.slot[NODES] - 1, graph.slot[gr.DEPTH]
@@ -67,7 +67,7 @@ def collect_leaves(
 
 @entry("graphs cache parameters longs longs longs floats floats_rows")
 def feed_leaves(
-    graphs: Graphs, cache: Cache, p: Parameters, slots: Words, nodes: Words, offsets: Words, logits: Floats,
+    graphs: Graphs, cache: EvaluationCache, p: PuctParameters, slots: Words, nodes: Words, offsets: Words, logits: Floats,
     values: FloatRows,
 ) -> None:  # fmt: skip
     """Take the evaluations of the collected positions; values are by seat, [k, AGENTS_MAX]."""

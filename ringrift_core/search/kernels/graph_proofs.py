@@ -8,11 +8,11 @@ from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import ARGUMENTS, Table, Words, kernel
 from ringrift_core.search.kernels import graph as gr
 from ringrift_core.search.kernels.bitboard import BOARD
-from ringrift_core.search.kernels.cache import KEY_MULTIPLIER, Cache
+from ringrift_core.search.kernels.cache import KEY_MULTIPLIER, EvaluationCache
 from ringrift_core.search.kernels.graph import ROOT, Graph
 from ringrift_core.search.kernels.tree import NODES
 from ringrift_core.search.kernels.turn_solver import NO_WIN, WIN, SolverArrays, solve_turn
-from ringrift_core.search.kernels.winning_turn import play_in_turn
+from ringrift_core.search.kernels.winning_turn import step_within_turn
 
 EFFORT_MAX = 1024  # at the start of a turn; bounds the time of one call to some 50 ms
 EFFORT_STEP = 4  # a node is solved again only with this many times the effort
@@ -22,10 +22,10 @@ VERDICT_BITS = 2
 KEY_MASK = (1 << 60) - 1
 
 
-class Shared(NamedTuple):
+class SharedArrays(NamedTuple):
     """What all slots of a search share."""
 
-    cache: Cache
+    cache: EvaluationCache
     verdicts: Words  # int64 [entries] a direct-mapped cache of the solver: position and effort, then the verdict
     solver: SolverArrays
     legal: Words  # uint16 [actions] scratch
@@ -33,12 +33,12 @@ class Shared(NamedTuple):
 
 
 ARGUMENTS["shared"] = types.NamedTuple(
-    tuple(ARGUMENTS[name] for name in ("cache", "longs", "solver", "ids", "longs")), Shared
+    tuple(ARGUMENTS[name] for name in ("cache", "longs", "solver", "ids", "longs")), SharedArrays
 )
 
 
 @kernel
-def round_effort(shared: Shared, s: Words, wanted: float) -> int:
+def quantize_effort(shared: SharedArrays, s: Words, wanted: float) -> int:
     """The solver's effort for a state: 0 or a power of EFFORT_STEP, so that later searches find it in the cache."""
     wanted = min(wanted, EFFORT_MAX) * (1 if s[at.PHASE] == at.PLACEMENT else MID_TURN_FACTOR)
     if shared.solver.tables[BOARD] == 0:
@@ -50,10 +50,10 @@ def round_effort(shared: Shared, s: Words, wanted: float) -> int:
 
 
 @kernel
-def solve_node(g: Table, graph: Graph, shared: Shared, node: int, wanted: float) -> bool:
+def solve_node(g: Table, graph: Graph, shared: SharedArrays, node: int, wanted: float) -> bool:
     """Whether the solver finds a win within the turn; False at once if the node has had that much effort."""
     row = graph.node[node]
-    effort = round_effort(shared, graph.states[node], wanted)
+    effort = quantize_effort(shared, graph.states[node], wanted)
     if effort <= row[gr.EFFORT]:
         return False
     key = (row[gr.HASH] ^ effort * KEY_MULTIPLIER) & KEY_MASK
@@ -66,13 +66,13 @@ def solve_node(g: Table, graph: Graph, shared: Shared, node: int, wanted: float)
 
 
 @kernel
-def solve_root(g: Table, graph: Graph, shared: Shared, wanted: float) -> None:
+def solve_root(g: Table, graph: Graph, shared: SharedArrays, wanted: float) -> None:
     """If the mover can win within the turn, prove the root, and give an edge to each decision that keeps the win."""
     if not solve_node(g, graph, shared, ROOT, wanted):
         return
     row, before, s = graph.node[ROOT], graph.states[ROOT], graph.states[graph.slot[NODES]]
     for choice in range(row[gr.FIRST_CHOICE], row[gr.FIRST_CHOICE] + row[gr.CHOICE_COUNT]):
-        if play_in_turn(g, before, s, shared.solver.scratch, shared.legal, graph.ids[choice]) > 0:
+        if step_within_turn(g, before, s, shared.solver.scratch, shared.legal, graph.ids[choice]) > 0:
             seat = s[at.PLAYER] if solve_turn(g, s, shared.solver, row[gr.EFFORT]) == WIN else 0
         else:
             seat = s[at.WINNER]
@@ -80,4 +80,4 @@ def solve_root(g: Table, graph: Graph, shared: Shared, wanted: float) -> None:
             graph.slot[gr.DESCENTS_LEFT] -= 1
             gr.swap_choices(graph, choice, gr.next_choice(graph, ROOT))
             graph.edge[gr.add_edge(graph, ROOT, row[gr.AGENT])][gr.EDGE_VISITS] = 1
-            gr.prove(graph, ROOT, row[gr.AGENT])
+            gr.mark_proven_win(graph, ROOT, row[gr.AGENT])

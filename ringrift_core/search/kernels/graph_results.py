@@ -6,7 +6,7 @@ from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Words, entry, kernel
 from ringrift_core.game.rules.playout import LEHMER_MODULUS, next_random
 from ringrift_core.search.kernels import graph as gr
-from ringrift_core.search.kernels.graph import ROOT, Graph, Graphs, Parameters, edge_statistics
+from ringrift_core.search.kernels.graph import ROOT, Graph, Graphs, PuctParameters, edge_statistics
 from ringrift_core.search.kernels.puct import best_edge, value_std_dev
 from ringrift_core.search.kernels.tree import AGENTS_MAX, FloatRows, Floats
 
@@ -38,7 +38,7 @@ def mixed_value(graph: Graph) -> float:
 
 
 @kernel
-def weigh_decisions(graph: Graph, p: Parameters, target: Floats, visits: Words, values: Floats) -> None:
+def write_policy_target(graph: Graph, p: PuctParameters, target: Floats, visits: Words, values: Floats) -> None:
     """Write the root's visits, its target before normalisation, and its values under that target.
 
     The target is the policy times exp(target_weight * advantage). The weight does not grow with the visits, so deeper
@@ -87,16 +87,16 @@ def normalise_target(graph: Graph, target: Floats) -> tuple[float, int]:
 
 @entry("graphs parameters longs longs ids floats longs floats_rows floats longs longs")
 def read_results(
-    graphs: Graphs, p: Parameters, slots: Words, offsets: Words, ids: Words, targets: Floats, visits: Words,
+    graphs: Graphs, p: PuctParameters, slots: Words, offsets: Words, ids: Words, targets: Floats, visits: Words,
     values: FloatRows, surprise: Floats, best: Words, drawn: Words,
 ) -> None:  # fmt: skip
-    """Write the fields of `Roots` for finished slots; `visits` and `values` must be zero before."""
+    """Write the fields of `RootResults` for finished slots; `visits` and `values` must be zero before."""
     for i in range(len(slots)):
         graph = gr.slot_graph(graphs, slots[i])
         first, end = offsets[i], offsets[i + 1]
         for j in range(end - first):
             ids[first + j] = graph.ids[j]
-        weigh_decisions(graph, p, targets[first:end], visits[first:end], values[i])
+        write_policy_target(graph, p, targets[first:end], visits[first:end], values[i])
         surprise[i], drawn[i] = normalise_target(graph, targets[first:end])
         edge = best_edge(graph, p, ROOT)
         best[i] = graph.ids[gr.next_choice(graph, ROOT) if edge == at.NONE else graph.edge[edge][gr.CHOICE]]

@@ -13,10 +13,10 @@ from ringrift_core.game.rules.phases import apply_action, play_forced_decisions
 from ringrift_core.game.rules.playout import LEHMER_MODULUS, next_random
 from ringrift_core.search.kernels import graph as gr
 from ringrift_core.search.kernels import tree
-from ringrift_core.search.kernels.cache import cache_key, cached_logits, find_evaluation
-from ringrift_core.search.kernels.graph import ROOT, Graph, Parameters
-from ringrift_core.search.kernels.graph_proofs import EFFORT_STEP, Shared, solve_node, solve_root
-from ringrift_core.search.kernels.puct import back_up_path, best_edge, is_settled, select_edge
+from ringrift_core.search.kernels.cache import cache_key, find_evaluation, logits_offset
+from ringrift_core.search.kernels.graph import ROOT, Graph, PuctParameters
+from ringrift_core.search.kernels.graph_proofs import EFFORT_STEP, SharedArrays, solve_node, solve_root
+from ringrift_core.search.kernels.puct import back_up_path, best_edge, select_edge, should_stop_search
 from ringrift_core.search.kernels.tree import BUDGET, CHOICES, NODES, Floats
 
 EXCLUDED_LOGIT = -1e9  # of a root decision that must not be chosen
@@ -61,7 +61,7 @@ def copy_root_choices(graph: Graph, logits: Floats) -> None:
 
 
 @kernel
-def evaluate_leaf(graph: Graph, p: Parameters, logits: Floats, values: Floats) -> None:
+def evaluate_leaf(graph: Graph, p: PuctParameters, logits: Floats, values: Floats) -> None:
     """Give the newest node its logits and its values by seat, and finish the simulation."""
     node = graph.slot[NODES] - 1
     s, row, stat = graph.states[node], graph.node[node], graph.stat[node]
@@ -82,7 +82,7 @@ def evaluate_leaf(graph: Graph, p: Parameters, logits: Floats, values: Floats) -
 
 
 @kernel
-def play_next_choice(g: Table, graph: Graph, shared: Shared, parent: int, s: Words) -> int:
+def play_next_choice(g: Table, graph: Graph, shared: SharedArrays, parent: int, s: Words) -> int:
     """Write the state after a node's next choice to `s`, and its decisions to `shared.legal`; return their number."""
     before = graph.states[parent]
     for i in range(len(s)):
@@ -92,7 +92,7 @@ def play_next_choice(g: Table, graph: Graph, shared: Shared, parent: int, s: Wor
 
 
 @kernel
-def find_child(g: Table, graph: Graph, shared: Shared, p: Parameters, parent: int) -> int:
+def find_or_add_child(g: Table, graph: Graph, shared: SharedArrays, p: PuctParameters, parent: int) -> int:
     """The node that the next choice of `parent` leads to: a winner, a transposition, or a new one."""
     s = graph.states[graph.slot[NODES]]
     count = play_next_choice(g, graph, shared, parent, s)
@@ -100,7 +100,7 @@ def find_child(g: Table, graph: Graph, shared: Shared, p: Parameters, parent: in
         return s[at.AGENT + s[at.WINNER]] - 1
     node = gr.prepare_node(graph, state_hash(g, s))
     row = graph.node[node]
-    known = graph.table[gr.table_index(graph, row[gr.HASH], row[gr.TURN])]
+    known = graph.table[gr.probe_hash_table(graph, row[gr.HASH], row[gr.TURN])]
     if known != 0:
         return known
     if s[at.TURN] == graph.node[parent][gr.TURN] and graph.node[parent][gr.EFFORT] == gr.SOLVED:
@@ -112,15 +112,15 @@ def find_child(g: Table, graph: Graph, shared: Shared, p: Parameters, parent: in
 
 
 @kernel
-def descend_graph(g: Table, graph: Graph, shared: Shared, p: Parameters) -> int:
+def descend_graph(g: Table, graph: Graph, shared: SharedArrays, p: PuctParameters) -> int:
     """Go from the root to a new edge or a proof, and return the node there; NONE once the best line is verified."""
-    is_verifying = is_settled(graph, p)
+    is_verifying = should_stop_search(graph, p)
     node = ROOT
     graph.slot[gr.DEPTH] = 0
     while True:
         edge = best_edge(graph, p, node) if is_verifying else select_edge(graph, p, node)
         if edge == at.NONE:
-            edge = gr.add_edge(graph, node, find_child(g, graph, shared, p, node))
+            edge = gr.add_edge(graph, node, find_or_add_child(g, graph, shared, p, node))
             gr.sort_next_choice(graph, node)
         graph.path[graph.slot[gr.DEPTH]] = edge
         graph.slot[gr.DEPTH] += 1
@@ -130,18 +130,18 @@ def descend_graph(g: Table, graph: Graph, shared: Shared, p: Parameters) -> int:
             return node
         is_reply = is_verifying and row[gr.TURN] != graph.node[ROOT][gr.TURN]
         if solve_node(g, graph, shared, node, p.solver_effort * (graph.slot[BUDGET] if is_reply else row[gr.VISITS])):
-            gr.prove(graph, node, row[gr.AGENT])
+            gr.mark_proven_win(graph, node, row[gr.AGENT])
             return node
         if is_reply:
             return at.NONE
 
 
 @kernel
-def next_leaf(g: Table, graph: Graph, shared: Shared, p: Parameters) -> int:
+def next_leaf(g: Table, graph: Graph, shared: SharedArrays, p: PuctParameters) -> int:
     """Search until there is a new node, and return it; NONE when the search is over."""
     slot = graph.slot
     if slot[NODES] == 0:
-        gr.clear(graph)
+        gr.clear_graph(graph)
         gr.prepare_node(graph, state_hash(g, graph.states[ROOT]))
         gr.add_node(
             graph, shared.legal, play_forced_decisions(g, graph.states[ROOT], shared.solver.scratch, shared.legal)
@@ -155,13 +155,13 @@ def next_leaf(g: Table, graph: Graph, shared: Shared, p: Parameters) -> int:
         node = descend_graph(g, graph, shared, p)
         if node == at.NONE or (node > ROOT and graph.node[node][gr.VISITS] == 0):
             return node
-        shared.counters[tree.ENDED] += int(graph.node[node][gr.WINNER] != at.NONE)
+        shared.counters[tree.TERMINAL] += int(graph.node[node][gr.WINNER] != at.NONE)
         back_up_path(graph)
     return at.NONE
 
 
 @kernel
-def run_graph(g: Table, graph: Graph, shared: Shared, p: Parameters) -> None:
+def run_until_cache_miss(g: Table, graph: Graph, shared: SharedArrays, p: PuctParameters) -> None:
     """Search until the newest node needs an evaluation that the cache lacks, or the search is over."""
     cache = shared.cache
     while graph.slot[tree.WAITING] == 0 and graph.slot[gr.IS_FINISHED] == 0:
@@ -175,5 +175,5 @@ def run_graph(g: Table, graph: Graph, shared: Shared, p: Parameters) -> None:
             graph.slot[tree.WAITING] = 1
             shared.counters[tree.EVALUATED] += 1
         else:
-            evaluate_leaf(graph, p, cache.logits[cached_logits(cache, hit) :], cache.values[hit])
+            evaluate_leaf(graph, p, cache.logits[logits_offset(cache, hit) :], cache.values[hit])
             shared.counters[tree.CACHED] += 1

@@ -10,7 +10,13 @@ import math
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.game.rules.playout import LEHMER_MODULUS, next_random
-from ringrift_core.search.kernels.choices import PRIOR_MIN, first_choice, next_choice, sample_gumbel_top_k, weigh
+from ringrift_core.search.kernels.choices import (
+    PRIOR_MIN,
+    best_unvisited_choice,
+    exponentiate_logits,
+    first_choice_index,
+    sample_gumbel_top_k,
+)
 from ringrift_core.search.kernels.tree import (
     AGENT,
     BUDGET,
@@ -18,24 +24,24 @@ from ringrift_core.search.kernels.tree import (
     CONSIDERED,
     COUNT,
     DECISION,
+    EXPANDED,
+    GUMBEL_LOGIT,
     KEPT,
     NEXT,
-    NOISED,
     PRIOR,
-    SEEN,
     STARTED,
     VALUE,
+    VALUE_SUM,
     VISITS,
-    WORTH,
     Floats,
     Tree,
-    root_of,
+    root_index,
     simulations_started,
 )
 
 
 @kernel
-def plan_halving(plan: Words, considered: int, simulations: int) -> None:
+def plan_sequential_halving(plan: Words, considered: int, simulations: int) -> None:
     """Write how many visits the decision of each simulation must have: `considered` of them, halved in rounds."""
     rounds = 0
     while (1 << rounds) < considered:
@@ -58,21 +64,21 @@ def plan_halving(plan: Words, considered: int, simulations: int) -> None:
 
 
 @kernel
-def begin_root(t: Tree, slot: int, logits: Floats, first: int) -> None:
+def expand_root(t: Tree, slot: int, logits: Floats, first: int) -> None:
     """Take the root's logits, draw its noise and plan its simulations."""
-    root = root_of(t, slot)
+    root = root_index(t, slot)
     count = t.node[root][COUNT]
-    total = weigh(t, logits, first, count)
+    total = exponentiate_logits(t, logits, first, count)
     for i in range(count):
         t.root_priors[slot][i] = max(t.priors[i] / total, PRIOR_MIN)
     sample_gumbel_top_k(t, slot)
-    plan_halving(t.schedule[slot], min(count, t.slot[slot][CONSIDERED]), t.slot[slot][BUDGET])
+    plan_sequential_halving(t.schedule[slot], min(count, t.slot[slot][CONSIDERED]), t.slot[slot][BUDGET])
 
 
 @kernel
 def q_value(t: Tree, node: int, agent: int) -> float:
     """Mean value of the decision that leads to a visited node, for an agent."""
-    return t.stat[node][WORTH + agent] / t.node[node][VISITS]
+    return t.stat[node][VALUE_SUM + agent] / t.node[node][VISITS]
 
 
 @kernel
@@ -101,35 +107,37 @@ def completed_q(t: Tree, root: int, node: int) -> tuple[float, float, float, int
     mixed = float(t.stat[node][VALUE + agent])
     if visits > 0:
         mixed = (mixed + visits * weighted / mass) / (1 + visits)
-    if t.node[node][SEEN] < t.node[node][COUNT]:  # else no decision has this value, and all others could be too small
+    if (
+        t.node[node][EXPANDED] < t.node[node][COUNT]
+    ):  # else no decision has this value, and all others could be too small
         best = max(best, mixed)
     return mixed, best, (t.visit_weight + most) * t.value_weight, visits
 
 
 @kernel
-def improved_policy(t: Tree, node: int, agent: int, best: float, weight: float) -> float:
+def improved_policy_weight(t: Tree, node: int, agent: int, best: float, weight: float) -> float:
     """Weight of the decision that leads to a visited node in the improved policy: prior * exp(weight * Q), scaled."""
     return t.stat[node][PRIOR] * math.exp(weight * (q_value(t, node, agent) - best))
 
 
 @kernel
-def select_below(t: Tree, slot: int, node: int) -> int:
+def select_interior_child(t: Tree, slot: int, node: int) -> int:
     """The node to follow from an inner node, NONE for its next choice.
 
     That is the largest improved policy less its share of the visits; of equal ones the lowest decision.
     """
-    if t.node[node][SEEN] == 0:
+    if t.node[node][EXPANDED] == 0:
         return at.NONE
-    root = root_of(t, slot)
+    root = root_index(t, slot)
     mixed, best, weight, visits = completed_q(t, root, node)
     agent = t.node[node][AGENT]
     unseen = math.exp(weight * (mixed - best))
     total = 0.0
-    if t.node[node][SEEN] < t.node[node][COUNT]:
+    if t.node[node][EXPANDED] < t.node[node][COUNT]:
         total = t.rest[node] * unseen
     after = t.node[node][CHILD]
     while after != at.NONE:
-        total += improved_policy(t, root + after, agent, best, weight)
+        total += improved_policy_weight(t, root + after, agent, best, weight)
         after = t.node[root + after][NEXT]
     chosen = at.NONE
     highest = -2.0
@@ -137,12 +145,12 @@ def select_below(t: Tree, slot: int, node: int) -> int:
     while after != at.NONE:
         child = root + after
         after = t.node[child][NEXT]
-        score = improved_policy(t, child, agent, best, weight) / total - t.node[child][VISITS] / (1 + visits)
+        score = improved_policy_weight(t, child, agent, best, weight) / total - t.node[child][VISITS] / (1 + visits)
         if score > highest:
             highest = score
             chosen = child
-    if t.node[node][SEEN] < t.node[node][KEPT]:
-        choice = next_choice(t, slot, node)
+    if t.node[node][EXPANDED] < t.node[node][KEPT]:
+        choice = best_unvisited_choice(t, slot, node)
         score = t.choice_scores[choice] * unseen / total
         if score > highest or (score == highest and t.choice_ids[choice] < t.node[chosen][DECISION]):
             return at.NONE
@@ -150,12 +158,12 @@ def select_below(t: Tree, slot: int, node: int) -> int:
 
 
 @kernel
-def best_in_root(t: Tree, slot: int, visits: int, most: int) -> int:
+def best_root_child(t: Tree, slot: int, visits: int, most: int) -> int:
     """The node under the root with the largest noise + logit + weighted Q of those with `visits` (> 0) visits.
 
     `most` is the largest number of visits under the root.
     """
-    root = root_of(t, slot)
+    root = root_index(t, slot)
     agent = t.node[root][AGENT]
     weight = (t.visit_weight + most) * t.value_weight
     chosen = at.NONE
@@ -165,7 +173,7 @@ def best_in_root(t: Tree, slot: int, visits: int, most: int) -> int:
         child = root + after
         after = t.node[child][NEXT]
         if t.node[child][STARTED] == visits:
-            score = t.stat[child][NOISED] + weight * q_value(t, child, agent)
+            score = t.stat[child][GUMBEL_LOGIT] + weight * q_value(t, child, agent)
             if score > highest:
                 highest = score
                 chosen = child
@@ -173,37 +181,37 @@ def best_in_root(t: Tree, slot: int, visits: int, most: int) -> int:
 
 
 @kernel
-def most_in_root(t: Tree, slot: int) -> int:
+def max_root_visits(t: Tree, slot: int) -> int:
     """Visits of the most visited decision of the root: the schedule never falls, so it had the last simulation."""
     started = simulations_started(t, slot)
     return t.schedule[slot][started - 1] + 1 if started > 0 else 0
 
 
 @kernel
-def select_in_root(t: Tree, slot: int) -> int:
+def select_root_child(t: Tree, slot: int) -> int:
     """The node that the next simulation follows from the root, NONE for its next choice."""
     visits = t.schedule[slot][simulations_started(t, slot)]
-    return best_in_root(t, slot, visits, most_in_root(t, slot)) if visits > 0 else at.NONE
+    return best_root_child(t, slot, visits, max_root_visits(t, slot)) if visits > 0 else at.NONE
 
 
 @kernel
-def decide(t: Tree, slot: int) -> int:
+def select_final_action(t: Tree, slot: int) -> int:
     """Place of the best decision among those of the root: of the most visited ones."""
-    most = most_in_root(t, slot)
+    most = max_root_visits(t, slot)
     if most == 0:
-        return t.choice_ids[first_choice(t, slot, root_of(t, slot))]
-    return t.node[best_in_root(t, slot, most, most)][DECISION]
+        return t.choice_ids[first_choice_index(t, slot, root_index(t, slot))]
+    return t.node[best_root_child(t, slot, most, most)][DECISION]
 
 
 @kernel
-def draw_in_root(t: Tree, slot: int, target: Floats, first: int) -> int:
+def sample_root_action(t: Tree, slot: int, target: Floats, first: int) -> int:
     """Place of a decision drawn by the target, which stands in target[first:].
 
     Not by visits: sequential halving gives its candidates equal ones.
     """
     t.seeds[slot] = next_random(t.seeds[slot])
     left = t.seeds[slot] / LEHMER_MODULUS
-    count = t.node[root_of(t, slot)][COUNT]
+    count = t.node[root_index(t, slot)][COUNT]
     for i in range(count - 1):
         left -= target[first + i]
         if left < 0:

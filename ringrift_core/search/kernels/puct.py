@@ -9,7 +9,7 @@ import math
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import kernel
 from ringrift_core.search.kernels import graph as gr
-from ringrift_core.search.kernels.graph import ROOT, Graph, Parameters, edge_statistics
+from ringrift_core.search.kernels.graph import ROOT, Graph, PuctParameters, edge_statistics
 from ringrift_core.search.kernels.tree import AGENTS_MAX, BUDGET, DONE
 
 ROOT_WIDTH_MAX = 16
@@ -25,7 +25,7 @@ def value_std_dev(graph: Graph, node: int) -> float:
 
 
 @kernel
-def survey_edges(graph: Graph, node: int) -> tuple[int, int, float, float]:
+def summarize_edges(graph: Graph, node: int) -> tuple[int, int, float, float]:
     """Of a node's edges that are not lost: number, most visits and total prior; then that of lost ones."""
     count = most = 0
     mass = lost_mass = 0.0
@@ -41,10 +41,10 @@ def survey_edges(graph: Graph, node: int) -> tuple[int, int, float, float]:
 
 
 @kernel
-def select_edge(graph: Graph, p: Parameters, node: int) -> int:
+def select_edge(graph: Graph, p: PuctParameters, node: int) -> int:
     """The edge with the highest PUCT score, or NONE for the node's next choice. Lost edges give up their priors."""
     row = graph.node[node]
-    count, _, mass, lost_mass = survey_edges(graph, node)
+    count, _, mass, lost_mass = summarize_edges(graph, node)
     std_dev = value_std_dev(graph, node)
     remaining_mass = max(1 - lost_mass, mass, 1e-4)
     exploration = p.c_puct * std_dev * math.sqrt(row[gr.VISITS]) / remaining_mass
@@ -66,13 +66,13 @@ def select_edge(graph: Graph, p: Parameters, node: int) -> int:
 
 
 @kernel
-def best_edge(graph: Graph, p: Parameters, node: int) -> int:
+def best_edge(graph: Graph, p: PuctParameters, node: int) -> int:
     """The edge to play: a proven win, else the best lower confidence bound, else the loss that took longest to prove.
 
     NONE stands for the node's next choice, if all its edges are lost.
     """
     row = graph.node[node]
-    count, most, _, _ = survey_edges(graph, node)
+    count, most, _, _ = summarize_edges(graph, node)
     if count == 0 and row[gr.EDGE_COUNT] < row[gr.CHOICE_COUNT]:
         return at.NONE
     margin = p.lcb_weight * value_std_dev(graph, node)
@@ -112,14 +112,14 @@ def proven_winner(graph: Graph, node: int) -> int:
 
 
 @kernel
-def update_node(graph: Graph, node: int) -> None:
+def update_node_value(graph: Graph, node: int) -> None:
     """Recompute a node's value from its children, which stays right when other parents visit them too.
 
     Children count by their visits. A lost one counts only by its prior: it is a sign of danger, but is not played.
     """
     winner = proven_winner(graph, node)
     if winner != at.NONE:
-        gr.prove(graph, node, winner)
+        gr.mark_proven_win(graph, node, winner)
         return
     row, stat = graph.node[node], graph.stat[node]
     total = 1.0
@@ -144,11 +144,11 @@ def back_up_path(graph: Graph) -> None:
         row = graph.edge[graph.path[depth]]
         row[gr.EDGE_VISITS] += 1
         graph.node[row[gr.PARENT]][gr.VISITS] += 1
-        update_node(graph, row[gr.PARENT])
+        update_node_value(graph, row[gr.PARENT])
 
 
 @kernel
-def is_settled(graph: Graph, p: Parameters) -> bool:
+def should_stop_search(graph: Graph, p: PuctParameters) -> bool:
     """Whether the budget is spent, or the best decision leads by more visits than another is likely to catch up."""
     remaining = graph.slot[BUDGET] - graph.slot[DONE]
     if remaining <= 0 or p.early_stop * graph.node[ROOT][gr.VISITS] <= remaining:

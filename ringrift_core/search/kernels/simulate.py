@@ -9,17 +9,22 @@ from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.phases import apply_action, list_legal, play_forced_decisions
 from ringrift_core.search.kernels import tree
-from ringrift_core.search.kernels.cache import cache_key, cached_logits, find_evaluation, store_evaluation
-from ringrift_core.search.kernels.choices import keep_probable, next_choice, visits_left, weigh
+from ringrift_core.search.kernels.cache import cache_key, find_evaluation, logits_offset, store_evaluation
+from ringrift_core.search.kernels.choices import (
+    best_unvisited_choice,
+    exponentiate_logits,
+    keep_top_priors,
+    visits_left,
+)
 from ringrift_core.search.kernels.gumbel import (
-    begin_root,
     completed_q,
-    decide,
-    draw_in_root,
-    improved_policy,
+    expand_root,
+    improved_policy_weight,
     q_value,
-    select_below,
-    select_in_root,
+    sample_root_action,
+    select_final_action,
+    select_interior_child,
+    select_root_child,
 )
 from ringrift_core.search.kernels.tree import FloatRows, Floats, Tree
 
@@ -30,13 +35,13 @@ def apply_evaluation(
 ) -> None:
     """Give a node its judgement: logits[first:] of its legal ids ids[start:], values by seat."""
     tree.set_value(t, node, values)
-    if node == tree.root_of(t, slot):
-        begin_root(t, slot, logits, first)
+    if node == tree.root_index(t, slot):
+        expand_root(t, slot, logits, first)
         return
     capacity = visits_left(t, slot, node)
     if capacity > 0:
-        total = weigh(t, logits, first, t.node[node][tree.COUNT])
-        keep_probable(t, slot, node, ids, start, total, capacity)
+        total = exponentiate_logits(t, logits, first, t.node[node][tree.COUNT])
+        keep_top_priors(t, slot, node, ids, start, total, capacity)
 
 
 @kernel
@@ -45,15 +50,15 @@ def evaluate_from_cache(t: Tree, slot: int, node: int, ids: Words) -> bool:
     found = find_evaluation(t.cache, cache_key(t.keys[node], t.slot[slot][tree.EVALUATOR]), t.node[node][tree.COUNT])
     if found < 0:
         return False
-    apply_evaluation(t, slot, node, ids, 0, t.cache.logits, cached_logits(t.cache, found), t.cache.values[found])
+    apply_evaluation(t, slot, node, ids, 0, t.cache.logits, logits_offset(t.cache, found), t.cache.values[found])
     t.counters[tree.CACHED] += 1
     return True
 
 
 @kernel
-def open_root(g: Table, t: Tree, slot: int, w: Words, out: Words) -> bool:
+def create_root(g: Table, t: Tree, slot: int, w: Words, out: Words) -> bool:
     """Make the root; return whether its evaluation was cached."""
-    root = tree.root_of(t, slot)
+    root = tree.root_index(t, slot)
     count = list_legal(g, t.states[root], w, out)
     tree.add_node(g, t, slot, root, count)
     for i in range(count):
@@ -62,32 +67,32 @@ def open_root(g: Table, t: Tree, slot: int, w: Words, out: Words) -> bool:
 
 
 @kernel
-def descend(t: Tree, slot: int) -> int:
+def descend_tree(t: Tree, slot: int) -> int:
     """Follow the selection from the root to the end of a game, or to a node whose next choice is to be tried."""
-    node = tree.root_of(t, slot)
-    child = select_in_root(t, slot)
+    node = tree.root_index(t, slot)
+    child = select_root_child(t, slot)
     if child != at.NONE:
         t.node[child][tree.STARTED] += 1
     while child != at.NONE:
         node = child
         if t.node[node][tree.COUNT] == 0:
             return node
-        child = select_below(t, slot, node)
+        child = select_interior_child(t, slot, node)
     return node
 
 
 @kernel
-def make_child(g: Table, t: Tree, slot: int, parent: int, w: Words, out: Words) -> int:
+def expand_child(g: Table, t: Tree, slot: int, parent: int, w: Words, out: Words) -> int:
     """The node that the next choice of `parent` leads to; leaves its legal ids in `out`."""
-    root = tree.root_of(t, slot)
+    root = tree.root_index(t, slot)
     node = root + t.slot[slot][tree.NODES]
-    choice = next_choice(t, slot, parent)
+    choice = best_unvisited_choice(t, slot, parent)
     decision = t.choice_ids[choice]
     action = decision
     if parent == root:
         action = t.root_ids[slot][decision]
         t.stat[node][tree.PRIOR] = t.root_priors[slot][decision]
-        t.stat[node][tree.NOISED] = t.choice_scores[choice]
+        t.stat[node][tree.GUMBEL_LOGIT] = t.choice_scores[choice]
     else:
         t.stat[node][tree.PRIOR] = t.choice_scores[choice]
         t.rest[parent] -= t.choice_scores[choice]
@@ -97,7 +102,7 @@ def make_child(g: Table, t: Tree, slot: int, parent: int, w: Words, out: Words) 
         s[i] = before[i]
     apply_action(g, s, w, out, action)
     tree.add_node(g, t, slot, node, play_forced_decisions(g, s, w, out))
-    tree.link(t, root, parent, node, decision)
+    tree.link_child(t, root, parent, node, decision)
     return node
 
 
@@ -119,19 +124,19 @@ def can_simulate(t: Tree, slot: int) -> bool:
 @kernel
 def run_to_leaf(g: Table, t: Tree, slot: int, w: Words, out: Words) -> int:
     """Simulate until a node needs an evaluation; return it with its legal ids in `out`, or NONE."""
-    if t.slot[slot][tree.NODES] == 0 and not open_root(g, t, slot, w, out):
-        return tree.root_of(t, slot)
+    if t.slot[slot][tree.NODES] == 0 and not create_root(g, t, slot, w, out):
+        return tree.root_index(t, slot)
     while can_simulate(t, slot):
-        node = descend(t, slot)
+        node = descend_tree(t, slot)
         if t.node[node][tree.COUNT] > 0:
-            node = make_child(g, t, slot, node, w, out)
+            node = expand_child(g, t, slot, node, w, out)
             if t.node[node][tree.COUNT] == 0:
-                tree.set_end_value(t, node)
+                tree.set_terminal_value(t, node)
             elif not evaluate_from_cache(t, slot, node, out):
                 return node
         if t.node[node][tree.COUNT] == 0:
-            t.counters[tree.ENDED] += 1
-        tree.back_up(t, slot, node)
+            t.counters[tree.TERMINAL] += 1
+        tree.back_up_value(t, slot, node)
     return at.NONE
 
 
@@ -165,7 +170,7 @@ def collect(g: Table, t: Tree, slots: Words, w: Rows, out: Words, ids: Words, le
     for i in range(len(slots)):
         slot = slots[i]
         if t.slot[slot][tree.WAITING] > 0:  # collected before; these leaves are counted already
-            root = tree.root_of(t, slot)
+            root = tree.root_index(t, slot)
             last = root + t.slot[slot][tree.NODES] - 1
             for node in range(min(root + 1, last), last + 1):  # the root waits only while it is the only node
                 if t.node[node][tree.VISITS] == 0:
@@ -189,7 +194,7 @@ def gather_ids(t: Tree, slots: Words, ids: Words) -> None:
     """Write the legal ids of the roots of the given slots one after the other."""
     k = 0
     for i in range(len(slots)):
-        for j in range(t.node[tree.root_of(t, slots[i])][tree.COUNT]):
+        for j in range(t.node[tree.root_index(t, slots[i])][tree.COUNT]):
             ids[k] = t.root_ids[slots[i]][j]
             k += 1
 
@@ -204,23 +209,23 @@ def feed(t: Tree, slots: Words, nodes: Words, offsets: Words, ids: Words, logits
         slot = slots[i]
         if t.slot[slot][tree.WAITING] == 0:  # another search has begun here
             continue
-        leaf = tree.root_of(t, slot) + nodes[i]
+        leaf = tree.root_index(t, slot) + nodes[i]
         first = offsets[i]
         apply_evaluation(t, slot, leaf, ids, first, logits, first, values[i])
         key = cache_key(t.keys[leaf], t.slot[slot][tree.EVALUATOR])
         store_evaluation(t.cache, key, logits, first, t.node[leaf][tree.COUNT], values[i])
         if nodes[i] > 0:
-            tree.back_up(t, slot, leaf)
+            tree.back_up_value(t, slot, leaf)
         t.slot[slot][tree.WAITING] -= 1
 
 
 @kernel
-def write_target(t: Tree, slot: int, targets: Floats, visits: Words, first: int) -> float:
+def write_policy_target(t: Tree, slot: int, targets: Floats, visits: Words, first: int) -> float:
     """Write the improved policy of the root to targets[first:] and visits to visits[first:].
 
     Returns the divergence of the policy from the prior in nats.
     """
-    root = tree.root_of(t, slot)
+    root = tree.root_index(t, slot)
     mixed, best, weight, _ = completed_q(t, root, root)
     agent = t.node[root][tree.AGENT]
     count = t.node[root][tree.COUNT]
@@ -229,7 +234,7 @@ def write_target(t: Tree, slot: int, targets: Floats, visits: Words, first: int)
     total = 0.0
     for i in range(count):
         if after != at.NONE and t.node[root + after][tree.DECISION] == i:
-            share = improved_policy(t, root + after, agent, best, weight)
+            share = improved_policy_weight(t, root + after, agent, best, weight)
             visits[first + i] = t.node[root + after][tree.VISITS]
             after = t.node[root + after][tree.NEXT]
         else:
@@ -249,7 +254,7 @@ def write_target(t: Tree, slot: int, targets: Floats, visits: Words, first: int)
 @kernel
 def write_root_value(t: Tree, slot: int, targets: Floats, first: int, values: Floats) -> None:
     """Write the root's value by agent: visited decisions weighted by the improved policy, else the judgement."""
-    root = tree.root_of(t, slot)
+    root = tree.root_index(t, slot)
     mass = 0.0
     for agent in range(tree.AGENTS_MAX):
         values[agent] = 0.0
@@ -280,7 +285,7 @@ def read_roots(
     """Results of finished slots: targets and visits from offsets[i] on, values by agent, best and drawn decisions."""
     for i in range(len(slots)):
         slot = slots[i]
-        surprise[i] = write_target(t, slot, targets, visits, offsets[i])
+        surprise[i] = write_policy_target(t, slot, targets, visits, offsets[i])
         write_root_value(t, slot, targets, offsets[i], values[i])
-        best[i] = t.root_ids[slot][decide(t, slot)]
-        drawn[i] = t.root_ids[slot][draw_in_root(t, slot, targets, offsets[i])]
+        best[i] = t.root_ids[slot][select_final_action(t, slot)]
+        drawn[i] = t.root_ids[slot][sample_root_action(t, slot, targets, offsets[i])]

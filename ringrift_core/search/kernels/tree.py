@@ -16,7 +16,7 @@ from numba import types
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.hashing import state_hash
 from ringrift_core.game.rules.jit import ARGUMENTS, Rows, Table, Words, kernel
-from ringrift_core.search.kernels.cache import Cache
+from ringrift_core.search.kernels.cache import EvaluationCache
 
 Floats = MutableSequence[float]
 FloatRows = Sequence[MutableSequence[float]]
@@ -37,7 +37,7 @@ AGENT = 1  # agent that decides, from 0
 FIRST = 2  # first choice
 KEPT = 3  # choices
 SORTED = 4  # choices that are in their order; the others come after them in any order
-SEEN = 5  # decisions that have a node: the first ones of the choices
+EXPANDED = 5  # decisions that have a node: the first ones of the choices
 CHILD = 6  # node of the lowest of them, NONE without one
 NEXT = 7  # the same parent's node of the next higher decision, NONE after the last
 PARENT = 8
@@ -47,15 +47,15 @@ STARTED = 11  # visits, including one whose leaf is waiting; under the root only
 NODE_COLUMNS = 12
 # ---- columns of `stat` ----
 PRIOR = 0  # of the decision that leads here
-NOISED = 1  # its noise + logit, under the root only
+GUMBEL_LOGIT = 1  # its noise + logit, under the root only
 AGENTS_MAX = 4
 VALUE = 2  # the evaluator's judgement or the result of the game, one column per agent
-WORTH = VALUE + AGENTS_MAX  # sum of the values that were backed up through the node, one column per agent
-STAT_COLUMNS = WORTH + AGENTS_MAX
+VALUE_SUM = VALUE + AGENTS_MAX  # sum of the values that were backed up through the node, one column per agent
+STAT_COLUMNS = VALUE_SUM + AGENTS_MAX
 # ---- counters ----
 EVALUATED = 0  # positions sent to the evaluator
 CACHED = 1  # positions whose judgement was in the cache
-ENDED = 2  # simulations that ended in the end of a game
+TERMINAL = 2  # simulations that ended in the end of a game
 FORCED = 3  # positions sent to the evaluator although only one decision was legal: always 0
 COUNTERS = 4
 
@@ -79,7 +79,7 @@ class Tree(NamedTuple):
     logits: Floats  # float32 [actions] scratch, as the next two: logits less the largest one
     priors: Floats  # float32 [actions] their exponentials, then priors
     scores: Floats  # float32 [actions] noise + logits
-    cache: Cache
+    cache: EvaluationCache
     nodes: int  # rows of each slot
     choices: int  # of each slot
     kept_max: int  # choices of a node below the root
@@ -119,7 +119,7 @@ ARGUMENTS["tree"] = types.NamedTuple(
 
 
 @kernel
-def root_of(t: Tree, slot: int) -> int:
+def root_index(t: Tree, slot: int) -> int:
     """Row of a slot's root."""
     return slot * t.nodes
 
@@ -140,22 +140,22 @@ def add_node(g: Table, t: Tree, slot: int, node: int, count: int) -> None:
     row[AGENT] = s[at.AGENT + s[at.PLAYER]] - 1
     row[FIRST] = 0
     row[KEPT] = 0
-    row[SEEN] = 0
+    row[EXPANDED] = 0
     row[CHILD] = at.NONE
     row[VISITS] = 0
     row[STARTED] = 1
     for agent in range(AGENTS_MAX):
-        t.stat[node][WORTH + agent] = 0.0
+        t.stat[node][VALUE_SUM + agent] = 0.0
     t.slot[slot][NODES] += 1
 
 
 @kernel
-def link(t: Tree, root: int, parent: int, node: int, decision: int) -> None:
+def link_child(t: Tree, root: int, parent: int, node: int, decision: int) -> None:
     """Make `node` the child that a decision of `parent` leads to; children are in the order of their decisions."""
     row = t.node[node]
     row[PARENT] = parent - root
     row[DECISION] = decision
-    t.node[parent][SEEN] += 1
+    t.node[parent][EXPANDED] += 1
     after = t.node[parent][CHILD]
     if after == at.NONE or t.node[root + after][DECISION] > decision:
         t.node[parent][CHILD] = node - root
@@ -170,7 +170,7 @@ def link(t: Tree, root: int, parent: int, node: int, decision: int) -> None:
 
 
 @kernel
-def set_end_value(t: Tree, node: int) -> None:
+def set_terminal_value(t: Tree, node: int) -> None:
     """The value of a finished game: 1 for the agent that won."""
     s = t.states[node]
     for agent in range(AGENTS_MAX):
@@ -189,13 +189,13 @@ def set_value(t: Tree, node: int, values: Floats) -> None:
 
 
 @kernel
-def back_up(t: Tree, slot: int, leaf: int) -> None:
+def back_up_value(t: Tree, slot: int, leaf: int) -> None:
     """Add the value of `leaf` to it and every node above it but the root, and count the simulation."""
-    root = root_of(t, slot)
+    root = root_index(t, slot)
     node = leaf
     while node != root:
         t.node[node][VISITS] += 1
         for agent in range(AGENTS_MAX):
-            t.stat[node][WORTH + agent] += t.stat[leaf][VALUE + agent]
+            t.stat[node][VALUE_SUM + agent] += t.stat[leaf][VALUE + agent]
         node = root + t.node[node][PARENT]
     t.slot[slot][DONE] += 1

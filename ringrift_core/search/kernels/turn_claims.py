@@ -6,14 +6,14 @@ Frames that wait form a stack behind the queue of turn_moves.py. Functions that 
 from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.search.kernels import bitboard as bb
 from ringrift_core.search.kernels import turn_frames as tf
-from ringrift_core.search.kernels.bitboard import bit, first_component, lowest, popcount
+from ringrift_core.search.kernels.bitboard import bit, first_component, lowest_bit, popcount
 from ringrift_core.search.kernels.turn_frames import CLAIMED, COLLAPSED, CURRENT, MARKERS, STACKS
 
 PENDING_MAX = 512  # frames on the stack
 
 
 @kernel
-def may_claim(tables: Words, f: Words, frame: int, new_markers: int) -> bool:
+def has_line_or_region(tables: Words, f: Words, frame: int, new_markers: int) -> bool:
     """Whether, with these additional markers, the mover has a line or some border cuts the board apart."""
     own = f[frame + MARKERS] | new_markers
     if popcount(own) >= f[tf.LINE_LENGTH] and bb.longest_run(tables, own) >= f[tf.LINE_LENGTH]:
@@ -27,7 +27,7 @@ def may_claim(tables: Words, f: Words, frame: int, new_markers: int) -> bool:
 
 
 @kernel
-def push_claimed(f: Words, top: int, payer: int, rings: int) -> int:
+def push_claimed_frame(f: Words, top: int, payer: int, rings: int) -> int:
     """Push the frame CLAIMED, after the stack in its word `payer` has paid with so many rings."""
     if top >= f[tf.QUEUE_END] + PENDING_MAX * f[tf.FRAME_WORDS]:
         f[tf.IS_INCOMPLETE] = 1
@@ -46,8 +46,8 @@ def push_payments(f: Words, top: int) -> int:
     for stack in range(STACKS, f[tf.FRAME_WORDS]):
         rings = f[CLAIMED + stack] >> tf.CELL_BITS
         if rings & tf.MOVER != 0:
-            top = push_claimed(f, top, stack, tf.cap_height(rings) if f[CLAIMED + tf.LINES_DONE] == 1 else 1)
-    return top if top > first else push_claimed(f, top, 0, 0)
+            top = push_claimed_frame(f, top, stack, tf.cap_height(rings) if f[CLAIMED + tf.LINES_DONE] == 1 else 1)
+    return top if top > first else push_claimed_frame(f, top, 0, 0)
 
 
 @kernel
@@ -70,19 +70,19 @@ def push_lines(tables: Words, f: Words, top: int) -> int:
     markers = remaining = f[CURRENT + MARKERS]
     length = f[tf.LINE_LENGTH]
     while remaining != 0:
-        cell = lowest(remaining)
+        cell = lowest_bit(remaining)
         remaining ^= bit(cell)
         for ray in range(cell * bb.DIRECTIONS, (cell + 1) * bb.DIRECTIONS):
-            run = bit(cell) | bb.open_upwards(tables[bb.RAY_UP + ray], ~markers)
+            run = bit(cell) | bb.free_ray_up(tables[bb.RAY_UP + ray], ~markers)
             if popcount(run) < length:
                 continue
-            is_whole = bb.open_downwards(tables[bb.RAY_DOWN + ray], ~markers) == 0
+            is_whole = bb.free_ray_down(tables[bb.RAY_DOWN + ray], ~markers) == 0
             if is_whole:
                 collapse_cells(f, run)
                 top = push_payments(f, top)
             if popcount(run) > length or not is_whole:
                 collapse_cells(f, run & ~tables[bb.DISTANT + cell * bb.HEIGHTS + length])
-                top = push_claimed(f, top, 0, 0)
+                top = push_claimed_frame(f, top, 0, 0)
     return top
 
 
@@ -96,7 +96,7 @@ def controlling_colours(f: Words, cells: int) -> int:
 
 
 @kernel
-def survey_stacks(f: Words) -> tuple[int, int]:
+def own_cells_and_colours(f: Words) -> tuple[int, int]:
     """The cells of the mover's stacks in CURRENT, and the bits of the colours that have a ring on its board."""
     own = rings = 0
     for stack in range(CURRENT + STACKS, CURRENT + f[tf.FRAME_WORDS]):
@@ -110,7 +110,7 @@ def survey_stacks(f: Words) -> tuple[int, int]:
 
 @kernel
 def push_regions(tables: Words, f: Words, top: int, own: int, present: int) -> int:
-    """Push each way to claim a region of CURRENT and pay for it (R141-R145); see `survey_stacks` for the arguments."""
+    """Push each way to claim a region of CURRENT and pay for it (R141-R145); see `own_cells_and_colours` for the arguments."""
     pushed = 0  # cells of regions that are the same for every border colour
     for border in range(f[tf.PLAYERS] + 1):
         is_borderless = border == f[tf.PLAYERS]
@@ -165,7 +165,7 @@ def wins_by_claims(tables: Words, f: Words, frame: int) -> bool:
             top = push_lines(tables, f, top)
         else:
             f[CURRENT + tf.LINES_DONE] = 1
-            own, present = survey_stacks(f)
+            own, present = own_cells_and_colours(f)
             if wins_by_ending_turn(tables, f, own, present):
                 return True
             if own != 0:

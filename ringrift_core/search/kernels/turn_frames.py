@@ -9,7 +9,7 @@ from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.outcome import rings_to_win, territory_to_win
 from ringrift_core.game.rules.stacks import height, ring_below, ring_owner, top
-from ringrift_core.search.kernels.bitboard import CELLS, bit, lowest, popcount
+from ringrift_core.search.kernels.bitboard import CELLS, bit, lowest_bit, popcount
 
 CELL_BITS = 8
 CELL_MASK = 255
@@ -53,7 +53,7 @@ QUEUE = CLAIMED + FRAME_WORDS_MAX
 @kernel
 def cap_height(rings: int) -> int:
     """The number of equal rings at the top of a stack that is not empty."""
-    return lowest(rings ^ ((rings & RING_MASK) * EACH_RING | 1 << 52)) >> 2
+    return lowest_bit(rings ^ ((rings & RING_MASK) * EACH_RING | 1 << 52)) >> 2
 
 
 @kernel
@@ -93,7 +93,7 @@ def has_won(f: Words, frame: int) -> bool:
 
 
 @kernel
-def load_goals(g: Table, s: Words, f: Words) -> None:
+def load_win_conditions(g: Table, s: Words, f: Words) -> None:
     """Write the header for a state."""
     other_territory = best_territory = other_hands = other_rings = 0
     for seat in range(1, s[at.SEATS] + 1):
@@ -116,7 +116,7 @@ def load_goals(g: Table, s: Words, f: Words) -> None:
 @kernel
 def load_position(g: Table, s: Words, f: Words) -> None:
     """Write the header and the frame START for a state; no stack is the moving one yet."""
-    load_goals(g, s, f)
+    load_win_conditions(g, s, f)
     seats = s[at.SEATS]
     shift = seats - s[at.PLAYER]
     words = STACKS + 1

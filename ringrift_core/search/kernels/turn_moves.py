@@ -8,8 +8,8 @@ from ringrift_core.game.rules import layout as at
 from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.search.kernels import bitboard as bb
 from ringrift_core.search.kernels import turn_frames as tf
-from ringrift_core.search.kernels.bitboard import bit, lowest, popcount
-from ringrift_core.search.kernels.turn_claims import may_claim, wins_by_claims
+from ringrift_core.search.kernels.bitboard import bit, lowest_bit, popcount
+from ringrift_core.search.kernels.turn_claims import has_line_or_region, wins_by_claims
 from ringrift_core.search.kernels.turn_frames import CELL_BITS, CELL_MASK, COLLAPSED, OCCUPIED, QUEUE, STACKS, START
 
 CLAIMS_PER_EFFORT = 8
@@ -25,7 +25,7 @@ def capture_landings(tables: Words, cell: int, rings: int, target: int, blocked:
         return 0
     if tf.cap_height(target >> CELL_BITS) > tf.cap_height(rings):
         return 0
-    free = bb.open_upwards(ray, blocked) if target & CELL_MASK > cell else bb.open_downwards(ray, blocked)
+    free = bb.free_ray_up(ray, blocked) if target & CELL_MASK > cell else bb.free_ray_down(ray, blocked)
     return free & tables[bb.DISTANT + cell * bb.HEIGHTS + popcount(rings)]
 
 
@@ -62,12 +62,12 @@ def move_stack(f: Words, frame: int, path: int, landing: int, target: int) -> No
 
 
 @kernel
-def try_landings(tables: Words, f: Words, frame: int, target: int, landings: int) -> bool:
+def wins_at_any_landing(tables: Words, f: Words, frame: int, target: int, landings: int) -> bool:
     """Whether a move or capture to one of the landings wins; queues those after which the stack can capture."""
     cell = f[frame + STACKS] & CELL_MASK
     is_move = target == STACKS
     while landings != 0:
-        landing = lowest(landings)
+        landing = lowest_bit(landings)
         landings ^= bit(landing)
         child = f[tf.QUEUE_END]
         is_quiet = is_move and f[tf.QUIET_LANDINGS] & bit(landing) != 0
@@ -80,7 +80,7 @@ def try_landings(tables: Words, f: Words, frame: int, target: int, landings: int
             return True
         continues = can_capture(tables, f, child, landing, f[child + STACKS] >> CELL_BITS)
         if not is_quiet and (is_move or not continues):  # a chain of captures must be completed (R103)
-            if f[child + OCCUPIED] == 0 or may_claim(tables, f, child, 0):
+            if f[child + OCCUPIED] == 0 or has_line_or_region(tables, f, child, 0):
                 if wins_by_claims(tables, f, child):
                     return True
             elif is_move:
@@ -93,7 +93,7 @@ def try_landings(tables: Words, f: Words, frame: int, target: int, landings: int
 
 
 @kernel
-def start_queue(f: Words, cell: int, placed: int, effort: int) -> int:
+def queue_starting_stack(f: Words, cell: int, placed: int, effort: int) -> int:
     """Queue the frame in which the stack on `cell` moves, with so many new rings on top; return its rings."""
     tf.copy_frame(f, START, QUEUE)
     rings = 0
@@ -112,7 +112,7 @@ def start_queue(f: Words, cell: int, placed: int, effort: int) -> int:
 
 
 @kernel
-def search_queue(tables: Words, f: Words, moves: int) -> bool:
+def wins_from_queue(tables: Words, f: Words, moves: int) -> bool:
     """Whether the queued stack wins after a capture, or after a move to one of the cells `moves`."""
     frame = QUEUE
     while frame < f[tf.QUEUE_END]:
@@ -123,7 +123,7 @@ def search_queue(tables: Words, f: Words, moves: int) -> bool:
             landings = moves if target == STACKS else capture_landings(tables, cell, rings, f[frame + target], blocked)
             if landings != 0:
                 f[tf.HAS_MOVED] = 1
-                if try_landings(tables, f, frame, target, landings):
+                if wins_at_any_landing(tables, f, frame, target, landings):
                     return True
         moves = 0
         frame += f[tf.FRAME_WORDS]
@@ -137,9 +137,9 @@ def attacking_cells(tables: Words, f: Words, height: int) -> int:
     blocked = f[START + OCCUPIED] | f[START + COLLAPSED]
     cells = 0
     for target in range(START + STACKS + 1, START + f[tf.FRAME_WORDS]):
-        remaining = bb.reachable(tables, f[target] & CELL_MASK, blocked) & ~cells
+        remaining = bb.reachable_cells(tables, f[target] & CELL_MASK, blocked) & ~cells
         while remaining != 0:
-            cell = lowest(remaining)
+            cell = lowest_bit(remaining)
             remaining ^= bit(cell)
             if capture_landings(tables, cell, rings, f[target], blocked) != 0:
                 cells |= bit(cell)
@@ -157,17 +157,17 @@ def wins_from_cell(s: Words, tables: Words, f: Words, cell: int, attacks: tuple[
         return False
     blocked = f[START + OCCUPIED] | f[START + COLLAPSED]
     markers = tf.all_markers(f, START)
-    reach = bb.reachable(tables, cell, blocked)
-    is_quiet = not (tf.has_won(f, START) or may_claim(tables, f, START, bit(cell)))
-    f[tf.QUIET_LANDINGS] = bb.reachable(tables, cell, blocked | markers) if is_quiet else 0
+    reach = bb.reachable_cells(tables, cell, blocked)
+    is_quiet = not (tf.has_won(f, START) or has_line_or_region(tables, f, START, bit(cell)))
+    f[tf.QUIET_LANDINGS] = bb.reachable_cells(tables, cell, blocked | markers) if is_quiet else 0
     for placed in range(fewest, most + 1):
         f[tf.OWN_HAND] = hand - placed
-        moves = reach & tables[bb.DISTANT + cell * bb.HEIGHTS + popcount(start_queue(f, cell, placed, effort))]
+        moves = reach & tables[bb.DISTANT + cell * bb.HEIGHTS + popcount(queue_starting_stack(f, cell, placed, effort))]
         f[tf.HAS_MOVED] |= int(moves != 0)
         if is_empty:  # a stack that lands on a marker loses a ring
             attacking = attacks[placed - 1] & ~markers | (attacks[placed - 2] & markers if placed > 1 else 0)
             moves &= attacking | ~f[tf.QUIET_LANDINGS]
-        if search_queue(tables, f, moves):
+        if wins_from_queue(tables, f, moves):
             return True
     return False
 
@@ -176,8 +176,8 @@ def wins_from_cell(s: Words, tables: Words, f: Words, cell: int, attacks: tuple[
 def wins_by_moving(s: Words, tables: Words, f: Words, effort: int) -> bool:
     """Whether a win was found for the loaded state, whose phase is placement, movement, capture or chain capture."""
     if s[at.PHASE] >= at.CAPTURE:
-        start_queue(f, s[at.ACTIVE], 0, effort)
-        return (s[at.PHASE] == at.CAPTURE and wins_by_claims(tables, f, QUEUE)) or search_queue(tables, f, 0)
+        queue_starting_stack(f, s[at.ACTIVE], 0, effort)
+        return (s[at.PHASE] == at.CAPTURE and wins_by_claims(tables, f, QUEUE)) or wins_from_queue(tables, f, 0)
     cells = f[START + OCCUPIED]
     attacks = (ALL_CELLS, ALL_CELLS, ALL_CELLS)
     if s[at.PHASE] == at.MOVEMENT and s[at.MUST_MOVE] != at.NONE:
@@ -187,7 +187,7 @@ def wins_by_moving(s: Words, tables: Words, f: Words, effort: int) -> bool:
         if effort > 1:
             attacks = (attacking_cells(tables, f, 1), attacking_cells(tables, f, 2), attacking_cells(tables, f, 3))
     while cells != 0:
-        cell = f[tf.LAST_WINNING_CELL] if cells & bit(f[tf.LAST_WINNING_CELL]) != 0 else lowest(cells)
+        cell = f[tf.LAST_WINNING_CELL] if cells & bit(f[tf.LAST_WINNING_CELL]) != 0 else lowest_bit(cells)
         cells ^= bit(cell)
         if wins_from_cell(s, tables, f, cell, attacks, effort):
             f[tf.LAST_WINNING_CELL] = cell

@@ -15,7 +15,7 @@ from ringrift_core.game.rules.recovery import can_recover
 from ringrift_core.search.kernels import turn_frames as tf
 from ringrift_core.search.kernels.bitboard import BOARD
 from ringrift_core.search.kernels.turn_moves import wins_by_moving
-from ringrift_core.search.kernels.winning_turn import play_in_turn
+from ringrift_core.search.kernels.winning_turn import step_within_turn
 
 UNKNOWN = 0
 NO_WIN = 1
@@ -58,7 +58,7 @@ def solve_with_rules(g: Table, s: Words, solver: SolverArrays, lowest_id: int, p
             return UNKNOWN
         positions -= 1
         after = path[depth + 1]
-        count = play_in_turn(g, path[depth] if depth > 0 else s, after, solver.scratch, lists[depth + 1], action)
+        count = step_within_turn(g, path[depth] if depth > 0 else s, after, solver.scratch, lists[depth + 1], action)
         if after[at.REASON] != 0 and after[at.WINNER] == s[at.PLAYER]:
             return WIN
         if depth + 2 < len(path):

@@ -6,7 +6,7 @@ from ringrift_core.game.rules.phases import apply_action, list_legal
 
 
 @kernel
-def play_in_turn(g: Table, before: Words, s: Words, w: Words, out: Words, action: int) -> int:
+def step_within_turn(g: Table, before: Words, s: Words, w: Words, out: Words, action: int) -> int:
     """Set s to the next position with a choice and list it in `out`; return its length, 0 if the turn has ended."""
     for i in range(len(s)):
         s[i] = before[i]
@@ -28,7 +28,7 @@ def leads_to_win(
     For each depth, `path` has the position, `lists` its decisions and `left` how many of them are untried.
     """
     depth = 0
-    left[0] = play_in_turn(g, root, path[0], w, lists[0], action)
+    left[0] = step_within_turn(g, root, path[0], w, lists[0], action)
     for _ in range(tries):
         s = path[depth]
         if s[at.REASON] != 0 and s[at.AGENT + s[at.WINNER]] == root[at.AGENT + root[at.PLAYER]]:
@@ -38,7 +38,9 @@ def leads_to_win(
         if depth < 0:
             break
         left[depth] -= 1
-        left[depth + 1] = play_in_turn(g, path[depth], path[depth + 1], w, lists[depth + 1], lists[depth][left[depth]])
+        left[depth + 1] = step_within_turn(
+            g, path[depth], path[depth + 1], w, lists[depth + 1], lists[depth][left[depth]]
+        )
         depth += 1
     return False
 

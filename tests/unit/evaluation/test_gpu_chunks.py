@@ -19,7 +19,7 @@ from ringrift_core.players.roster import Agent, NamedEvaluator
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search import puct
 from ringrift_core.search.evaluator import Evaluation, Positions
-from ringrift_core.search.settings import SearchSettings
+from ringrift_core.search.settings import GumbelSettings
 from tests.unit.evaluation.results import strong, weak
 from tests.unit.evaluation.test_evidence import KEY, WANTED, played, read_all
 
@@ -73,7 +73,7 @@ def test_a_net_on_a_gpu_gets_larger_batches():
     for device in ("cpu", "cuda"):
         net = CountingEvaluator(device)
         one = replace(
-            with_net(strong(), net), player=lambda rng, net=net: SearchPlayer("net", net, 1, rng, SearchSettings())
+            with_net(strong(), net), player=lambda rng, net=net: SearchPlayer("net", net, 1, rng, GumbelSettings())
         )
         MatchSeries("row", one, weak(), book, book.draw(256, 1), [1]).play_all(CHUNK_GAMES)
         largest[device] = max(net.batches)
@@ -90,7 +90,7 @@ def play(game, nets, rngs=(1, 2), settings=None):
 
 
 @pytest.mark.parametrize("game", ["hex8_2p", "square8_3p"])
-@pytest.mark.parametrize(("settings", "factor"), [(SearchSettings(), 2), (None, 1.5)])
+@pytest.mark.parametrize(("settings", "factor"), [(GumbelSettings(), 2), (None, 1.5)])
 def test_two_nets_on_a_gpu_play_the_same_games_in_two_threads_and_fewer_batches(game, settings, factor, monkeypatch):
     monkeypatch.setattr(puct, "PREFETCH_SLOTS_MAX", 0)  # with so few games a CPU would prefetch too
     cpu, gpu = ([CountingEvaluator(device), CountingEvaluator(device)] for device in ("cpu", "cuda"))

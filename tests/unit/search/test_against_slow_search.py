@@ -9,14 +9,16 @@ import pytest
 from ringrift_core.game import Board, GameBatch
 from ringrift_core.game.batch import Int16Array
 from ringrift_core.game.rules import layout as at
-from ringrift_core.search.gumbel import GumbelSearch, Roots, SearchSettings
+from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings, RootResults
 from tests.unit.search.judges import HashEvaluator, choices_of, late_states, middle_states, random_judgement
 from tests.unit.search.slow_search import LEHMER_FACTOR, LEHMER_MODULUS, Node, SlowSearch
 
 BUDGETS = (0, 1, 2, 5, 16, 50)
 
 
-def check(key: str, states: Int16Array, settings: SearchSettings, *, noise: bool, budgets: tuple[int, ...]) -> Roots:
+def check(
+    key: str, states: Int16Array, settings: GumbelSettings, *, noise: bool, budgets: tuple[int, ...]
+) -> RootResults:
     """Search every state with budgets in turn, all side by side, and slowly; return the kernels' results."""
     board, players = Board.of(key.rsplit("_", 1)[0]), int(key[-2])
     k = len(states)
@@ -55,14 +57,14 @@ def check(key: str, states: Int16Array, settings: SearchSettings, *, noise: bool
 @pytest.mark.parametrize("noise", [False, True])
 def test_the_middle_of_games(key, noise):
     parts = [middle_states(key, 2 if key.startswith("hexagonal") else 6, 3 + noise, plies) for plies in (3, 40, 90)]
-    check(key, np.concatenate(parts), SearchSettings(), noise=noise, budgets=BUDGETS)
+    check(key, np.concatenate(parts), GumbelSettings(), noise=noise, budgets=BUDGETS)
 
 
 @pytest.mark.parametrize("key", ["square8_2p", "hex8_3p", "square8_4p"])
 @pytest.mark.parametrize("noise", [False, True])
 def test_the_end_of_games(key, noise):
     states = late_states(key, 16, 1 + noise)
-    check(key, states, SearchSettings(), noise=noise, budgets=(50, 16, 5, 24))
+    check(key, states, GumbelSettings(), noise=noise, budgets=(50, 16, 5, 24))
 
 
 @pytest.mark.parametrize("key", ["square8_2p", "hex8_2p"])
@@ -81,18 +83,18 @@ def test_the_swap_exchanges_agents(key):
     after = choices_of(batch)
     assert (after[:, at.AGENT + 1] == 2).all()
     for states in (before, offered, after):
-        check(key, states, SearchSettings(), noise=False, budgets=(50, 16))
-    roots = check(key, offered, SearchSettings(), noise=True, budgets=(50, 16))
+        check(key, states, GumbelSettings(), noise=False, budgets=(50, 16))
+    roots = check(key, offered, GumbelSettings(), noise=True, budgets=(50, 16))
     assert all(swap in roots.legal[i] for i in range(6))
 
 
 @pytest.mark.parametrize(
     "settings",
     [
-        SearchSettings(considered=1),
-        SearchSettings(considered=3, visit_weight=20.0, value_weight=0.3),
-        SearchSettings(considered=500, cache_entries=1),
-        SearchSettings(considered=4, visit_weight=0.0, value_weight=0.0),
+        GumbelSettings(considered=1),
+        GumbelSettings(considered=3, visit_weight=20.0, value_weight=0.3),
+        GumbelSettings(considered=500, cache_entries=1),
+        GumbelSettings(considered=4, visit_weight=0.0, value_weight=0.0),
     ],
 )
 def test_every_setting(settings):
@@ -106,7 +108,7 @@ def test_the_drawn_decision_follows_the_target():
     states = middle_states(key, 8, 5, 50)
     slots = np.arange(len(states))
     seeds = 17 * slots + 3
-    search = GumbelSearch(Board.of("hex8"), 2, len(states), SearchSettings())
+    search = GumbelSearch(Board.of("hex8"), 2, len(states), GumbelSettings())
     search.begin(slots, states, np.full(len(states), sims), seeds)
     roots = search.run(HashEvaluator(), slots)
     for i in range(len(states)):
@@ -119,7 +121,7 @@ def test_the_drawn_decision_follows_the_target():
 
 def test_the_comparison_notices_another_mixed_value(monkeypatch):
     states = middle_states("hex8_2p", 3, 1, 30)
-    check("hex8_2p", states, SearchSettings(), noise=False, budgets=(50,))
+    check("hex8_2p", states, GumbelSettings(), noise=False, budgets=(50,))
     monkeypatch.setattr(Node, "v_mix", lambda node: node.value[node.agent])
     with pytest.raises(AssertionError):
-        check("hex8_2p", states, SearchSettings(), noise=False, budgets=(50,))
+        check("hex8_2p", states, GumbelSettings(), noise=False, budgets=(50,))

@@ -15,7 +15,7 @@ from ringrift_core.game.batch import Int16Array
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.search import gumbel
 from ringrift_core.search.evaluator import Evaluation, Evaluator, Positions, UniformEvaluator
-from ringrift_core.search.gumbel import GumbelSearch, Roots, SearchSettings
+from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings, RootResults
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from tests.positions import play, position
 from tests.unit.search.judges import HashEvaluator, late_states, middle_states, random_judgement
@@ -23,18 +23,20 @@ from tests.unit.search.judges import HashEvaluator, late_states, middle_states, 
 HEX8 = Board.of("hex8")
 
 
-def search_of(states: Int16Array, sims: int, settings: SearchSettings | None = None) -> GumbelSearch:
+def search_of(states: Int16Array, sims: int, settings: GumbelSettings | None = None) -> GumbelSearch:
     """A search in each of some hex8 positions of two seats, begun."""
-    search = GumbelSearch(HEX8, 2, len(states), settings or SearchSettings())
+    search = GumbelSearch(HEX8, 2, len(states), settings or GumbelSettings())
     search.begin(np.arange(len(states)), states, np.full(len(states), sims), 31 * np.arange(len(states)) + 1)
     return search
 
 
-def run(states: Int16Array, sims: int, settings: SearchSettings | None = None, judge: Evaluator | None = None) -> Roots:
+def run(
+    states: Int16Array, sims: int, settings: GumbelSettings | None = None, judge: Evaluator | None = None
+) -> RootResults:
     return search_of(states, sims, settings).run(judge or HashEvaluator(), np.arange(len(states)))
 
 
-def one(roots: Roots, i: int) -> list[list[float]]:
+def one(roots: RootResults, i: int) -> list[list[float]]:
     """Everything about one result."""
     part = slice(*roots.legal.offsets[i : i + 2])
     arrays = (roots.legal.ids[part], roots.target[part], roots.visits[part], roots.values[i], roots.surprise[i : i + 1])
@@ -54,7 +56,7 @@ def test_a_result_does_not_depend_on_its_neighbours(states):
     together = run(states, 40)
     slots = np.arange(len(states))
     for i in slots:
-        alone = GumbelSearch(HEX8, 2, 3, SearchSettings())
+        alone = GumbelSearch(HEX8, 2, 3, GumbelSettings())
         alone.begin(np.array([2]), states[i : i + 1], np.array([40]), np.array([31 * i + 1]))
         assert one(alone.run(HashEvaluator(), np.array([2])), 0) == one(together, int(i))
 
@@ -67,9 +69,9 @@ def test_slots_may_be_called_in_any_order_and_company(states):
     unfinished = np.arange(len(states))
     while len(unfinished):
         some = rng.permutation(unfinished)[: 1 + int(rng.integers(len(unfinished)))]
-        positions = search.collect(some)
+        positions = search.collect_positions(some)
         if len(positions):
-            search.feed(judge.evaluate(positions))
+            search.feed_evaluation(judge.evaluate(positions))
         unfinished = np.setdiff1d(unfinished, search.finished(unfinished))
     roots = search.roots(np.arange(len(states)))
     assert [one(roots, i) for i in range(len(states))] == [one(expected, i) for i in range(len(states))]
@@ -79,14 +81,14 @@ def test_a_node_may_run_out_of_choices(states, monkeypatch):
     """With equal judgements every simulation would visit a new one; later ones go on from those that are kept."""
     monkeypatch.setattr(gumbel, "KEPT_PER_CELL", 1)
     assert (np.diff(run(states, 0).legal.offsets) > HEX8.cell_count).any()
-    search = search_of(states, 200, SearchSettings(considered=1))
+    search = search_of(states, 200, GumbelSettings(considered=1))
     roots = search.run(UniformEvaluator(), np.arange(len(states)))
     assert np.add.reduceat(roots.visits, roots.legal.offsets[:-1]).tolist() == [200] * len(states)
 
 
 def test_a_cache_changes_only_how_much_is_judged(states):
     twice = np.concatenate([states, states])
-    small, large = search_of(twice, 40, SearchSettings(cache_entries=1)), search_of(twice, 40)
+    small, large = search_of(twice, 40, GumbelSettings(cache_entries=1)), search_of(twice, 40)
     slots = np.arange(len(twice))
     a, b = small.run(HashEvaluator(), slots), large.run(HashEvaluator(), slots)
     assert [one(a, int(i)) for i in slots] == [one(b, int(i)) for i in slots]
@@ -103,7 +105,7 @@ def test_a_crowded_cache_never_gives_a_foreign_judgement(states):
     """Entries and logits are overwritten all the time."""
     expected = run(states, 60)
     for entries in (2, 3, 17):
-        roots = run(states, 60, SearchSettings(cache_entries=entries))
+        roots = run(states, 60, GumbelSettings(cache_entries=entries))
         assert [one(roots, i) for i in range(len(states))] == [one(expected, i) for i in range(len(states))]
 
 
@@ -115,15 +117,15 @@ def test_two_judges_share_no_judgement(states):
     """The same positions side by side, in the hands of two judges."""
     k = len(states)
     judges = {0: HashEvaluator(), 1: HashEvaluator(other_judgement)}
-    search = GumbelSearch(HEX8, 2, 2 * k, SearchSettings())
+    search = GumbelSearch(HEX8, 2, 2 * k, GumbelSettings())
     slots, who = np.arange(2 * k), np.repeat([0, 1], k)
     seeds = 31 * np.tile(np.arange(k), 2) + 1
     search.begin(slots, np.concatenate([states, states]), np.full(2 * k, 40), seeds, judges=who)
     while len(search.finished(slots)) < 2 * k:
         for number, judge in judges.items():
-            positions = search.collect(slots[who == number])
+            positions = search.collect_positions(slots[who == number])
             if len(positions):
-                search.feed(judge.evaluate(positions))
+                search.feed_evaluation(judge.evaluate(positions))
     roots = search.roots(slots)
     for number, judge in judges.items():
         expected = run(states, 40, judge=judge)
@@ -141,7 +143,7 @@ def test_an_opponent_in_selfplay_judges_for_itself():
             values = np.tile(np.array(self.values, np.float32), (len(positions), 1))
             return Evaluation(np.zeros(len(positions.legal.ids), np.float32), values)
 
-    settings = SelfplaySettings(sims=30, opponent_shares=(1.0,), opening_max=0, search=SearchSettings(considered=2))
+    settings = SelfplaySettings(sims=30, opponent_shares=(1.0,), opening_max=0, search=GumbelSettings(considered=2))
     selfplay = Selfplay(ConfigKey.parse("hex8_2p"), [Fixed([0.5, 0.5]), Fixed([1, 0])], settings, slots=4, seed=9)
     games = [game for done in selfplay.play(iter(range(8))) for game in done]
     early = np.concatenate([game.root_values[:5] for game in games])  # no game's end is in sight
@@ -153,7 +155,7 @@ def test_seeds_reproduce_and_differ(states):
     assert one(run(states[:1], 30), 0) == one(run(states[:1], 30), 0)
     found = set()
     for seed in range(1, 2_000_000_000, 100_000_007):
-        search = GumbelSearch(HEX8, 2, 1, SearchSettings())
+        search = GumbelSearch(HEX8, 2, 1, GumbelSettings())
         search.begin(np.array([0]), states[:1], np.array([8]), np.array([seed]))
         found.add(tuple(search.run(UniformEvaluator(), np.array([0])).visits))
     assert len(found) > 10
@@ -165,28 +167,28 @@ def test_seeds_reproduce_and_differ(states):
 def test_a_larger_budget_may_begin_while_others_are_under_way(states):
     """Budgets grow one after the other, before and after a judgement was fed; nobody else's tree suffers."""
     budgets = [3, 8, 20, 50, 51, 120]
-    search = GumbelSearch(HEX8, 2, len(budgets), SearchSettings())
+    search = GumbelSearch(HEX8, 2, len(budgets), GumbelSettings())
     judge = HashEvaluator()
     for i, budget in enumerate(budgets):
         search.begin(np.array([i]), states[i : i + 1], np.array([budget]), np.array([31 * i + 1]))
         if i % 3:
-            positions = search.collect(np.arange(i + 1))
-            search.feed(judge.evaluate(positions))
+            positions = search.collect_positions(np.arange(i + 1))
+            search.feed_evaluation(judge.evaluate(positions))
     roots = search.run(judge, np.arange(len(budgets)))
     for i, budget in enumerate(budgets):
-        alone = GumbelSearch(HEX8, 2, 1, SearchSettings())
+        alone = GumbelSearch(HEX8, 2, 1, GumbelSettings())
         alone.begin(np.array([0]), states[i : i + 1], np.array([budget]), np.array([31 * i + 1]))
         assert one(roots, i) == one(alone.run(HashEvaluator(), np.array([0])), 0)
 
 
 def test_a_larger_budget_may_begin_between_question_and_answer(states):
-    search = GumbelSearch(HEX8, 2, 2, SearchSettings())
+    search = GumbelSearch(HEX8, 2, 2, GumbelSettings())
     search.begin(np.array([1]), states[1:2], np.array([5]), np.array([32]))
     for _ in range(3):
-        search.feed(HashEvaluator().evaluate(search.collect(np.array([1]))))
-    positions = search.collect(np.array([1]))
+        search.feed_evaluation(HashEvaluator().evaluate(search.collect_positions(np.array([1]))))
+    positions = search.collect_positions(np.array([1]))
     search.begin(np.array([0]), states[:1], np.array([300]), np.array([1]))
-    search.feed(HashEvaluator().evaluate(positions))
+    search.feed_evaluation(HashEvaluator().evaluate(positions))
     roots = search.run(HashEvaluator(), np.arange(2))
     assert one(roots, 0) == one(run(states[:1], 300), 0)
     assert one(roots, 1) == one(run(states[:2], 5), 1)
@@ -194,10 +196,10 @@ def test_a_larger_budget_may_begin_between_question_and_answer(states):
 
 def test_a_finished_search_keeps_its_result_when_the_room_grows(states):
     expected = one(run(states[:1], 5), 0)
-    search = GumbelSearch(HEX8, 2, 2, SearchSettings())
+    search = GumbelSearch(HEX8, 2, 2, GumbelSettings())
     search.begin(np.array([0]), states[:1], np.array([5]), np.array([1]))
-    while len(positions := search.collect(np.array([0]))):
-        search.feed(HashEvaluator().evaluate(positions))
+    while len(positions := search.collect_positions(np.array([0]))):
+        search.feed_evaluation(HashEvaluator().evaluate(positions))
     search.begin(np.array([1]), states[1:2], np.array([200]), np.array([32]))
     search.run(HashEvaluator(), np.array([1]))
     assert one(search.roots(np.array([0])), 0) == expected
@@ -205,9 +207,9 @@ def test_a_finished_search_keeps_its_result_when_the_room_grows(states):
 
 def test_an_answer_for_a_search_that_was_replaced_is_ignored(states):
     search = search_of(states[:2], 20)
-    positions = search.collect(np.arange(2))
+    positions = search.collect_positions(np.arange(2))
     search.begin(np.array([0]), states[2:3], np.array([30]), np.array([63]))
-    search.feed(HashEvaluator().evaluate(positions))
+    search.feed_evaluation(HashEvaluator().evaluate(positions))
     roots = search.run(HashEvaluator(), np.arange(2))
     expected = [search_of(states[:2], 20).run(HashEvaluator(), np.arange(2)), search_of(states[:3], 30)]
     assert one(roots, 1) == one(expected[0], 1)
@@ -241,7 +243,7 @@ def test_every_simulation_is_a_new_node_or_the_end_of_a_game(key):
     if key == "hex8_2p":
         states = np.concatenate([states, late_states(key, 12, 9)])
     slots, sims = np.arange(len(states)), 33
-    search = GumbelSearch(Board.of(key[:-3]), int(key[-2]), len(states), SearchSettings())
+    search = GumbelSearch(Board.of(key[:-3]), int(key[-2]), len(states), GumbelSettings())
     search.begin(slots, states, np.full(len(states), sims), slots + 1)
     judge = HashEvaluator()
     roots = search.run(judge, slots)
@@ -273,7 +275,7 @@ def memory_of_halves(states, slots):
     """By how many bytes the process grows when each half of the slots is searched."""
     run(states, 16)  # loads the kernels
     process = psutil.Process()
-    search = GumbelSearch(HEX8, 2, slots, SearchSettings(cache_entries=1))
+    search = GumbelSearch(HEX8, 2, slots, GumbelSettings(cache_entries=1))
     rows, budgets = np.tile(states[:1], (slots // 2, 1)), np.full(slots // 2, 16)
     resident = [process.memory_info().rss]
     for part in np.split(np.arange(slots), 2):
@@ -319,7 +321,7 @@ def winning(game: Game) -> tuple[Int16Array, set[int]]:
 def test_a_win_in_one_gets_the_target(noise):
     """The uniform judge knows nothing of it."""
     states, wins = winning(by_rings())
-    search = GumbelSearch(Board.of("square8"), 2, 1, SearchSettings(considered=64))
+    search = GumbelSearch(Board.of("square8"), 2, 1, GumbelSettings(considered=64))
     search.begin(np.array([0]), states, np.array([128]), np.array([77]), noise=noise)
     roots = search.run(UniformEvaluator(), np.array([0]))
     assert 0 < len(wins) < len(roots.legal[0]) / 2
@@ -348,7 +350,7 @@ def forced_row() -> Int16Array:
 
 @pytest.mark.parametrize("row", [finished_row, forced_row])
 def test_a_root_without_a_choice_is_refused(row, states):
-    search = GumbelSearch(HEX8, 2, 2, SearchSettings())
+    search = GumbelSearch(HEX8, 2, 2, GumbelSettings())
     with pytest.raises(RulesError, match="choice"):
         search.begin(np.array([0, 1]), np.concatenate([states[:1], row()]), np.array([4, 4]), np.array([1, 2]))
     search.begin(np.array([0]), states[:1], np.array([4]), np.array([1]))  # nothing was begun
@@ -356,15 +358,15 @@ def test_a_root_without_a_choice_is_refused(row, states):
 
 
 def test_a_slot_is_asked_about_only_after_it_has_begun(states):
-    search = GumbelSearch(HEX8, 2, 2, SearchSettings())
-    for call in (search.collect, search.roots):
+    search = GumbelSearch(HEX8, 2, 2, GumbelSettings())
+    for call in (search.collect_positions, search.roots):
         with pytest.raises(RulesError, match="no search has been started"):
             call(np.array([0]))
     assert len(search.finished(np.arange(2))) == 0
     search.begin(np.array([0]), states[:1], np.array([4]), np.array([1]))
     for bad in ([1], [0, 1], [2], [-1], [1 << 40]):
         with pytest.raises(RulesError):
-            search.collect(np.array(bad))
+            search.collect_positions(np.array(bad))
     with pytest.raises(RulesError, match="finished"):
         search.roots(np.array([0]))
 
@@ -383,7 +385,7 @@ def test_a_slot_is_asked_about_only_after_it_has_begun(states):
     ],
 )
 def test_arguments_that_do_not_fit_are_refused(states, slots, budgets, seeds):
-    search = GumbelSearch(HEX8, 2, 2, SearchSettings())
+    search = GumbelSearch(HEX8, 2, 2, GumbelSettings())
     with pytest.raises(RulesError):
         search.begin(np.array(slots), states[:2], np.array(budgets), np.array(seeds))
     other = middle_states("hex8_3p", 2, 1, 20)
@@ -393,7 +395,7 @@ def test_arguments_that_do_not_fit_are_refused(states, slots, budgets, seeds):
 
 def test_a_judgement_of_another_size_is_refused(states):
     search = search_of(states[:3], 4)
-    positions = search.collect(np.arange(3))
+    positions = search.collect_positions(np.arange(3))
     good = HashEvaluator().evaluate(positions)
     for bad in (
         Evaluation(good.logits[:-1], good.values),
@@ -402,10 +404,10 @@ def test_a_judgement_of_another_size_is_refused(states):
         Evaluation(good.logits[:, None], good.values),
     ):
         with pytest.raises(RulesError, match="the evaluator returned"):
-            search.feed(bad)
-    search.feed(good)
+            search.feed_evaluation(bad)
+    search.feed_evaluation(good)
     with pytest.raises(RulesError, match="the evaluator returned"):
-        search.feed(good)  # it was taken already
+        search.feed_evaluation(good)  # it was taken already
 
 
 @pytest.mark.parametrize(
@@ -414,7 +416,7 @@ def test_a_judgement_of_another_size_is_refused(states):
 )
 def test_settings_that_make_no_sense_are_refused(settings):
     with pytest.raises(RulesError):
-        SearchSettings(**settings)
+        GumbelSettings(**settings)
 
 
 # ---- edges of float arithmetic ----
@@ -441,7 +443,7 @@ def sharp(state_hash: int, count: int, players: int) -> tuple[Any, Any]:
     ("judgement", "visit_weight"), list(itertools.product([extreme, flat, sharp], [0.0, 50.0, 1e6]))
 )
 def test_extreme_judgements_stay_finite(states, judgement, visit_weight):
-    settings = SearchSettings(visit_weight=visit_weight)
+    settings = GumbelSettings(visit_weight=visit_weight)
     roots = run(states, 800 if visit_weight == 50 else 100, settings, HashEvaluator(judgement))
     assert np.isfinite(roots.target).all()
     assert np.isfinite(roots.values).all()
@@ -452,12 +454,12 @@ def test_extreme_judgements_stay_finite(states, judgement, visit_weight):
 
 
 def test_parallel_leaves_are_those_of_one_pass_over_the_root_decisions_however_often_they_are_collected():
-    search = GumbelSearch(Board.of("hex8"), 2, 1, SearchSettings(cache_entries=1), parallel_leaves=True)
+    search = GumbelSearch(Board.of("hex8"), 2, 1, GumbelSettings(cache_entries=1), parallel_leaves=True)
     slots, evaluator = np.arange(1), HashEvaluator()
     search.begin(slots, GameBatch.start("hex8_2p", 1).states, np.array([64]), slots + 1)
-    while len(positions := search.collect(slots)):
-        again = search.collect(slots)
+    while len(positions := search.collect_positions(slots)):
+        again = search.collect_positions(slots)
         np.testing.assert_equal((again.rows, again.legal.ids), (positions.rows, positions.legal.ids))
-        search.feed(evaluator.evaluate(again))
+        search.feed_evaluation(evaluator.evaluate(again))
     assert evaluator.asked == [1, 16, *[8] * 2, *[4] * 4, *[2] * 8]
     assert search.counters.evaluated == 65

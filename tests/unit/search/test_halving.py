@@ -4,13 +4,13 @@ import numpy as np
 import pytest
 
 from ringrift_core.game.rules import jit
-from ringrift_core.search.kernels.gumbel import plan_halving
+from ringrift_core.search.kernels.gumbel import plan_sequential_halving
 from tests.unit.search.slow_search import considered_visits
 
 
 def planned(considered: int, simulations: int) -> list[int]:
     plan = np.full(simulations, -1, np.int32)
-    plan_halving(jit.as_kernel_arg(plan), considered, simulations)
+    plan_sequential_halving(jit.as_kernel_arg(plan), considered, simulations)
     return plan.tolist()
 
 

@@ -7,7 +7,7 @@ from ringrift_core.game import GameBatch
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.search import limit
 from ringrift_core.search.evaluator import Evaluation, Positions
-from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
+from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings
 from ringrift_core.search.limit import SearchLimit
 from ringrift_core.search.settings import PuctSettings
 from ringrift_core.search.versions import create_search
@@ -29,7 +29,7 @@ def test_a_search_by_time_uses_most_of_it_and_little_more(monkeypatch, seconds, 
     clock = Clock()
     monkeypatch.setattr(limit, "perf_counter", lambda: clock.now)
     batch = GameBatch.start("hex8_2p", games)
-    search = GumbelSearch(batch.board, 2, games, SearchSettings())
+    search = GumbelSearch(batch.board, 2, games, GumbelSettings())
     slots = np.arange(games)
     roots = SearchLimit(100_000, seconds).run(search, clock, slots, batch.states, slots + 1)
     made = int(roots.visits.sum()) // games
@@ -42,7 +42,7 @@ def test_a_search_by_time_has_a_largest_size(monkeypatch):
     monkeypatch.setattr(limit, "perf_counter", lambda: clock.now)
     monkeypatch.setattr(limit, "CELLS_MAX", 61 * 100)
     batch = GameBatch.start("hex8_2p", 1)
-    search = GumbelSearch(batch.board, 2, 1, SearchSettings())
+    search = GumbelSearch(batch.board, 2, 1, GumbelSettings())
     for most, made in ((1_000, 100), (40, 40)):
         roots = SearchLimit(most, 60.0).run(search, clock, np.arange(1), batch.states, np.ones(1, np.int64))
         assert roots.visits.sum() == made
@@ -50,7 +50,7 @@ def test_a_search_by_time_has_a_largest_size(monkeypatch):
 
 def test_a_search_without_simulations_evaluates_the_root():
     batch = GameBatch.start("hex8_2p", 2)
-    search, clock = GumbelSearch(batch.board, 2, 2, SearchSettings()), Clock()
+    search, clock = GumbelSearch(batch.board, 2, 2, GumbelSettings()), Clock()
     for seconds in (None, 1.0):
         roots = SearchLimit(0, seconds).run(search, clock, np.arange(2), batch.states, np.arange(2) + 1)
         assert roots.visits.sum() == 0

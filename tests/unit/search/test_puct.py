@@ -14,7 +14,7 @@ from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.search.kernels import graph as gr
 from ringrift_core.search.puct import PuctSearch
 from ringrift_core.search.settings import PuctSettings, default_settings
-from ringrift_core.search.turn_solver import can_win
+from ringrift_core.search.turn_solver import can_win_this_turn
 from tests.forced_wins import expand, winners
 from tests.property.test_turn_solver import sample_positions
 from tests.unit.search.judges import HashEvaluator, choices_of, late_states, middle_states
@@ -49,7 +49,7 @@ def finish_turns(batch, sims, settings=DEFAULT):
 
 
 def has_win(batch):
-    return can_win(batch.board, batch.variant.players, batch.states)
+    return can_win_this_turn(batch.board, batch.variant.players, batch.states)
 
 
 @pytest.fixture(scope="module")
@@ -81,11 +81,11 @@ def test_prefetching_needs_fewer_batches_for_equal_results(batch):
 def test_a_longer_search_may_begin_while_others_wait_for_evaluations(batch):
     search, slots = begin(batch, 40)
     for _ in range(5):
-        search.feed(HashEvaluator().evaluate(search.collect(slots)))
-    search.collect(slots)
-    evaluation = HashEvaluator().evaluate(search.collect(slots))
+        search.feed_evaluation(HashEvaluator().evaluate(search.collect_positions(slots)))
+    search.collect_positions(slots)
+    evaluation = HashEvaluator().evaluate(search.collect_positions(slots))
     search.begin(slots[:1], batch.states[:1], np.array([300]), np.array([1]), noise=False)
-    search.feed(evaluation)
+    search.feed_evaluation(evaluation)
     roots, expected = search.run(HashEvaluator(), slots), run(batch, 40)
     assert [one(roots, i) for i in slots[1:]] == [one(expected, i) for i in slots[1:]]
     assert one(roots, 0) == one(run(batch.copy([0]), 300), 0)
@@ -180,7 +180,7 @@ def test_a_restricted_root_visits_only_the_allowed_decisions(batch):
 def test_a_stopped_search_has_a_result_with_legal_lines(batch):
     search, slots = begin(batch, 1000)
     for _ in range(20):
-        search.feed(HashEvaluator().evaluate(search.collect(slots)))
+        search.feed_evaluation(HashEvaluator().evaluate(search.collect_positions(slots)))
     with pytest.raises(RulesError, match="only after it has finished"):
         search.roots(slots)
     search.stop(slots)

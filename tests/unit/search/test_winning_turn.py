@@ -8,8 +8,8 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import layout as at
 from ringrift_core.search import winning_turn
 from ringrift_core.search.evaluator import UniformEvaluator
-from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
-from ringrift_core.search.winning_turn import winning_decisions, with_wins
+from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings
+from ringrift_core.search.winning_turn import override_with_wins, winning_decisions
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from tests.forced_wins import winners
 from tests.unit.search.judges import late_states
@@ -43,7 +43,7 @@ def test_all_wins_are_found_and_limits_never_invent_one(key, monkeypatch):
 
     def found(tries, depth):
         monkeypatch.setattr(winning_turn, "TRIES_MAX", tries)
-        monkeypatch.setattr(winning_turn, "DEPTH_MAX", depth)
+        monkeypatch.setattr(winning_turn, "WIN_DEPTH_MAX", depth)
         return set(np.flatnonzero(winning_decisions(games, rows)))
 
     assert winning_decisions(games, rows).sum() > 0.9 * expected.sum()
@@ -55,10 +55,10 @@ def test_all_wins_are_found_and_limits_never_invent_one(key, monkeypatch):
 
 def test_only_searches_with_a_win_are_corrected():
     games, rows = late_games("hex8_3p")
-    search = GumbelSearch(games.board, 3, len(rows), SearchSettings())
+    search = GumbelSearch(games.board, 3, len(rows), GumbelSettings())
     search.begin(rows, games.states, np.full(len(rows), 2), rows + 1)
     before = search.run(UniformEvaluator(), rows)
-    after, offsets, corrected = with_wins(before, games, rows), before.legal.offsets, 0
+    after, offsets, corrected = override_with_wins(before, games, rows), before.legal.offsets, 0
     for row in rows:
         wins, own = winning_decisions(games, rows[[row]]), slice(offsets[row], offsets[row + 1])
         if wins.any():

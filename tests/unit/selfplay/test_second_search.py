@@ -15,7 +15,7 @@ from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.names import EXPERT_V1, HEURISTIC_V1_DIGEST, expert_net_path
 from ringrift_core.search.evaluator import UniformEvaluator
-from ringrift_core.search.gumbel import SearchSettings
+from ringrift_core.search.gumbel import GumbelSettings
 from ringrift_core.selfplay import second_search
 from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer
 from ringrift_core.selfplay.search_settings import NET_VALUE_WEIGHT, net_search_settings
@@ -113,7 +113,7 @@ def test_a_net_that_is_rounded_is_not_the_farther_one(tmp_path, monkeypatch, dty
 
 def test_rounding_does_not_count_against_a_player_whose_search_amplifies_it(tmp_path, monkeypatch):
     net = load_checkpoint(expert_net_path(KEY, EXPERT_V1), KEY).net
-    settings = SelfplaySettings(8, 0, 0.3, search=SearchSettings(4, value_weight=NET_VALUE_WEIGHT))
+    settings = SelfplaySettings(8, 0, 0.3, search=GumbelSettings(4, value_weight=NET_VALUE_WEIGHT))
     shard = played(tmp_path, evaluator_in("int8", net), settings=settings)
     head = replace(shard.manifest.header, players=(ShardPlayer("expert", "ab" * 32),))
     shard = Shard(replace(shard.manifest, header=head), shard.columns)

@@ -17,7 +17,7 @@ from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.play.hint import compute_hint
 from ringrift_core.play.thinker import PlayEngine, PositionSnapshot
 from ringrift_core.players.names import expert_net_path
-from ringrift_core.search.turn_solver import can_win
+from ringrift_core.search.turn_solver import can_win_this_turn
 from ringrift_core.serving import searches
 from ringrift_core.serving.__main__ import REHEARSAL, Worker
 from ringrift_core.serving.judges import EvaluatorCache
@@ -274,7 +274,7 @@ def test_lines_and_hints_show_a_proven_win_to_its_end(asked: Asked):
         for choice in opening.choices:
             game.decide_legal(choice)
             game.advance()
-        if not can_win(game.board, 2, game.row[None], 16)[0]:
+        if not can_win_this_turn(game.board, 2, game.row[None], 16)[0]:
             continue
         record = game.to_json("a")
         response = asked.move(record=record, ms=20_000)

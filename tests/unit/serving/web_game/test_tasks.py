@@ -10,7 +10,7 @@ from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.notation import Position
 from ringrift_core.search.evaluator import UniformEvaluator
-from ringrift_core.search.gumbel import GumbelSearch, SearchSettings
+from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings
 from ringrift_core.serving.judges import EvaluatorCache
 from ringrift_core.serving.web_game.candidates import HangDetector, list_accepted
 from ringrift_core.serving.web_game.ladder import LADDER
@@ -121,7 +121,7 @@ def test_a_request_past_its_deadline_gets_a_move_without_a_search(judges: Evalua
 
 def test_a_restricted_root_neither_reads_nor_changes_the_cache_of_other_searches():
     game, slots = Game.start("hex8_2p"), np.array([0])
-    search = GumbelSearch(game.board, 2, 1, SearchSettings())
+    search = GumbelSearch(game.board, 2, 1, GumbelSettings())
 
     def visited(*allowed: int) -> list[int]:
         search.begin(slots, game.row[None], np.array([32]), np.array([1]), noise=False)
