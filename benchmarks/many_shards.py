@@ -30,12 +30,20 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.selfplay.columns import Columns
-from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, STEM_DIGITS, Manifest, ShardHeader, ShardPart, ShardPlayer
+from ringrift_core.selfplay.columns import ShardColumns
+from ringrift_core.selfplay.manifest import (
+    ARRAYS_SUFFIX,
+    MANIFEST_SUFFIX,
+    STEM_DIGITS,
+    ShardHeader,
+    ShardManifest,
+    ShardPart,
+    ShardPlayer,
+)
 from ringrift_core.selfplay.merge import merge_folder
-from ringrift_core.selfplay.played_game import Ending
+from ringrift_core.selfplay.played_game import GameEnding
 from ringrift_core.selfplay.shard import read_manifest
-from ringrift_core.selfplay.shard_folder import shards_in
+from ringrift_core.selfplay.shard_folder import list_shard_paths
 from ringrift_core.storage import make_folder
 
 KEY = ConfigKey.parse("hex8_2p")
@@ -58,29 +66,29 @@ class ShardMaker:
         batch = GameBatch.start(KEY, different)
         rng = np.random.default_rng(1)
         drafts = random_drafts(batch, rng)
-        endings = Ending.of(batch, range(different))
+        endings = GameEnding.of(batch, range(different))
         self._games = [
-            Columns.of([finished(draft, ending, 0, rng, longest=False)])
+            ShardColumns.from_games([finished(draft, ending, 0, rng, longest=False)])
             for draft, ending in zip(drafts, endings, strict=True)
         ]
 
-    def write(self, number: int, made_at: datetime, merged: int = 1) -> Manifest:
+    def write(self, number: int, made_at: datetime, merged: int = 1) -> ShardManifest:
         """Write shard `number`; with `merged` it replaces so many others, which are not there."""
         games = [self._games[number % len(self._games)], *[self._games[0]] * (merged - 1)]
-        columns = Columns.joined(games)
+        columns = ShardColumns.concatenate(games)
         columns = replace(columns, seeds=np.arange(merged, dtype=np.uint64) + np.uint64(number * merged))
-        content = columns.pack()
+        content = columns.to_npz()
         player = ShardPlayer("random", "0" * 64)
         head = ShardHeader(KEY, KEY.players == 2, (player,), {}, 1, "benchmark", made_at)
-        counts, parts = columns.count(), tuple[ShardPart, ...]()
+        counts, parts = columns.count_totals(), tuple[ShardPart, ...]()
         if merged > 1:
             stems = (hashlib.sha256(f"{number} {part}".encode()).hexdigest()[:STEM_DIGITS] for part in range(merged))
             samples = (len(game.policy_counts) for game in games)
             parts = tuple(ShardPart(stem, 1, count, 0) for stem, count in zip(stems, samples, strict=True))
-        manifest = Manifest(BlobRef.from_bytes(content), head, RULES_DIGEST, counts, parts)
+        manifest = ShardManifest(BlobRef.from_bytes(content), head, RULES_DIGEST, counts, parts)
         path = self._folder / manifest.stem
-        path.with_suffix(ARRAYS).write_bytes(content)
-        path.with_suffix(MANIFEST).write_bytes(manifest.to_json())
+        path.with_suffix(ARRAYS_SUFFIX).write_bytes(content)
+        path.with_suffix(MANIFEST_SUFFIX).write_bytes(manifest.to_json())
         return manifest
 
 
@@ -88,9 +96,9 @@ def merged(folder: Path) -> float:
     """Merge the shards in a folder and delete their parts, as SHARD_MERGER does; returns the seconds it took."""
     began = monotonic()
     merge_folder(folder, datetime.now(UTC) - MERGED_AGE)
-    parts = {part.stem for path in shards_in(folder) for part in read_manifest(path).parts}
+    parts = {part.stem for path in list_shard_paths(folder) for part in read_manifest(path).parts}
     for stem in parts:
-        for ending in (MANIFEST, ARRAYS):
+        for ending in (MANIFEST_SUFFIX, ARRAYS_SUFFIX):
             (folder / f"{stem}{ending}").unlink(missing_ok=True)
     return round(monotonic() - began, 1)
 
@@ -124,14 +132,14 @@ def main() -> None:
     shards = NodeFolder(options.folder / "node").shards(str(KEY))
     make_folder(shards)
     maker, now = ShardMaker(shards), datetime.now(UTC)
-    there = sum(path.suffix == MANIFEST for path in shards.iterdir())
+    there = sum(path.suffix == MANIFEST_SUFFIX for path in shards.iterdir())
     for number in range(there, options.shards):
         maker.write(number, now - MONTH * (1 - number / options.shards))
     found: dict[str, object] = {"shards": options.shards}
     for name in ("first start", "next start", "just merged", "merged"):
         if name == "just merged":
             found["merged_in_s"] = merged(shards)
-            found["merged_shards"] = len(shards_in(shards))
+            found["merged_shards"] = len(list_shard_paths(shards))
         began = monotonic()
         with running_node(options.folder, SETTINGS) as node:
             answers_s = round(monotonic() - began, 1)

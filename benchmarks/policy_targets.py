@@ -21,7 +21,7 @@ from ringrift_core.search.batched import RootResults
 from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.search.settings import AnySettings
 from ringrift_core.search.versions import create_search
-from ringrift_core.selfplay.search_settings import TARGET_WEIGHT, net_search_settings
+from ringrift_core.selfplay.search_settings import SELFPLAY_TARGET_WEIGHT, selfplay_search_settings
 
 TEMPERATURE = 0.5  # of the games from which the positions are drawn
 
@@ -66,14 +66,14 @@ def main() -> None:
     parser.add_argument("--game", type=ConfigKey.parse, default="hex8_2p")
     parser.add_argument("--net", default="expert")
     parser.add_argument("--positions", type=int, default=200)
-    parser.add_argument("--weights", type=float, nargs="+", default=[TARGET_WEIGHT], help="of version 2")
+    parser.add_argument("--weights", type=float, nargs="+", default=[SELFPLAY_TARGET_WEIGHT], help="of version 2")
     options = parser.parse_args()
     evaluator, rng = load_evaluator(options.net, options.game).evaluator, np.random.default_rng(1)
     batch = sample_positions(options.game, evaluator, options.positions // 2, rng)
     batch = batch.copy(np.flatnonzero(batch.states[:, at.PHASE] == at.PLACEMENT)[: options.positions])
     for version, weight in [(1, None), *((2, weight) for weight in options.weights)]:
         for sims in (16, 64, 256):
-            means = compare_targets(batch, evaluator, net_search_settings(version, sims, weight), sims, rng)
+            means = compare_targets(batch, evaluator, selfplay_search_settings(version, sims, weight), sims, rng)
             print(json.dumps({"search": version, "target_weight": weight, "sims": sims, **means}), flush=True)
 
 

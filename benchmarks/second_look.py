@@ -39,7 +39,7 @@ from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.selfplay import Selfplay
 from ringrift_core.selfplay.shard import read_shard, write_shard
-from ringrift_core.selfplay.suspicion import Comparison, Suspicion
+from ringrift_core.selfplay.suspicion import AuditCounts, CheatingTest
 
 CHANGE, LARGE_CHANGE = 0.05, 0.3  # standard deviation of the factors by which weights are changed
 SAMPLES_PER_NET = 2  # of a game, which on a small board then has about eight nets
@@ -100,26 +100,26 @@ def audit(
     head = ShardHeader(
         key, key.players == 2, (ShardPlayer("net", "0" * 64),), asdict(settings), 1, "", datetime.now(UTC)
     )
-    totals, rng = defaultdict[str, Comparison](Comparison), np.random.default_rng(spec.seed)
+    totals, rng = defaultdict[str, AuditCounts](AuditCounts), np.random.default_rng(spec.seed)
     for turn, games in finished.items():
         shard, auditor = read_shard(write_shard(spec.out / label, games, head)), nets[turn][1]
-        totals[label] += second_search.compare(shard, 0, len(shard), auditor, rng)
+        totals[label] += second_search.compare_with_search(shard, 0, len(shard), auditor, rng)
         if nets[1:]:
             shard = replace(shard, manifest=replace(shard.manifest, takeovers=None))
-            totals["  without takeovers"] += second_search.compare(shard, 0, len(shard), auditor, rng)
+            totals["  without takeovers"] += second_search.compare_with_search(shard, 0, len(shard), auditor, rng)
         else:
             with patch.object(second_search, "CONTROL_NOISE", 0.0):
-                totals["  without noise"] += second_search.compare(shard, 0, len(shard), auditor, rng)
+                totals["  without noise"] += second_search.compare_with_search(shard, 0, len(shard), auditor, rng)
     for name, total in totals.items():
         print(f"{name}: {total}; {extrapolate(total)}", flush=True)
 
 
-def extrapolate(compared: Comparison) -> str:
+def extrapolate(compared: AuditCounts) -> str:
     """When a machine is accused if its counts continue at these rates; rare counts are left out as noise."""
     counts = [pair for pair in (compared.targets, compared.values, compared.choices) if sum(pair) >= 20]
     for positions in range(10, 20_000, 10):
         scaled = (np.array(counts) * positions / compared.rows).round().astype(int).tolist()
-        if any(Suspicion().accuses(Comparison(targets=pair)) for pair in scaled):
+        if any(CheatingTest().find_violation(AuditCounts(targets=pair)) for pair in scaled):
             return f"accused after {positions} positions"
     return "not accused"
 

@@ -28,7 +28,7 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.check import check_shard
 from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer
-from ringrift_core.selfplay.played_game import EXPLORED, FULL, Ending, PlayedGame
+from ringrift_core.selfplay.played_game import EXPLORED, FULL, GameEnding, PlayedGame
 from ringrift_core.selfplay.shard import read_shard, write_shard
 
 DEFAULT = ("hex8_2p", "square8_2p", "square8_4p", "hexagonal_2p")
@@ -70,7 +70,7 @@ def target(rng: np.random.Generator, length: int) -> npt.NDArray[np.float32]:
 
 
 def finished(
-    draft: GameInProgress, ending: Ending, number: int, rng: np.random.Generator, *, longest: bool
+    draft: GameInProgress, ending: GameEnding, number: int, rng: np.random.Generator, *, longest: bool
 ) -> PlayedGame:
     """A finished game, with made-up search results at about FULL_SHARE of its choices."""
     lengths = np.array(draft.lengths)
@@ -109,7 +109,7 @@ def measure(key: ConfigKey, folder: Path, *, longest: bool) -> dict[str, float]:
     count = GAMES[key.board_type]
     batch = GameBatch.start(key, count)
     drafts = random_drafts(batch, rng)
-    endings = Ending.of(batch, range(count))
+    endings = GameEnding.of(batch, range(count))
     games = [finished(drafts[i], endings[i], i, rng, longest=longest) for i in range(count)]
     nobody = ShardPlayer("random", "0" * 64)
     head = ShardHeader(key, key.players == 2, (nobody,), {}, 1, "benchmark", datetime(2026, 1, 1, tzinfo=UTC))

@@ -18,7 +18,7 @@ from time import process_time
 from benchmarks.many_shards import KEY, MONTH, ShardMaker
 from ringrift_core.selfplay.manifest import PARTS_MAX
 from ringrift_core.selfplay.shard import read_manifest
-from ringrift_core.selfplay.shard_folder import shards_in
+from ringrift_core.selfplay.shard_folder import list_shard_paths
 from ringrift_core.storage import make_folder
 from ringrift_core.training.shard_choice import ShardChoice
 from ringrift_core.training.window import ShardStore, commit_window
@@ -43,9 +43,9 @@ def main() -> None:
     make_folder(options.folder)
     maker, now, found = ShardMaker(options.folder, max(options.shards)), datetime.now(UTC), list[dict[str, float]]()
     for count in sorted(options.shards):
-        for number in range(len(shards_in(options.folder)), count):
+        for number in range(len(list_shard_paths(options.folder)), count):
             maker.write(number, now - MONTH * (1 - number / max(options.shards)), merged=PARTS_MAX)
-        rows = sum(read_manifest(path).counts.samples for path in shards_in(options.folder))
+        rows = sum(read_manifest(path).counts.samples for path in list_shard_paths(options.folder))
         with ProcessPoolExecutor(1, mp_context=get_context("spawn")) as pool:
             found.append({"shards": count, **pool.submit(cost, options.folder, rows).result()})
     json.dump(found, sys.stdout, indent=2)

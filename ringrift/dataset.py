@@ -15,7 +15,7 @@ from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.fault import ShardError
-from ringrift_core.selfplay.manifest import MANIFEST
+from ringrift_core.selfplay.manifest import MANIFEST_SUFFIX
 from ringrift_core.selfplay.samples import Samples
 from ringrift_core.selfplay.shard import Shard
 from ringrift_core.training.shard_choice import newest_first
@@ -70,7 +70,7 @@ def _read_shards(folders: Sequence[Path], key: ConfigKey) -> Iterator[Shard]:
                     yield read_any(entry.paths)
                 except ShardError as error:
                     problems[entry.paths[-1]] = reason_of(entry.paths[-1], error)
-        damaged = [path for path in problems if os.path.lexists(path.with_suffix(MANIFEST))]
+        damaged = [path for path in problems if os.path.lexists(path.with_suffix(MANIFEST_SUFFIX))]
         for path in damaged:
             warnings.warn(f"skipped {path}: {problems[path]}", stacklevel=3)
         has_changed = len(damaged) < len(problems)

@@ -27,7 +27,14 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.registry.admission import AdmittedNet
 from ringrift_core.registry.model_version import ModelVersion, Stage
-from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, Counts, Manifest, ShardHeader, ShardPlayer
+from ringrift_core.selfplay.manifest import (
+    ARRAYS_SUFFIX,
+    MANIFEST_SUFFIX,
+    ShardCounts,
+    ShardHeader,
+    ShardManifest,
+    ShardPlayer,
+)
 from ringrift_core.storage import make_folder
 
 GAME = "hex8_2p"
@@ -41,7 +48,7 @@ def content_of(chunks: float, seed: int = 1) -> bytes:
     return random.Random(seed).randbytes(int(chunks * CHUNK_BYTES))
 
 
-def put_shard(folder: Path, content: bytes, *, hour: float = 0, rows: int = 10, game: str = GAME) -> Manifest:
+def put_shard(folder: Path, content: bytes, *, hour: float = 0, rows: int = 10, game: str = GAME) -> ShardManifest:
     """A shard whose arrays are any bytes; its manifest names them."""
     head = ShardHeader(
         config_key=ConfigKey.parse(game),
@@ -52,10 +59,10 @@ def put_shard(folder: Path, content: bytes, *, hour: float = 0, rows: int = 10, 
         host="here",
         created_at=NOON + timedelta(hours=hour),
     )
-    manifest = Manifest(BlobRef.from_bytes(content), head, RULES_DIGEST, Counts(2, 60, 40, rows))
+    manifest = ShardManifest(BlobRef.from_bytes(content), head, RULES_DIGEST, ShardCounts(2, 60, 40, rows))
     folder.mkdir(parents=True, exist_ok=True)
-    (folder / f"{manifest.stem}{ARRAYS}").write_bytes(content)
-    (folder / f"{manifest.stem}{MANIFEST}").write_bytes(manifest.to_json())
+    (folder / f"{manifest.stem}{ARRAYS_SUFFIX}").write_bytes(content)
+    (folder / f"{manifest.stem}{MANIFEST_SUFFIX}").write_bytes(manifest.to_json())
     return manifest
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from ringrift_core.blob import BlobRef
 from ringrift_core.game import Game
-from ringrift_core.selfplay.manifest import Counts, Manifest
+from ringrift_core.selfplay.manifest import ShardCounts, ShardManifest
 from tests.played_games import shard_metadata
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
@@ -15,16 +15,16 @@ NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 
 def manifest(
     number: int, *, games: int = 3, samples: int = 50, rules: str = Game.RULES_DIGEST, **head: Any
-) -> Manifest:
+) -> ShardManifest:
     """The manifest of a shard that differs from those of other numbers, made so many minutes after noon."""
     digest = hashlib.sha256(str(number).encode()).hexdigest()
     key = head.pop("key", "hex8_2p")
     given = {"created_at": NOON + timedelta(minutes=number), "evaluations": 7, **head}
-    counts = Counts(games=games, plies=40 * games, decisions=30 * games, samples=samples)
-    return Manifest(BlobRef(digest, 1000, digest), shard_metadata(key, **given), rules, counts)
+    counts = ShardCounts(games=games, plies=40 * games, decisions=30 * games, samples=samples)
+    return ShardManifest(BlobRef(digest, 1000, digest), shard_metadata(key, **given), rules, counts)
 
 
-def put(folder: Path, made: Manifest, name: str = "") -> Path:
+def put(folder: Path, made: ShardManifest, name: str = "") -> Path:
     """Write a manifest where a shard's would be."""
     folder.mkdir(parents=True, exist_ok=True)
     path = folder / f"{name or made.stem}.json"

@@ -13,7 +13,7 @@ from ringrift_core.blob import BlobRef
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer
-from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING, Ending, PlayedGame
+from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING, GameEnding, PlayedGame
 from ringrift_core.selfplay.shard import read_shard, write_columns
 
 FULL_SHARE = 0.3
@@ -70,7 +70,7 @@ def played_games(key: str = "hex8_2p", count: int = 8, seed: int = 1) -> list[Pl
             if full:
                 targets[row].append(random_target(rng, len(legal[i])))
         batch.apply(actions, rows)
-    endings = Ending.of(batch, range(count))
+    endings = GameEnding.of(batch, range(count))
     players = batch.variant.players
     return [
         PlayedGame(

@@ -18,7 +18,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.jobs import JobStatus
 from managers.state.line import Line
 from managers.state.record import Digest, Name, Time
-from ringrift_core.selfplay.suspicion import LOW_COVERAGE, Comparison, Count, Coverage, Cusum, Suspicion
+from ringrift_core.selfplay.suspicion import LOW_COVERAGE, AuditCounts, AuditCoverage, CheatingTest, Count, CusumChart
 
 INTERVAL_S = 120.0  # between two screenings of a guest
 SCREENED_GAMES = 32  # at most; a faulty machine raises the alarm within about ten
@@ -61,7 +61,7 @@ class AuditResult(BaseModel):
 
     model_config = ConfigDict(frozen=True, allow_inf_nan=False)
 
-    compared: Comparison = Comparison()
+    compared: AuditCounts = AuditCounts()
     games: Count = 0  # in the shards that were read
     auditable: Count = 0  # samples of these games that can be searched again
     invalid: Line = ""  # why `shard` is invalid: it does not replay, or matches no job
@@ -96,8 +96,8 @@ class _GuestAuditHistory:
     checked_at: float  # when games of it were last checked, or it last had no selfplay
     screened_until: float = 0.0
     rows: int = 0
-    chart: Cusum = field(default_factory=Cusum)
-    coverage: Coverage = field(default_factory=Coverage)
+    chart: CusumChart = field(default_factory=CusumChart)
+    coverage: AuditCoverage = field(default_factory=AuditCoverage)
     alarm: _OpenAlarm | None = None
     error: str = ""
 
@@ -167,14 +167,14 @@ class AuditSchedule:
             history.chart = history.chart.add(result.compared)
             if result.invalid or history.chart.is_alarming:
                 history.alarm, history.due_at = _OpenAlarm(now, result.shard), now
-        elif fault := result.invalid or Suspicion().accuses(result.compared):
+        elif fault := result.invalid or CheatingTest().find_violation(result.compared):
             history.alarm.confirmed_by.add(audit.auditor)
             history.due_at = now
             if audit.is_by_own_node or len(history.alarm.confirmed_by) >= QUORUM:
                 del self._guests[guest]
                 return fault
-        elif not Cusum().add(result.compared).is_alarming:
-            history.alarm, history.chart = None, Cusum()
+        elif not CusumChart().add(result.compared).is_alarming:
+            history.alarm, history.chart = None, CusumChart()
         return ""
 
     def extend_deadlines(self, pause_s: float) -> None:

@@ -8,8 +8,8 @@ from managers.files.ref import FileRef
 from managers.state.cluster_state import ClusterState
 from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, TrainingTask
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
-from ringrift_core.selfplay.manifest import Manifest
-from ringrift_core.selfplay.search_settings import net_search_settings
+from ringrift_core.selfplay.manifest import ShardManifest
+from ringrift_core.selfplay.search_settings import selfplay_search_settings
 from ringrift_core.training.window_size import replay_window_size
 
 BUILT_IN_PLAYERS = {HEURISTIC_V1_DIGEST: "heuristic", UNIFORM_DIGEST: "random"}  # that no file describes
@@ -45,7 +45,7 @@ def is_auditable(ref: FileRef, now: float) -> bool:
     return ref.kind == "shard" and not ref.parts and ref.size_bytes <= SHARD_BYTES_MAX and ref.at <= now + AHEAD_S
 
 
-def matches_listing(ref: FileRef, manifest: Manifest) -> bool:
+def matches_listing(ref: FileRef, manifest: ShardManifest) -> bool:
     """Whether a shard is what its node has listed."""
     made_at, parts = int(manifest.header.created_at.timestamp()), tuple(it.stem for it in manifest.parts)
     actual = (manifest.blob.size_bytes, made_at, manifest.counts.samples, manifest.counts.games, parts)
@@ -67,7 +67,7 @@ class RequestedSelfplay:
                 self._until[kind] = max(ended_at, self._until.get(kind, 0.0))
                 self._latest[job.node, job.game] = kind
 
-    def mismatch_reason(self, guest: str, manifest: Manifest) -> str:
+    def mismatch_reason(self, guest: str, manifest: ShardManifest) -> str:
         """Why no job has asked for the games of a shard; "" if one has.
 
         A guest's latest job always matches, because a node continues it while it is cut off.
@@ -88,7 +88,7 @@ class RequestedSelfplay:
 
 @lru_cache(maxsize=64)
 def _requested_search_key(version: int, sims: int, target_weight: float | None) -> str:
-    return _search_key(version, asdict(net_search_settings(version, sims, target_weight)))
+    return _search_key(version, asdict(selfplay_search_settings(version, sims, target_weight)))
 
 
 def _search_key(version: object, settings: object) -> str:

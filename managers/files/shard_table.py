@@ -27,7 +27,14 @@ from managers.state.record import StateRecord
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, MANIFEST_BYTES_MAX, STEM, STEM_DIGITS, Manifest
+from ringrift_core.selfplay.manifest import (
+    ARRAYS_SUFFIX,
+    MANIFEST_BYTES_MAX,
+    MANIFEST_SUFFIX,
+    STEM,
+    STEM_DIGITS,
+    ShardManifest,
+)
 from ringrift_core.selfplay.shard_index import ShardIndex, ShardTotals
 from ringrift_core.storage import UnreadableError, list_folder, read_bounded, walk_files
 
@@ -96,7 +103,10 @@ class ShardTable:
         ref = self._by_digest.get(sha256)
         if ref is None:
             return None
-        return self._shard_folder(ref.game, own=ref.own) / f"{ref.stem}{ARRAYS if sha256 == ref.sha256 else MANIFEST}"
+        return (
+            self._shard_folder(ref.game, own=ref.own)
+            / f"{ref.stem}{ARRAYS_SUFFIX if sha256 == ref.sha256 else MANIFEST_SUFFIX}"
+        )
 
     def announce(self, stems: Iterable[str]) -> None:
         """Let the games of own shards count, for good."""
@@ -126,8 +136,8 @@ class ShardTable:
         self.announce(here if is_alone else ())
         announced = self.announced
         found = self._index.scan(folder, INDEXED_MAX, here & announced)
-        counted = OwnShardCounts(found.of(ConfigKey.parse(game)), len(here - announced), found.whole)
-        self._counted[game] = (refs, announced, is_alone) if found.whole else None, counted
+        counted = OwnShardCounts(found.of(ConfigKey.parse(game)), len(here - announced), found.is_complete)
+        self._counted[game] = (refs, announced, is_alone) if found.is_complete else None, counted
         return counted
 
     def delete(self, refs: Iterable[FileRef]) -> int:
@@ -189,7 +199,7 @@ class ShardTable:
 
     def _new_scanner(self, game: str, *, own: bool) -> ScannedFolder:
         read = partial(self._read_manifest, game, own=own)
-        return ScannedFolder(self._shard_folder(game, own=own), read, MANIFEST, never_change=True)
+        return ScannedFolder(self._shard_folder(game, own=own), read, MANIFEST_SUFFIX, never_change=True)
 
     def _read_manifest(self, game: str, path: Path, *, own: bool) -> FileRef | None:
         """A shard as its manifest at `path` describes it; None when it is invalid."""
@@ -197,12 +207,12 @@ class ShardTable:
             return None
         try:
             content = read_bounded(path, MANIFEST_BYTES_MAX)
-            manifest = Manifest.parse(content)
+            manifest = ShardManifest.parse(content)
         except UnreadableError:
             raise
         except StorageError:
             return None
-        blob, stamp = manifest.blob, file_stamp(path.with_suffix(ARRAYS))
+        blob, stamp = manifest.blob, file_stamp(path.with_suffix(ARRAYS_SUFFIX))
         right = (manifest.stem, str(manifest.header.config_key), manifest.rules_digest) == (
             path.stem,
             game,
@@ -228,11 +238,11 @@ class ShardTable:
 
 def shard_path(folder: NodeFolder, game: str, stem: str) -> Path:
     """Where the arrays of a shard are, or belong if it is not here; blocks."""
-    own = folder.shards(game) / f"{stem}{ARRAYS}"
-    return own if own.with_suffix(MANIFEST).exists() else folder.fetched_shards(game) / own.name
+    own = folder.shards(game) / f"{stem}{ARRAYS_SUFFIX}"
+    return own if own.with_suffix(MANIFEST_SUFFIX).exists() else folder.fetched_shards(game) / own.name
 
 
 def remove_shard(arrays: Path) -> None:
     """Remove both files of a shard, the manifest first: without it the rest is no longer a shard."""
-    for path in (arrays.with_suffix(MANIFEST), arrays):
+    for path in (arrays.with_suffix(MANIFEST_SUFFIX), arrays):
         path.unlink(missing_ok=True)

@@ -22,7 +22,7 @@ from managers.state.commands import ReportDataCount
 from managers.state.learners import DataCount, Learner
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS
-from ringrift_core.selfplay.shard_folder import leftovers
+from ringrift_core.selfplay.shard_folder import list_abandoned_files
 
 # Between two reports of a guest that others count for. Voters refuse them, but those of earlier releases do not.
 GUEST_PAUSE_S = 60.0
@@ -154,7 +154,7 @@ class GameCounter:
         for game in map(str, CONFIG_KEYS):
             for folder in (self._folder.shards(game), self._folder.results(game), self._folder.gauntlets(game)):
                 with suppress(StorageError, OSError):  # the next pass finds what is left
-                    for path in leftovers(folder, now) if folder.exists() else ():
+                    for path in list_abandoned_files(folder, now) if folder.exists() else ():
                         path.unlink(missing_ok=True)
                         count += 1
         return count

@@ -14,11 +14,11 @@ from p2p.exchange.job_inputs import READY_S, JobInputFetcher
 from p2p.net.errors import parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, STEM_DIGITS
+from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, STEM_DIGITS
 from ringrift_core.storage import copy_atomic, exists, fsync_folder, make_folder
 
 PROBLEMS_MAX = 10  # in a response
-SHARD_PATTERN = "[0-9a-f]" * STEM_DIGITS + ARRAYS
+SHARD_PATTERN = "[0-9a-f]" * STEM_DIGITS + ARRAYS_SUFFIX
 
 
 def shard_export_handlers(node: NodeFacade, inputs: JobInputFetcher) -> Handlers:
@@ -54,7 +54,7 @@ def _replace_exported_shards(folder: NodeFolder, game: str, window: Sequence[Fil
     make_folder(target)
     for shard in window:
         arrays = shard_path(folder, game, shard.stem)
-        files = (arrays, arrays.with_suffix(MANIFEST))  # the manifest last, because it marks a shard as complete
+        files = (arrays, arrays.with_suffix(MANIFEST_SUFFIX))  # the manifest last, because it marks a shard as complete
         if all(exists(target / path.name) or copy_atomic(path, target / path.name) for path in files):
             exported[shard.stem] = shard
     for path in target.glob(SHARD_PATTERN):

@@ -15,7 +15,7 @@ from ringrift_core.evaluation.stored_match import read_match
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.selfplay.fault import ShardError
-from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST
+from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX
 from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.storage import copy_atomic, is_read_error, list_folder, make_folder, stat_if_exists
 
@@ -34,7 +34,7 @@ class DataFile:
     @property
     def paths(self) -> tuple[Path, ...]:
         """What to copy. The manifest is last: a shard counts as complete once it has one."""
-        return (self.path, self.path.with_suffix(MANIFEST)) if self.kind == "shard" else (self.path,)
+        return (self.path, self.path.with_suffix(MANIFEST_SUFFIX)) if self.kind == "shard" else (self.path,)
 
     def locate_in(self, root: Path) -> "DataFile":
         """The copy of this file in a backup or a restored folder, which need not exist."""
@@ -84,7 +84,7 @@ def list_files(folder: NodeFolder) -> Iterator[DataFile]:
     for kind, suffix, source, target in _backed_up_folders():
         for path in list_folder(folder.root / source):
             if path.suffix == suffix and not path.name.startswith("."):
-                content = path.with_suffix(ARRAYS) if kind == "shard" else path
+                content = path.with_suffix(ARRAYS_SUFFIX) if kind == "shard" else path
                 yield DataFile(kind, content, f"{target}/{content.name}")
 
 
@@ -127,4 +127,4 @@ def _backed_up_folders() -> Iterator[tuple[Kind, str, Path, Path]]:
         yield "match", ".json", LAYOUT.results(game), LAYOUT.results(game)
         yield "gauntlet", ".json", LAYOUT.gauntlets(game), LAYOUT.gauntlets(game)
         for source in (LAYOUT.shards(game), LAYOUT.fetched_shards(game)):
-            yield "shard", MANIFEST, source, LAYOUT.fetched_shards(game)
+            yield "shard", MANIFEST_SUFFIX, source, LAYOUT.fetched_shards(game)

@@ -26,7 +26,7 @@ from p2p.membership.lineage import read_predecessors, write_lineage
 from p2p.membership.recovery import ID_BYTES, SEQ_LEAP
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.selfplay.fault import ShardError
-from ringrift_core.selfplay.merged_parts import found_parts
+from ringrift_core.selfplay.merged_parts import find_merged_parts
 from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.storage import exists, fsync_folder, list_folder, make_folder, make_writable_folder
 
@@ -103,7 +103,7 @@ def _drop_merged_parts(files: list[DataFile]) -> list[DataFile]:
     for shard in shards:
         if parts := shards.intersection(shard.with_stem(part.stem) for part in read_manifest(shard).parts):
             with suppress(ShardError):  # its parts are restored, too
-                redundant.update(map(shard.with_stem, found_parts(shard, parts)))
+                redundant.update(map(shard.with_stem, find_merged_parts(shard, parts)))
     return [file for file in files if file.path not in redundant]
 
 

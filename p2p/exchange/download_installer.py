@@ -16,7 +16,7 @@ from ringrift_core.evaluation.stored_match import read_match
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.registry.admission import AdmittedNet
-from ringrift_core.selfplay.manifest import MANIFEST, STEM_DIGITS, Manifest
+from ringrift_core.selfplay.manifest import MANIFEST_SUFFIX, STEM_DIGITS, ShardManifest
 from ringrift_core.storage import fsync_folder, make_folder, move_atomic, write_atomic
 from ringrift_core.training.run_copy import read_run_copy
 
@@ -74,12 +74,14 @@ class DownloadInstaller:
 
         def put_aside() -> None:
             file.move_to(staged)
-            write_atomic(staged.with_suffix(MANIFEST), manifest)
+            write_atomic(staged.with_suffix(MANIFEST_SUFFIX), manifest)
 
         def put_in_place() -> None:
             make_folder(target.parent)
             move_atomic(staged, target)
-            move_atomic(staged.with_suffix(MANIFEST), target.with_suffix(MANIFEST))  # last, as in `_move_into_place`
+            move_atomic(
+                staged.with_suffix(MANIFEST_SUFFIX), target.with_suffix(MANIFEST_SUFFIX)
+            )  # last, as in `_move_into_place`
 
         try:
             await asyncio.to_thread(put_aside)
@@ -98,7 +100,9 @@ class DownloadInstaller:
             return target
         if manifest is not None:
             file.move_to(target)
-            write_atomic(target.with_suffix(MANIFEST), manifest)  # last: a shard is complete once it has a manifest
+            write_atomic(
+                target.with_suffix(MANIFEST_SUFFIX), manifest
+            )  # last: a shard is complete once it has a manifest
             fsync_folder(target.parent)
             return target
         staged = self._folder.incoming / target.name  # the file is checked under its final name
@@ -149,14 +153,14 @@ def _read_config_key(path: Path, kind: FileKind) -> str:
 def find_local_file(folder: NodeFolder, sha256: str, kind: FileKind, game: str) -> Path | None:
     """Return the path of a file; None when it is missing or incomplete."""
     path = destination_path(folder, sha256, kind, game)
-    complete = path.exists() and (kind != "shard" or path.with_suffix(MANIFEST).exists())
+    complete = path.exists() and (kind != "shard" or path.with_suffix(MANIFEST_SUFFIX).exists())
     return path if complete else None
 
 
 def validate_manifest(content: bytes, sha256: str, game: str) -> None:
     """Raise FetchError when a manifest describes another shard, or one that this node would not train on."""
     with _as_fetch_errors(sha256, "shard"):
-        manifest = Manifest.parse(content)
+        manifest = ShardManifest.parse(content)
         if manifest.blob.sha256 != sha256:
             raise StorageError("its manifest is for a different shard")
         if str(manifest.header.config_key) != game:

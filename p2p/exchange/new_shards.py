@@ -12,7 +12,7 @@ from managers.state.jobs import Job
 from managers.state.ports import JobMessage
 from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.replicas import choose_copy_targets
-from ringrift_core.selfplay.manifest import ARRAYS
+from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX
 
 IDLE_S = 60.0
 STEP_S = 60.0  # for all shards that wait
@@ -41,7 +41,7 @@ class NewShardPusher:
             if is_urgent:
                 self._guest_replication.set()
         elif is_urgent or node.settings.node.spot:
-            self._waiting = [*self._waiting, str(report.get("name")).removesuffix(ARRAYS)][-WAITING_MAX:]
+            self._waiting = [*self._waiting, str(report.get("name")).removesuffix(ARRAYS_SUFFIX)][-WAITING_MAX:]
             self._wake.set()
 
     async def push_pending(self) -> None:

@@ -27,7 +27,7 @@ from p2p.exchange.send_speed import UploadSpeedMeter
 from p2p.exchange.spread_plans import RelayChainPlanner
 from p2p.exchange.withdrawn_guests import WithdrawnGuests
 from p2p.net.node_calls import CallError, SignedClient
-from ringrift_core.selfplay.manifest import Manifest
+from ringrift_core.selfplay.manifest import ShardManifest
 
 RESPONSE_BYTES_MAX = 1000
 BROADCAST_WAIT_S = 30.0  # for a leader that is being elected, or is still fetching the net itself
@@ -155,7 +155,7 @@ class NodeFiles:
             self._requested = RequestedSelfplay(self.node.state)
         return self._requested
 
-    async def fetch_shard_player(self, manifest: Manifest) -> str:
+    async def fetch_shard_player(self, manifest: ShardManifest) -> str:
         """Return the name or the net file of a shard's player, for the reader; FetchError if no node has the net."""
         sha256 = manifest.header.players[0].sha256
         if sha256 in BUILT_IN_PLAYERS:

@@ -27,7 +27,7 @@ from p2p.exchange.shard_reader import ShardReaderProcess
 from p2p.exchange.shard_source import VerifyingShardFetcher
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import PARTS_MAX
-from ringrift_core.selfplay.merge_limits import is_due
+from ringrift_core.selfplay.merge_limits import is_merge_due
 from ringrift_core.selfplay.reading import ShardReadRequest
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay")
@@ -76,7 +76,7 @@ class ShardMerger:
         for game in sorted({ref.game for ref in mine}):
             own = [ref for ref in mine if ref.game == game and ref.own]
             newest = max((ref.at for ref in own), default=0)
-            due = [ref for ref in own if not ref.parts and is_due(ref.rows, ref.at, newest, before)]
+            due = [ref for ref in own if not ref.parts and is_merge_due(ref.rows, ref.at, newest, before)]
             count = sum(ref.stem not in there for ref in due)
             has_enough = count >= self._left.get(game, 0) + max(PARTS_MAX, len(own) // NEW_PART)
             if has_enough and (written := await self._run_merge_process(game, before)) is not None:

@@ -30,9 +30,9 @@ from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.replicas import Holders
 from p2p.exchange.shard_reader import ShardReaderProcess
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.manifest import Manifest
+from ringrift_core.selfplay.manifest import ShardManifest
 from ringrift_core.selfplay.reading import ShardReadRequest, ShardReadResponse
-from ringrift_core.selfplay.suspicion import LOW_COVERAGE, Comparison, Coverage, Suspicion
+from ringrift_core.selfplay.suspicion import LOW_COVERAGE, AuditCounts, AuditCoverage, CheatingTest
 
 INVALID_BLOCK_S = 3600.0  # for which a guest is left alone after a shard that is not what it should be
 SILENT_BLOCK_S = 60.0  # the same after one that could not be fetched
@@ -48,8 +48,10 @@ class VerifyingShardFetcher:
     def __init__(self, files: NodeFiles, reader: ShardReaderProcess) -> None:
         self._files, self._node = files, files.node
         self._reader = reader
-        self._compared: dict[str, Comparison] = defaultdict(Comparison)  # the games of each guest with second searches
-        self._coverage: dict[str, Coverage] = defaultdict(Coverage)  # by guest
+        self._compared: dict[str, AuditCounts] = defaultdict(
+            AuditCounts
+        )  # the games of each guest with second searches
+        self._coverage: dict[str, AuditCoverage] = defaultdict(AuditCoverage)  # by guest
         self._budgets: dict[str, TokenBucket] = {}  # seconds of searches, by guest
         self._rejections: dict[str, str] = {}  # why the latest shard of a guest was rejected, if it was
         self._until: dict[str, float] = {}  # when each guest that is left alone is asked again
@@ -160,7 +162,7 @@ class VerifyingShardFetcher:
 
         `path` is that of its arrays, with the manifest beside them.
         """
-        parsed = Manifest.parse(manifest)
+        parsed = ShardManifest.parse(manifest)
         result = ShardReadResponse(problem=self._find_manifest_mismatch(ref, parsed))
         if not result.problem:
             result = await (
@@ -179,9 +181,9 @@ class VerifyingShardFetcher:
         made = DataCount()  # the games of a merged shard have counted
         if not ref.parts:
             found = self._compared[guest] + result.compared
-            if fault := Suspicion().accuses(found):
+            if fault := CheatingTest().find_violation(found):
                 await self._withdraw_guest(guest, ref, fault)
-            self._compared[guest] = Suspicion().remembered(found)
+            self._compared[guest] = CheatingTest().reset_cleared_counts(found)
             newest_at = min(ref.at, self._node.clock())
             made = DataCount(games=result.games, rows=result.rows, evaluations=result.evaluations, newest_at=newest_at)
         self._rejections.pop(guest, None)
@@ -193,7 +195,7 @@ class VerifyingShardFetcher:
         await asyncio.to_thread(self._files.withdrawn.set_withdrawal, guest, fault)
         raise FetchError(f"discarded shard {ref.stem} and all other shards from {guest}: {fault}")
 
-    async def _replay_and_audit(self, guest: str, manifest: Manifest, path: Path) -> ShardReadResponse:
+    async def _replay_and_audit(self, guest: str, manifest: ShardManifest, path: Path) -> ShardReadResponse:
         """Replay a shard, and search some of its games again: fewer as the guest's part of the budget runs out."""
         if problem := self._files.requested_selfplay().mismatch_reason(guest, manifest):
             self._reject_shard(guest, manifest.blob.sha256, problem)
@@ -201,7 +203,7 @@ class VerifyingShardFetcher:
         self._budgets = {name: it for name, it in self._budgets.items() if name in self._node.state.members}
         budget = self._budgets.setdefault(guest, TokenBucket(OWN_DUTY, SEARCH_BURST_S))
         budget.per_s = OWN_DUTY / len(self._budgets)
-        share = self._compared[guest].next_share * budget.fill_level(self._node.clock())
+        share = self._compared[guest].next_audit_share * budget.fill_level(self._node.clock())
         query = ShardReadRequest(shard=path, replay=True, player=player, share=share, games_max=SCREENED_GAMES,
                             limit_s=SEARCH_S)  # fmt: skip
         result = await self._reader.query(query)
@@ -226,7 +228,7 @@ class VerifyingShardFetcher:
             del rejected[next(iter(rejected))]
         raise FetchError(f"shard {sha256[:16]} of {guest} was discarded: {reason}")
 
-    def _find_manifest_mismatch(self, ref: FileRef, manifest: Manifest) -> str:
+    def _find_manifest_mismatch(self, ref: FileRef, manifest: ShardManifest) -> str:
         """What is wrong with the manifest of a guest's shard; "" if nothing."""
         if not matches_listing(ref, manifest):
             return "it does not match its node's file list"

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from p2p.exchange.node_files import NodeFiles
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.unfinished_files import BYTES_MAX, store_unfinished, unfinished_in
+from ringrift_core.selfplay.unfinished_files import BYTES_MAX, list_unfinished, store_unfinished
 
 OFFER_S = 10.0
 DOWNLOAD_S = 8.0
@@ -25,7 +25,7 @@ class UnfinishedGameTransfer:
 
     async def send_to_peers(self, nodes: Sequence[str]) -> None:
         """Give every file to one of these nodes, the first that takes it; what nobody takes stays here."""
-        for path in await asyncio.to_thread(unfinished_in, self._folder):
+        for path in await asyncio.to_thread(list_unfinished, self._folder):
             try:
                 sha256 = hashlib.sha256(await asyncio.to_thread(path.read_bytes)).hexdigest()
             except OSError:  # a job has just taken it

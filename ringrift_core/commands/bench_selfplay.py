@@ -119,7 +119,7 @@ def measure_selfplay(key: ConfigKey, arch: str, sims: int, seconds: float, runs:
         evaluate_per_s=round(median(evaluates), 1),
         share_of_forward=ratio_to_baseline(rates, forwards),
         share_of_evaluate=ratio_to_baseline(rates, evaluates),
-        batch_fill=round(selfplay.tally.fill, 4),
+        batch_fill=round(selfplay.tally.batch_fill_ratio, 4),
         cached_share=round(cached / max(1, cached + positions), 4),
         forced_judged=selfplay.search.counters.forced,
         distinct_per_decision=round(distinct / max(1, decisions), 2),

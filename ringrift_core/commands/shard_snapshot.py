@@ -5,8 +5,8 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from ringrift_core.selfplay.manifest import MANIFEST
-from ringrift_core.selfplay.shard_folder import shards_in
+from ringrift_core.selfplay.manifest import MANIFEST_SUFFIX
+from ringrift_core.selfplay.shard_folder import list_shard_paths
 from ringrift_core.storage import copy_atomic, make_folder
 from ringrift_core.training.run_folder import CANDIDATE, WINDOW
 
@@ -25,9 +25,9 @@ def snapshot_shards(folders: Sequence[Path], run: Path, notify: Callable[[str], 
         if any(folder.stat().st_dev != snapshot.stat().st_dev for folder in folders):
             notify(f"note: copying the node's games to {snapshot}; an --out on the same disk needs no copy")
         for folder in folders:
-            for arrays in shards_in(folder):
+            for arrays in list_shard_paths(folder):
                 if _link_or_copy(arrays, snapshot):
-                    _link_or_copy(arrays.with_suffix(MANIFEST), snapshot)
+                    _link_or_copy(arrays.with_suffix(MANIFEST_SUFFIX), snapshot)
         yield (snapshot,)
     finally:
         if (run / CANDIDATE).exists() or not (run / WINDOW).exists():

@@ -11,11 +11,11 @@ import numpy as np
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
 from ringrift_core.older_data import reject_original_data
-from ringrift_core.selfplay.check import FolderCheck, Verdict, check_folder, check_shard, quarantine
-from ringrift_core.selfplay.manifest import Manifest
+from ringrift_core.selfplay.check import FolderCheckResult, ShardVerdict, check_folder, check_shard, quarantine_shard
+from ringrift_core.selfplay.manifest import ShardManifest
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING
 from ringrift_core.selfplay.shard import Shard, read_manifest, read_shard
-from ringrift_core.selfplay.shard_folder import leftovers, shards_in
+from ringrift_core.selfplay.shard_folder import list_abandoned_files, list_shard_paths
 
 Write = Callable[[str], None]
 
@@ -32,9 +32,9 @@ def list_shards(folder: Path | list[Path], now_s: float, write: Write, *, as_jso
     """List all shards, also those with a bad manifest, and then the files that killed writers left."""
     folders = [folder] if isinstance(folder, Path) else folder
     reject_original_data([path for path in folders if not path.is_dir()])
-    shards = {path.name: path for parent in folders for path in shards_in(parent)}
+    shards = {path.name: path for parent in folders for path in list_shard_paths(parent)}
     rows = [_listing_row(path) for path in shards.values()]
-    unfinished = [str(path) for parent in folders for path in leftovers(parent, now_s)]
+    unfinished = [str(path) for parent in folders for path in list_abandoned_files(parent, now_s)]
     if as_json:
         write(json.dumps({"shards": rows, "leftovers": unfinished}))
         return
@@ -70,7 +70,7 @@ def _listing_row(path: Path) -> dict[str, Any]:
     }
 
 
-def _manifest_to_dict(manifest: Manifest) -> dict[str, Any]:
+def _manifest_to_dict(manifest: ShardManifest) -> dict[str, Any]:
     fields: dict[str, Any] = json.loads(manifest.to_json())
     return fields
 
@@ -88,7 +88,7 @@ def check_shards(paths: list[Path], now_s: float, write: Write, *, move: bool, a
     moved = {}
     for verdict in verdicts:
         if move and verdict.fault is not None and not verdict.is_unreadable:
-            moved[verdict.path] = str(quarantine(verdict.path, verdict.reason))
+            moved[verdict.path] = str(quarantine_shard(verdict.path, verdict.reason))
     report = {
         "shards": [{**_verdict_to_dict(verdict), "quarantined": moved.get(verdict.path)} for verdict in verdicts],
         "leftovers": [str(path) for check in checks for path in check.leftovers],
@@ -101,16 +101,16 @@ def check_shards(paths: list[Path], now_s: float, write: Write, *, move: bool, a
     return 1 if report["wrong"] else 0
 
 
-def _check_path(path: Path, now_s: float) -> FolderCheck:
+def _check_path(path: Path, now_s: float) -> FolderCheckResult:
     if path.is_dir():
         return check_folder(path, now_s)
     reject_original_data([path, path.with_suffix(".npz")])
     if path.suffix not in {".npz", ".json"} or not path.exists():
         raise StorageError(f"{path}: no such folder or shard (.npz or .json) exists")
-    return FolderCheck((check_shard(path),), ())
+    return FolderCheckResult((check_shard(path),), ())
 
 
-def _verdict_to_dict(verdict: Verdict) -> dict[str, Any]:
+def _verdict_to_dict(verdict: ShardVerdict) -> dict[str, Any]:
     return {
         "path": str(verdict.path),
         "fault": None if verdict.fault is None else verdict.fault.value,

@@ -30,14 +30,14 @@ from ringrift_core.play.records import SeatInfo
 from ringrift_core.players.names import NET_FREE_DIGESTS
 from ringrift_core.players.roster import NamedEvaluator, load_evaluator
 from ringrift_core.search.gumbel import GumbelSettings
-from ringrift_core.selfplay.games_in_play import GamesInPlay, positions_per_game
+from ringrift_core.selfplay.games_in_play import ConcurrentGameLimit, positions_per_game
 from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer
 from ringrift_core.selfplay.played_game import PlayedGame
-from ringrift_core.selfplay.search_settings import net_search_settings
+from ringrift_core.selfplay.search_settings import selfplay_search_settings
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import read_manifest, write_shard
 from ringrift_core.selfplay.spool import PACK_S, lock_spool, pack_spool
-from ringrift_core.selfplay.unfinished import take_unfinished, write_unfinished
+from ringrift_core.selfplay.unfinished import claim_unfinished, write_unfinished
 
 GAMES_PER_SHARD = 256
 FIRST_SHARD_AGE_S = 1.0  # in an empty folder, so that a new user soon sees games being counted
@@ -70,7 +70,7 @@ def run_selfplay(spec: SelfplaySpec, emit: EmitReport, stopped: Callable[[], boo
         if left is not None:
             players = [model.sha256 for model in models]
             with suppress(RulesError):  # then they are lost
-                selfplay.resume(take_unfinished(left, key, players, datetime.now(UTC).timestamp()))
+                selfplay.resume(claim_unfinished(left, key, players, datetime.now(UTC).timestamp()))
         reported, pause = monotonic(), SelfplayPauser()
         ticks = selfplay.play(game_numbers(spec))
         for games in pause.pause_between(ticks) if models[0].on_gpu else ticks:
@@ -116,16 +116,18 @@ def describe_player(player: NamedEvaluator, spec: SelfplaySpec) -> SeatInfo:
 
 def make_concurrency_tuner(
     spec: SelfplaySpec, player: NamedEvaluator, settings: SelfplaySettings, slots: int
-) -> GamesInPlay:
+) -> ConcurrentGameLimit:
     """What decides how many games the job plays at the same time."""
     each = positions_per_game(ConfigKey.parse(spec.game), settings)
-    return GamesInPlay(slots, each, on_gpu=player.on_gpu, memory_bytes_max=spec.memory_bytes_max)
+    return ConcurrentGameLimit(slots, each, on_gpu=player.on_gpu, memory_bytes_max=spec.memory_bytes_max)
 
 
 def selfplay_settings(spec: SelfplaySpec, *, by_net: bool) -> SelfplaySettings:
     """The selfplay settings from a spec; `by_net`: a net judges the positions."""
     cheap, share = spec.playout_cap
-    search = net_search_settings(spec.search_version, spec.sims, spec.target_weight) if by_net else GumbelSettings()
+    search = (
+        selfplay_search_settings(spec.search_version, spec.sims, spec.target_weight) if by_net else GumbelSettings()
+    )
     return SelfplaySettings(
         sims=spec.sims,
         cheap_sims=cheap,
@@ -152,7 +154,7 @@ def build_report(event: str, selfplay: Selfplay, writer: "ShardWriter") -> dict[
         "judged": selfplay.search.counters.evaluated,
         "cached": selfplay.search.counters.cached,
         "forced": selfplay.search.counters.forced,
-        "batch_fill": round(selfplay.tally.fill, 4),
+        "batch_fill": round(selfplay.tally.batch_fill_ratio, 4),
         "shards": writer.shards,
         "written_games": writer.games,
         "written_samples": writer.samples,

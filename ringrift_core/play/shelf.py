@@ -30,7 +30,7 @@ from ringrift_core.play.records import (
     paginate_games,
 )
 from ringrift_core.play.tape import GameReplay, build_board_shape, describe_ending, game_limits
-from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, MANIFEST_BYTES_MAX, Manifest
+from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_BYTES_MAX, MANIFEST_SUFFIX, ShardManifest
 from ringrift_core.selfplay.played_game import FULL
 from ringrift_core.selfplay.shard import Shard, read_shard
 from ringrift_core.storage import is_read_error, read_bounded
@@ -122,9 +122,11 @@ class GameArchive:
             sampled = set() if query.model else {source.game for source in recorded}
             for game in map(str, CONFIG_KEYS) if query.game is None else (query.game,):
                 if kind == "gauntlet" and game not in sampled:
-                    yield from _scan_folder(folders.results / game, MANIFEST, game, GameArchive._list_match_games)
+                    yield from _scan_folder(
+                        folders.results / game, MANIFEST_SUFFIX, game, GameArchive._list_match_games
+                    )
                 if kind == "selfplay" and game not in sampled:
-                    yield from _scan_folder(folders.shards / game, MANIFEST, game, GameArchive._list_shard_games)
+                    yield from _scan_folder(folders.shards / game, MANIFEST_SUFFIX, game, GameArchive._list_shard_games)
 
     def _matching_rows(self, source: GameSourceFile, query: GamesQuery) -> tuple[GameRow, ...]:
         if query.game not in {None, source.game}:
@@ -181,7 +183,7 @@ class GameArchive:
             return self._find_and_replay_file(stem, node)
         for game in map(str, CONFIG_KEYS):
             for parent in (self._folders.shards, self._folders.fetched):
-                path = parent / game / f"{stem}{ARRAYS}"
+                path = parent / game / f"{stem}{ARRAYS_SUFFIX}"
                 if path.exists():
                     return self._replay_from_shard(path, number)
             path = self._folders.results / game / f"{stem}.json"
@@ -241,17 +243,17 @@ class GameArchive:
         """The merged shard that has the games of a former one, and the number of its first game there."""
         for game in map(str, CONFIG_KEYS):
             for parent in (self._folders.shards, self._folders.fetched):
-                for path in (parent / game).glob(f"*{MANIFEST}"):
+                for path in (parent / game).glob(f"*{MANIFEST_SUFFIX}"):
                     with suppress(StorageError):
                         content = read_bounded(path, MANIFEST_BYTES_MAX)
                         if stem.encode() in content and path.stem != stem:
-                            parts = Manifest.parse(content).parts
+                            parts = ShardManifest.parse(content).parts
                             stems = [part.stem for part in parts]
                             if stem in stems:
                                 yield path, sum(part.games for part in parts[: stems.index(stem)])
 
     def _replay_from_shard(self, path: Path, number: int) -> tuple[GameMetadata, GameReplay]:
-        at, shard = _mtime(path.with_suffix(MANIFEST)), read_shard(path)
+        at, shard = _mtime(path.with_suffix(MANIFEST_SUFFIX)), read_shard(path)
         if number >= len(shard):
             raise MissingGameError(f"the game {path.stem}.{number}")
         meta, columns = shard.manifest.header, shard.columns
@@ -343,7 +345,7 @@ def agent_seat_info(agent: MatchAgent) -> SeatInfo:
     return SeatInfo(name=agent.name, sha256=agent.sha256, version=agent.version, sims=agent.sims, search=agent.search)
 
 
-def _shard_seat_infos(manifest: Manifest, players: list[int]) -> tuple[SeatInfo, ...]:
+def _shard_seat_infos(manifest: ShardManifest, players: list[int]) -> tuple[SeatInfo, ...]:
     sims, search = manifest.header.search.get("sims"), manifest.header.search.get("search_version")
     table = manifest.header.players
     versions = [NET.fullmatch(player.name) for player in table]

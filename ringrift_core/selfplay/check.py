@@ -8,43 +8,43 @@ from pathlib import Path
 from ringrift_core.errors import StorageError
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.selfplay.fault import ShardError, ShardFault
-from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, QUARANTINE, Manifest
+from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, QUARANTINE, ShardManifest
 from ringrift_core.selfplay.shard import Shard, read_manifest, read_shard
-from ringrift_core.selfplay.shard_folder import leftovers, shards_in
+from ringrift_core.selfplay.shard_folder import list_abandoned_files, list_shard_paths
 from ringrift_core.storage import fsync_folder, is_read_error, make_folder, write_atomic
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class ShardVerdict:
     """The result of checking one shard."""
 
     path: Path  # of the `.npz`
     fault: ShardFault | None  # None: the shard is sound
     reason: str  # what is wrong and where; "" when sound
-    manifest: Manifest | None = None  # None when it could not be read
+    manifest: ShardManifest | None = None  # None when it could not be read
     game_ids: tuple[str, ...] = ()  # empty when the games do not replay
     known_games: int = 0  # number of them that other shards also have
     is_unreadable: bool = False  # a read has failed, so the shard may be sound
 
 
 @dataclass(frozen=True, slots=True)
-class FolderCheck:
+class FolderCheckResult:
     """The result of checking a folder."""
 
-    verdicts: tuple[Verdict, ...]
+    verdicts: tuple[ShardVerdict, ...]
     leftovers: tuple[Path, ...]  # files of killed writers; nothing reads them and they may be deleted
 
 
-def check_shard(path: Path | str, known: Mapping[str, str] | None = None) -> Verdict:
+def check_shard(path: Path | str, known: Mapping[str, str] | None = None) -> ShardVerdict:
     """Check one shard; `known` maps the ids of games in other shards to the names of those shards."""
-    arrays = Path(path).with_suffix(ARRAYS)
+    arrays = Path(path).with_suffix(ARRAYS_SUFFIX)
     manifest = None
     try:
         manifest = read_manifest(arrays)
         shard = read_shard(arrays)
         _check_games(arrays, shard)
     except ShardError as error:
-        return Verdict(arrays, error.fault, str(error), manifest, is_unreadable=is_read_error(error))
+        return ShardVerdict(arrays, error.fault, str(error), manifest, is_unreadable=is_read_error(error))
     ids = tuple(shard.game_ids())
     holders = [known[game] for game in ids if game in known] if known else []
     fault, reason = None, ""
@@ -52,7 +52,7 @@ def check_shard(path: Path | str, known: Mapping[str, str] | None = None) -> Ver
         fault, reason = ShardFault.DUPLICATE, f"{arrays}: duplicate of {', '.join(sorted(set(holders)))}"
     elif arrays.stem != manifest.stem:
         fault, reason = ShardFault.NAME, f"{arrays}: its name does not match its content; expected {manifest.stem}"
-    return Verdict(arrays, fault, reason, manifest, ids, len(holders))
+    return ShardVerdict(arrays, fault, reason, manifest, ids, len(holders))
 
 
 def _check_games(arrays: Path, shard: Shard) -> None:
@@ -63,26 +63,26 @@ def _check_games(arrays: Path, shard: Shard) -> None:
             f"{arrays}: played under rules {manifest.rules_digest[:16]}, but this version has {RULES_DIGEST[:16]}",
         )
     try:
-        shard.replayer().check_all()
+        shard.replayer().check_all_games()
     except StorageError as error:
         raise ShardError(ShardFault.REPLAY, f"{arrays}: {error}") from error
-    if shard.columns.count() != manifest.counts:
-        found = shard.columns.count()
+    if shard.columns.count_totals() != manifest.counts:
+        found = shard.columns.count_totals()
         raise ShardError(
             ShardFault.COUNTS,
             f"{arrays}: inconsistent shard: the manifest records {manifest.counts}, but the shard has {found}",
         )
 
 
-def check_folder(folder: Path, now_s: float) -> FolderCheck:
+def check_folder(folder: Path, now_s: float) -> FolderCheckResult:
     """Check every shard of a folder, duplicates included; `now_s` is the time since the epoch.
 
     Parts of a merged shard that still exist are not duplicates of it.
     """
     known: dict[str, str] = {}
     verdicts = []
-    paths = shards_in(folder)
-    manifests = {path: manifest for path in paths if (manifest := _manifest(path)) is not None}
+    paths = list_shard_paths(folder)
+    manifests = {path: manifest for path in paths if (manifest := _try_read_manifest(path)) is not None}
     merged = {part.stem for manifest in manifests.values() for part in manifest.parts}
     # those that are named by their content first, so that a copy counts as the duplicate
     well_named = {path for path, manifest in manifests.items() if manifest.stem == path.stem}
@@ -91,28 +91,31 @@ def check_folder(folder: Path, now_s: float) -> FolderCheck:
         verdicts.append(verdict)
         if verdict.fault is None and path.stem not in merged:
             known.update(dict.fromkeys(verdict.game_ids, path.stem))
-    return FolderCheck(tuple(verdicts), tuple(leftovers(folder, now_s)))
+    return FolderCheckResult(tuple(verdicts), tuple(list_abandoned_files(folder, now_s)))
 
 
-def _manifest(path: Path) -> Manifest | None:
+def _try_read_manifest(path: Path) -> ShardManifest | None:
     try:
         return read_manifest(path)
     except ShardError:
         return None
 
 
-def quarantine(path: Path, reason: str) -> Path:
+def quarantine_shard(path: Path, reason: str) -> Path:
     """Move a shard to `quarantine/` in its folder, with a file that gives the reason; returns its new path."""
-    arrays = path.with_suffix(ARRAYS)
+    arrays = path.with_suffix(ARRAYS_SUFFIX)
     folder = arrays.parent / QUARANTINE
     make_folder(folder)
     target = folder / arrays.name
     count = 1
-    while any(target.with_suffix(ending).exists() for ending in (ARRAYS, MANIFEST)):
+    while any(target.with_suffix(ending).exists() for ending in (ARRAYS_SUFFIX, MANIFEST_SUFFIX)):
         count += 1
-        target = folder / f"{arrays.stem}-{count}{ARRAYS}"
+        target = folder / f"{arrays.stem}-{count}{ARRAYS_SUFFIX}"
     try:
-        for ending in (MANIFEST, ARRAYS):  # manifest first: without it the arrays no longer count as a shard
+        for ending in (
+            MANIFEST_SUFFIX,
+            ARRAYS_SUFFIX,
+        ):  # manifest first: without it the arrays no longer count as a shard
             if arrays.with_suffix(ending).exists():
                 arrays.with_suffix(ending).rename(target.with_suffix(ending))
     except OSError as error:

@@ -17,7 +17,7 @@ import numpy.typing as npt
 
 from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.game.state import END_REASONS
-from ringrift_core.selfplay.manifest import Counts, Manifest
+from ringrift_core.selfplay.manifest import ShardCounts, ShardManifest
 from ringrift_core.selfplay.played_game import (
     CHOICES_MAX,
     FLAGS,
@@ -36,14 +36,14 @@ DEFLATE_LEVEL = 6
 FIRST_DATE = (1980, 1, 1, 0, 0, 0)  # the earliest date of a zip file; always the same, for equal bytes
 SCALE = 255  # quantised value of the largest entry in a policy row
 SQUARES = np.arange(SCALE + 1, dtype=np.int64) ** 2
-DAMAGE = (  # what the standard library raises on damaged zip files
+ZIP_ERRORS = (  # what the standard library raises on damaged zip files
     *(zipfile.BadZipFile, zlib.error, OSError, EOFError, NotImplementedError, RuntimeError),
     *(ValueError, KeyError, IndexError, OverflowError, struct.error),
 )
 
 
 @dataclass(frozen=True, slots=True)
-class Columns:
+class ShardColumns:
     """A shard's games as arrays, with lists of different lengths end to end.
 
     G games, C choices, F full rows (choices with a policy target), P entries of policy targets.
@@ -53,7 +53,7 @@ class Columns:
     choices: Uint16Array  # [C]
     flags: Uint8Array  # [C]
     policy_counts: Uint16Array  # [F] number of legal decisions
-    policy: Uint8Array  # [P] policy targets, as from `quantised`
+    policy: Uint8Array  # [P] policy targets, as from `quantize_policy`
     root_values: Float16Array  # [F, players]
     surprise: Float16Array  # [F]
     players: Uint16Array  # [G, players] by agent: index into the manifest's table of players
@@ -66,16 +66,16 @@ class Columns:
     plies: Uint16Array  # [G]
 
     @staticmethod
-    def of(games: Sequence[PlayedGame]) -> "Columns":
+    def from_games(games: Sequence[PlayedGame]) -> "ShardColumns":
         """The columns of some games that have passed `check_game`."""
         samples = [target for game in games for target in game.targets]
         endings = [game.ending for game in games]
-        return Columns(
+        return ShardColumns(
             counts=np.array([len(game.choices) for game in games], np.uint32),
             choices=np.concatenate([game.choices for game in games]),
             flags=np.concatenate([game.flags for game in games]),
             policy_counts=np.array([len(row) for row in samples], np.uint16),
-            policy=np.concatenate([np.zeros(0, np.uint8), *map(quantised, samples)]),
+            policy=np.concatenate([np.zeros(0, np.uint8), *map(quantize_policy, samples)]),
             root_values=np.concatenate([game.root_values for game in games]).clip(0, 1).astype(np.float16),
             surprise=np.concatenate([game.surprise for game in games]).clip(0).astype(np.float16),
             players=np.array([game.players for game in games], np.uint16),
@@ -89,33 +89,36 @@ class Columns:
         )
 
     @staticmethod
-    def joined(parts: "Sequence[Columns]") -> "Columns":
+    def concatenate(parts: "Sequence[ShardColumns]") -> "ShardColumns":
         """The games of several shards, one after the other; all must have the same table of players."""
-        return Columns(
-            **{column.name: np.concatenate([getattr(it, column.name) for it in parts]) for column in fields(Columns)}
+        return ShardColumns(
+            **{
+                column.name: np.concatenate([getattr(it, column.name) for it in parts])
+                for column in fields(ShardColumns)
+            }
         )
 
-    def cut(self, first: int, last: int) -> "Columns":
+    def slice_games(self, first: int, last: int) -> "ShardColumns":
         """The games first .. last - 1."""
-        choices = slice(*offsets_of(self.counts)[[first, last]])
+        choices = slice(*counts_to_offsets(self.counts)[[first, last]])
         samples = slice(*np.concatenate([[0], np.cumsum((self.flags & FULL) != 0)])[[choices.start, choices.stop]])
-        entries = slice(*offsets_of(self.policy_counts)[[samples.start, samples.stop]])
+        entries = slice(*counts_to_offsets(self.policy_counts)[[samples.start, samples.stop]])
         parts = {"choices": choices, "flags": choices, "policy": entries}
         parts |= dict.fromkeys(("policy_counts", "root_values", "surprise"), samples)
-        return Columns(
-            **{it.name: getattr(self, it.name)[parts.get(it.name, slice(first, last))] for it in fields(Columns)}
+        return ShardColumns(
+            **{it.name: getattr(self, it.name)[parts.get(it.name, slice(first, last))] for it in fields(ShardColumns)}
         )
 
-    def count(self) -> Counts:
+    def count_totals(self) -> ShardCounts:
         """The number of games, plies, decisions and samples."""
-        return Counts(
+        return ShardCounts(
             games=len(self.counts),
             plies=int(self.plies.sum(dtype=np.int64)),
             decisions=len(self.choices),
             samples=len(self.policy_counts),
         )
 
-    def pack(self, level: int = DEFLATE_LEVEL) -> bytes:
+    def to_npz(self, level: int = DEFLATE_LEVEL) -> bytes:
         """The `.npz` form, the same bytes for the same content; InvariantError when it is too large for one shard.
 
         A lower compression `level` takes less time.
@@ -134,25 +137,25 @@ class Columns:
         return buffer.getvalue()
 
     @staticmethod
-    def unpack(content: bytes, manifest: Manifest) -> "Columns":
+    def from_npz(content: bytes, manifest: ShardManifest) -> "ShardColumns":
         """Read the `.npz` form of a shard with this manifest; StorageError says what does not fit."""
         try:
             with zipfile.ZipFile(io.BytesIO(content)) as archive:
-                columns = _Unpacking(archive, manifest).columns()
-        except DAMAGE as error:
+                columns = _NpzReader(archive, manifest).read_columns()
+        except ZIP_ERRORS as error:
             raise StorageError(f"damaged: {type(error).__name__}: {str(error)[:200]}") from error
-        _check(columns, manifest)
+        _validate_columns(columns, manifest)
         return columns
 
 
-def quantised(target: Float32Array) -> Uint8Array:
+def quantize_policy(target: Float32Array) -> Uint8Array:
     """A policy target in 8 bits: square roots scaled so that the largest entry is 255."""
     roots: Uint8Array = np.rint(np.sqrt(target / target.max()) * SCALE).astype(np.uint8)
     return roots
 
 
-def restored(policy: Uint8Array, offsets: IntArray) -> Float32Array:
-    """Undo `quantised` for many rows at once; each target sums to one. No row may be empty or all zero."""
+def dequantize_policy(policy: Uint8Array, offsets: IntArray) -> Float32Array:
+    """Undo `quantize_policy` for many rows at once; each target sums to one. No row may be empty or all zero."""
     if len(offsets) == 1:
         return np.zeros(0, np.float32)
     squares = SQUARES[policy]
@@ -161,50 +164,50 @@ def restored(policy: Uint8Array, offsets: IntArray) -> Float32Array:
     return targets
 
 
-def offsets_of(counts: npt.NDArray[np.unsignedinteger]) -> IntArray:
+def counts_to_offsets(counts: npt.NDArray[np.unsignedinteger]) -> IntArray:
     """The start of each list in an array that holds them end to end, and the end of the last one, [lists + 1]."""
     offsets = np.zeros(len(counts) + 1, np.int64)
     np.cumsum(counts, out=offsets[1:], dtype=np.int64)
     return offsets
 
 
-class _Unpacking:
+class _NpzReader:
     """Reads the arrays one by one, each with exactly the size that the manifest and earlier arrays give."""
 
-    def __init__(self, archive: zipfile.ZipFile, manifest: Manifest) -> None:
+    def __init__(self, archive: zipfile.ZipFile, manifest: ShardManifest) -> None:
         self.archive = archive
         self.counts = manifest.counts
         self.seats = manifest.header.config_key.players
-        expected = sorted(f"{column.name}.npy" for column in fields(Columns))
+        expected = sorted(f"{column.name}.npy" for column in fields(ShardColumns))
         if sorted(info.filename for info in archive.infolist()) != expected:
             raise StorageError("not a shard: its arrays do not match the format")
         if sum(info.file_size for info in archive.infolist()) > UNPACKED_BYTES_MAX:
             raise StorageError(f"invalid shard: its unpacked size exceeds the limit of {UNPACKED_BYTES_MAX} bytes")
 
-    def columns(self) -> Columns:
+    def read_columns(self) -> ShardColumns:
         games, choices, samples, seats = self.counts.games, self.counts.decisions, self.counts.samples, self.seats
-        lengths = self.array("policy_counts", np.uint16, samples)
-        return Columns(
-            counts=self.array("counts", np.uint32, games),
-            choices=self.array("choices", np.uint16, choices),
-            flags=self.array("flags", np.uint8, choices),
+        lengths = self.read_array("policy_counts", np.uint16, samples)
+        return ShardColumns(
+            counts=self.read_array("counts", np.uint32, games),
+            choices=self.read_array("choices", np.uint16, choices),
+            flags=self.read_array("flags", np.uint8, choices),
             policy_counts=lengths,
-            policy=self.array("policy", np.uint8, int(lengths.sum(dtype=np.int64))),
-            root_values=self.array("root_values", np.float16, samples, seats),
-            surprise=self.array("surprise", np.float16, samples),
-            players=self.array("players", np.uint16, games, seats),
-            seeds=self.array("seeds", np.uint64, games),
-            numbers=self.array("numbers", np.int64, games),
-            hashes=self.array("hashes", np.int64, games),
-            winners=self.array("winners", np.uint8, games),
-            ranks=self.array("ranks", np.uint8, games, seats),
-            reasons=self.array("reasons", np.uint8, games),
-            plies=self.array("plies", np.uint16, games),
+            policy=self.read_array("policy", np.uint8, int(lengths.sum(dtype=np.int64))),
+            root_values=self.read_array("root_values", np.float16, samples, seats),
+            surprise=self.read_array("surprise", np.float16, samples),
+            players=self.read_array("players", np.uint16, games, seats),
+            seeds=self.read_array("seeds", np.uint64, games),
+            numbers=self.read_array("numbers", np.int64, games),
+            hashes=self.read_array("hashes", np.int64, games),
+            winners=self.read_array("winners", np.uint8, games),
+            ranks=self.read_array("ranks", np.uint8, games, seats),
+            reasons=self.read_array("reasons", np.uint8, games),
+            plies=self.read_array("plies", np.uint16, games),
         )
 
-    def array(self, name: str, dtype: type[np.generic], *shape: int) -> npt.NDArray[Any]:
+    def read_array(self, name: str, dtype: type[np.generic], *shape: int) -> npt.NDArray[Any]:
         """Read one array; StorageError unless it has exactly this type and shape."""
-        header = _header(np.dtype(dtype), shape)
+        header = _npy_header(np.dtype(dtype), shape)
         size = len(header) + int(np.prod(shape, dtype=np.int64)) * np.dtype(dtype).itemsize
         info = self.archive.getinfo(f"{name}.npy")
         if info.file_size != size:
@@ -218,7 +221,7 @@ class _Unpacking:
         return np.frombuffer(content, dtype, offset=len(header)).reshape(shape).copy()
 
 
-def _header(dtype: np.dtype[np.generic], shape: tuple[int, ...]) -> bytes:
+def _npy_header(dtype: np.dtype[np.generic], shape: tuple[int, ...]) -> bytes:
     """The header of an array file of this type and shape; headers read are compared with it, never parsed."""
     stream = io.BytesIO()
     header = {"descr": np.lib.format.dtype_to_descr(dtype), "fortran_order": False, "shape": shape}
@@ -226,7 +229,7 @@ def _header(dtype: np.dtype[np.generic], shape: tuple[int, ...]) -> bytes:
     return stream.getvalue()
 
 
-def _check(columns: Columns, manifest: Manifest) -> None:
+def _validate_columns(columns: ShardColumns, manifest: ShardManifest) -> None:
     """StorageError unless the arrays fit together, so that no kernel reads beyond their ends."""
     seats = manifest.header.config_key.players
     full = (columns.flags & FULL) != 0
@@ -274,14 +277,14 @@ def _check(columns: Columns, manifest: Manifest) -> None:
             "invalid shard: a game ended for an unknown reason",
             ((columns.reasons >= 1) & (columns.reasons < len(END_REASONS))).all(),
         ),
-        ("invalid shard: the largest entry of each policy target must be 255", _peaks(columns)),
+        ("invalid shard: the largest entry of each policy target must be 255", _has_full_scale_peaks(columns)),
     ):
         if not sound:
             raise StorageError(name)
 
 
-def _peaks(columns: Columns) -> bool:
+def _has_full_scale_peaks(columns: ShardColumns) -> bool:
     if not len(columns.policy_counts):
         return True
-    starts = offsets_of(columns.policy_counts)[:-1]
+    starts = counts_to_offsets(columns.policy_counts)[:-1]
     return bool((np.maximum.reduceat(columns.policy, starts) == SCALE).all())

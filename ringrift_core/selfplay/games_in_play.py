@@ -1,4 +1,4 @@
-"""GamesInPlay: how many games a selfplay job plays at the same time.
+"""ConcurrentGameLimit: how many games a selfplay job plays at the same time.
 
 Many games make large batches, which a GPU computes faster. But each game then takes longer, and on a large board each
 one needs memory. So the job plays as many as can finish within GAME_S on average and fit in its memory. Both follow
@@ -16,15 +16,15 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.selfplay import SelfplaySettings
 
 GAME_S = 900.0  # that a game may take on average
-LEAST = 64  # games; fewer leave a GPU idle
+GAMES_MIN = 64  # games; fewer leave a GPU idle
 GROWS_EVERY_S = 5.0  # at most doubling
 FAST_GROWTH_S = 1.0  # the same while the games would finish in time even at SAFE_RATE_SHARE of the measured rate
 SAFE_RATE_SHARE = 1 / 8
 RANDOM_GAMES = 32  # from which the length of a game is estimated
-CHOICES = 0.5  # share of the plies of a game that are decisions: the others are forced
+DECISION_SHARE = 0.5  # share of the plies of a game that are decisions: the others are forced
 
 
-class GamesInPlay:
+class ConcurrentGameLimit:
     """Gives the number of games that a job should have in play; at most `slots`."""
 
     def __init__(
@@ -37,14 +37,14 @@ class GamesInPlay:
         used_bytes: Callable[[], int] = lambda: int(psutil.Process().memory_info().rss),
     ) -> None:
         """`memory_bytes_max` is for the whole process, of which `used_bytes` tells what it uses now."""
-        self.count = min(slots, LEAST) if on_gpu else slots
+        self.count = min(slots, GAMES_MIN) if on_gpu else slots
         self._slots = slots
         self._positions_per_game = positions_per_game
         self._memory_bytes_max = memory_bytes_max
         self._used_bytes = used_bytes
         self._on_gpu = on_gpu
         self._baseline_bytes, self._baseline_games = used_bytes(), 0
-        self._most = self.count  # games so far, which the used memory is for
+        self._peak_games = self.count  # games so far, which the used memory is for
         self._evaluated, self._since = 0, 0.0
 
     def update(self, now: float, evaluated: int) -> int:
@@ -58,20 +58,20 @@ class GamesInPlay:
             if elapsed_s < GROWS_EVERY_S and not (self._on_gpu and 2 * self.count <= SAFE_RATE_SHARE * in_time):
                 return self.count
             self._evaluated, self._since = evaluated, now
-            wanted = max(min(LEAST, self._slots), min(2 * self.count, self._slots, int(in_time)))
-            floor = min(LEAST, self._slots) if self._on_gpu else 1  # a node with little memory runs fewer processes
-            self.count = max(floor, min(wanted, self._in_memory()))
-            self._most = max(self._most, self.count)
+            wanted = max(min(GAMES_MIN, self._slots), min(2 * self.count, self._slots, int(in_time)))
+            floor = min(GAMES_MIN, self._slots) if self._on_gpu else 1  # a node with little memory runs fewer processes
+            self.count = max(floor, min(wanted, self._memory_capacity()))
+            self._peak_games = max(self._peak_games, self.count)
         return self.count
 
-    def _in_memory(self) -> int:
+    def _memory_capacity(self) -> int:
         """How many games fit into the memory, by what those so far have taken."""
         if self._memory_bytes_max is None:
             return self._slots
         left = max(0, self._memory_bytes_max - self._baseline_bytes)
-        added, taken = self._most - self._baseline_games, max(1, self._used_bytes() - self._baseline_bytes)
+        added, taken = self._peak_games - self._baseline_games, max(1, self._used_bytes() - self._baseline_bytes)
         if not added:
-            return self._slots if left > taken else self._most
+            return self._slots if left > taken else self._peak_games
         return self._baseline_games + added * left // taken
 
 
@@ -80,4 +80,4 @@ def positions_per_game(key: ConfigKey, settings: SelfplaySettings) -> float:
     batch = GameBatch.start(key, RANDOM_GAMES)
     batch.play_random(np.arange(1, RANDOM_GAMES + 1))
     searched = settings.full_share * settings.sims + (1 - settings.full_share) * settings.cheap_sims
-    return float(CHOICES * batch.plies.mean() * (1 + searched))
+    return float(DECISION_SHARE * batch.plies.mean() * (1 + searched))

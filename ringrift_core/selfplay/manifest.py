@@ -1,6 +1,6 @@
 """The manifest of a shard: a JSON file that describes its games and their origin (docs/formats/shard.md).
 
-Files may come from other nodes and are not trusted: `Manifest.parse` raises a StorageError for any invalid content.
+Files may come from other nodes and are not trusted: `ShardManifest.parse` raises a StorageError for any invalid content.
 """
 
 import json
@@ -29,8 +29,8 @@ PART_LIMITS = {"games": GAMES_MAX, "samples": SAMPLES_MAX, "evaluations": EVALUA
 PLAYERS_MAX = 1 << 12  # entries in the table of players
 STEM_DIGITS = 16  # hex digits of the digests that name shards and games
 STEM = re.compile(f"[0-9a-f]{{{STEM_DIGITS}}}")  # file name of a shard, without its ending
-ARRAYS = ".npz"
-MANIFEST = ".json"
+ARRAYS_SUFFIX = ".npz"
+MANIFEST_SUFFIX = ".json"
 QUARANTINE = "quarantine"  # folder for shards that were found to be faulty
 DIGEST = re.compile("[0-9a-f]{64}")
 TIME_FORMAT = "%Y-%m-%dT%H:%M:%SZ"
@@ -65,7 +65,7 @@ class ShardHeader:
 
 
 @dataclass(frozen=True, slots=True)
-class Counts:
+class ShardCounts:
     """The size of a shard."""
 
     games: int
@@ -85,13 +85,13 @@ class ShardPart:
 
 
 @dataclass(frozen=True, slots=True)
-class Manifest:
+class ShardManifest:
     """The whole manifest: digests of the content, the writer's part, the digest of the rules, and the counts."""
 
     blob: BlobRef
     header: ShardHeader
     rules_digest: str
-    counts: Counts
+    counts: ShardCounts
     parts: tuple[ShardPart, ...] = ()  # of a merged shard, in the order of their games
     takeovers: tuple[int, ...] | None = None  # `PlayedGame.takeover` of each game, if recorded
 
@@ -141,16 +141,16 @@ class Manifest:
             raise InvariantError(f"the search settings are not a JSON object: {error}") from error
         content = (text + "\n").encode()
         try:
-            Manifest.parse(content)
+            ShardManifest.parse(content)
         except StorageError as error:
             raise InvariantError(f"not written: {error}") from error
         return content
 
     @staticmethod
-    def parse(content: bytes) -> "Manifest":
+    def parse(content: bytes) -> "ShardManifest":
         """Read the JSON form; StorageError names what is wrong with it."""
         try:
-            data = json.loads(content, parse_constant=_no_constant)
+            data = json.loads(content, parse_constant=_reject_json_constant)
         except (ValueError, RecursionError) as error:
             raise StorageError(f"manifest: not JSON: {error}") from None
         if not isinstance(data, dict) or data.get("schema") != SCHEMA:
@@ -164,23 +164,23 @@ class Manifest:
         if set(data) != keys:
             raise StorageError(f"manifest: missing or unknown keys: {', '.join(sorted(set(data) ^ keys))}")
         reader = _ManifestReader(data)
-        counts = Counts(
-            games=reader.number(GAMES_MAX, "counts", "games"),
-            plies=reader.number(GAMES_MAX << 15, "counts", "plies"),
-            decisions=reader.number(DECISIONS_MAX, "counts", "decisions"),
-            samples=reader.number(SAMPLES_MAX, "counts", "samples"),
+        counts = ShardCounts(
+            games=reader.read_int(GAMES_MAX, "counts", "games"),
+            plies=reader.read_int(GAMES_MAX << 15, "counts", "plies"),
+            decisions=reader.read_int(DECISIONS_MAX, "counts", "decisions"),
+            samples=reader.read_int(SAMPLES_MAX, "counts", "samples"),
         )
-        return Manifest(
+        return ShardManifest(
             blob=BlobRef(
-                reader.digest("blob", "sha256"),
-                reader.number(SHARD_BYTES_MAX, "blob", "size_bytes"),
-                reader.digest("blob", "chunks"),
+                reader.read_digest("blob", "sha256"),
+                reader.read_int(SHARD_BYTES_MAX, "blob", "size_bytes"),
+                reader.read_digest("blob", "chunks"),
             ),
             header=reader.read_header(),
-            rules_digest=reader.digest("rules_digest"),
+            rules_digest=reader.read_digest("rules_digest"),
             counts=counts,
-            parts=() if version == VERSION else reader.parts(counts),
-            takeovers=reader.takeovers(counts),
+            parts=() if version == VERSION else reader.read_parts(counts),
+            takeovers=reader.read_takeovers(counts),
         )
 
 
@@ -191,7 +191,7 @@ class _ManifestReader:
     data: dict[str, Any] = field(repr=False)
 
     def read_header(self) -> ShardHeader:
-        text = self.text("config_key")
+        text = self.read_text("config_key")
         if text not in map(str, CONFIG_KEYS):
             raise StorageError(f"manifest: config_key: unknown game {text[:40]!r}")
         key = ConfigKey.parse(text)
@@ -202,30 +202,31 @@ class _ManifestReader:
         if not isinstance(search, dict):
             raise StorageError("manifest: search: must be an object")
         try:
-            created = datetime.strptime(self.text("created_at"), TIME_FORMAT).replace(tzinfo=UTC)
+            created = datetime.strptime(self.read_text("created_at"), TIME_FORMAT).replace(tzinfo=UTC)
         except ValueError:
             raise StorageError("manifest: created_at: must be a time such as 2026-01-31T12:00:00Z") from None
         return ShardHeader(
             config_key=key,
             swap=swap,
-            players=self.players(),
+            players=self.read_players(),
             search=search,
-            seed=self.number((1 << 64) - 1, "seed"),
-            host=self.text("host"),
+            seed=self.read_int((1 << 64) - 1, "seed"),
+            host=self.read_text("host"),
             created_at=created,
-            evaluations=self.number(EVALUATIONS_MAX, "evaluations"),
+            evaluations=self.read_int(EVALUATIONS_MAX, "evaluations"),
         )
 
-    def players(self) -> tuple[ShardPlayer, ...]:
+    def read_players(self) -> tuple[ShardPlayer, ...]:
         table = self.data["players"]
         if not isinstance(table, list) or not 0 < len(table) <= PLAYERS_MAX:
             raise StorageError(f"manifest: players: must be a list of 1 to {PLAYERS_MAX} entries")
         readers = [_ManifestReader({"players": entry}) for entry in table]
         return tuple(
-            ShardPlayer(reader.text("players", "name"), reader.digest("players", "sha256")) for reader in readers
+            ShardPlayer(reader.read_text("players", "name"), reader.read_digest("players", "sha256"))
+            for reader in readers
         )
 
-    def takeovers(self, counts: Counts) -> tuple[int, ...] | None:
+    def read_takeovers(self, counts: ShardCounts) -> tuple[int, ...] | None:
         """Where the first player took over each game; call it after `players`."""
         takeovers = self.data["players"][0].get("takeovers")
         if takeovers is None:
@@ -236,17 +237,17 @@ class _ManifestReader:
             raise StorageError(f"manifest: players.takeovers: must be integers 0..{counts.decisions}")
         return tuple(takeovers)
 
-    def parts(self, counts: Counts) -> tuple[ShardPart, ...]:
+    def read_parts(self, counts: ShardCounts) -> tuple[ShardPart, ...]:
         """The parts of a merged shard, which together have its `counts`."""
         table = self.data["parts"]
         if not isinstance(table, list) or not 1 < len(table) <= PARTS_MAX:
             raise StorageError(f"manifest: parts: must be a list of 2 to {PARTS_MAX} entries")
-        parts = tuple(map(_part, table))
+        parts = tuple(map(_parse_part, table))
         if (sum(it.games for it in parts), sum(it.samples for it in parts)) != (counts.games, counts.samples):
             raise StorageError("manifest: parts: their games and samples do not add up to those of the shard")
         return parts
 
-    def value(self, *path: str) -> object:
+    def read_value(self, *path: str) -> object:
         value: object = self.data
         for key in path:
             if not isinstance(value, dict) or key not in value:
@@ -254,26 +255,26 @@ class _ManifestReader:
             value = value[key]
         return value
 
-    def text(self, *path: str) -> str:
-        value = self.value(*path)
+    def read_text(self, *path: str) -> str:
+        value = self.read_value(*path)
         if not isinstance(value, str) or len(value) > 1000 or not value.isprintable():
             raise StorageError(f"manifest: {'.'.join(path)}: must be a printable string")
         return value
 
-    def digest(self, *path: str) -> str:
-        value = self.value(*path)
+    def read_digest(self, *path: str) -> str:
+        value = self.read_value(*path)
         if not isinstance(value, str) or not DIGEST.fullmatch(value):
             raise StorageError(f"manifest: {'.'.join(path)}: must be 64 hex digits")
         return value
 
-    def number(self, most: int, *path: str) -> int:
-        value = self.value(*path)
+    def read_int(self, most: int, *path: str) -> int:
+        value = self.read_value(*path)
         if type(value) is not int or not 0 <= value <= most:
             raise StorageError(f"manifest: {'.'.join(path)}: must be an integer 0..{most}")
         return value
 
 
-def _part(entry: object) -> ShardPart:
+def _parse_part(entry: object) -> ShardPart:
     """One entry of the list of parts. Folders have very many, so it is not read key by key."""
     part = entry if isinstance(entry, dict) else {}
     stem = part.get("stem")
@@ -286,5 +287,5 @@ def _part(entry: object) -> ShardPart:
     return ShardPart(stem, part["games"], part["samples"], part["evaluations"])
 
 
-def _no_constant(name: str) -> object:
+def _reject_json_constant(name: str) -> object:
     raise ValueError(f"{name} is not valid JSON")

@@ -13,12 +13,12 @@ from pathlib import Path
 import numpy as np
 
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.selfplay.columns import Columns
+from ringrift_core.selfplay.columns import ShardColumns
 from ringrift_core.selfplay.fault import ShardError
-from ringrift_core.selfplay.manifest import PARTS_MAX, PLAYERS_MAX, Manifest, ShardPart, ShardPlayer
-from ringrift_core.selfplay.merge_limits import PARTS_LEAST, is_due, merged_samples_max
+from ringrift_core.selfplay.manifest import PARTS_MAX, PLAYERS_MAX, ShardManifest, ShardPart, ShardPlayer
+from ringrift_core.selfplay.merge_limits import PARTS_MIN, is_merge_due, merged_samples_max
 from ringrift_core.selfplay.shard import Shard, read_manifest, read_shard, write_columns
-from ringrift_core.selfplay.shard_folder import shards_in
+from ringrift_core.selfplay.shard_folder import list_shard_paths
 
 BYTES_MAX = 16 << 20  # of the parts of a merged shard
 
@@ -29,7 +29,7 @@ def merge_folder(folder: Path, before: datetime) -> list[Path]:
     Damaged shards are left alone. StorageError when the folder cannot be listed or written.
     """
     manifests = []
-    for path in shards_in(folder):
+    for path in list_shard_paths(folder):
         try:
             manifest = read_manifest(path)
         except ShardError:
@@ -37,37 +37,37 @@ def merge_folder(folder: Path, before: datetime) -> list[Path]:
         if manifest.stem == path.stem and manifest.rules_digest == RULES_DIGEST:
             manifests.append(manifest)
     merged = {part.stem for manifest in manifests for part in manifest.parts}
-    newest = max((_made_at(it) for it in manifests), default=0.0)
-    due = [it for it in manifests if is_due(it.counts.samples, _made_at(it), newest, before.timestamp())]
+    newest = max((_created_at_s(it) for it in manifests), default=0.0)
+    due = [it for it in manifests if is_merge_due(it.counts.samples, _created_at_s(it), newest, before.timestamp())]
     single = [it for it in due if not it.parts and it.stem not in merged]
-    written = [_merge(folder, group) for group in groups(single)]
+    written = [_write_merged(folder, group) for group in group_for_merging(single)]
     return [path for path in written if path is not None]
 
 
-def groups(manifests: Sequence[Manifest]) -> Iterator[list[Manifest]]:
+def group_for_merging(manifests: Sequence[ShardManifest]) -> Iterator[list[ShardManifest]]:
     """Group shards for merging: played with the same settings, consecutive, and as many as fit.
 
     The newest of a kind wait until there are enough of them.
     """
-    begun: dict[tuple[object, ...], list[Manifest]] = {}
+    begun: dict[tuple[object, ...], list[ShardManifest]] = {}
     for manifest in sorted(manifests, key=lambda it: (it.header.created_at, it.stem)):
         header = manifest.header
         search = json.dumps(dict(header.search), sort_keys=True)
         size = merged_samples_max(manifest.counts.samples)
         kind = (header.config_key, header.swap, header.host, search, manifest.searched_by_net, size)
         group = begun.setdefault(kind, [])
-        if group and not _fits([*group, manifest]):
-            if len(group) >= PARTS_LEAST:
+        if group and not _fits_one_shard([*group, manifest]):
+            if len(group) >= PARTS_MIN:
                 yield group
             group = begun[kind] = []
         group.append(manifest)
 
 
-def _made_at(manifest: Manifest) -> float:
+def _created_at_s(manifest: ShardManifest) -> float:
     return manifest.header.created_at.timestamp()
 
 
-def _fits(group: Sequence[Manifest]) -> bool:
+def _fits_one_shard(group: Sequence[ShardManifest]) -> bool:
     return (
         len(group) <= PARTS_MAX
         and sum(it.counts.samples for it in group) <= merged_samples_max(group[0].counts.samples)
@@ -76,7 +76,7 @@ def _fits(group: Sequence[Manifest]) -> bool:
     )
 
 
-def _merge(folder: Path, group: Sequence[Manifest]) -> Path | None:
+def _write_merged(folder: Path, group: Sequence[ShardManifest]) -> Path | None:
     """Write the merged shard; None if a part is damaged or has been deleted meanwhile."""
     try:
         shards = [read_shard(folder / it.stem) for it in group]
@@ -89,12 +89,12 @@ def _merge(folder: Path, group: Sequence[Manifest]) -> Path | None:
         created_at=group[-1].header.created_at,
         evaluations=sum(it.header.evaluations for it in group),
     )
-    columns = Columns.joined([with_players(shard, table) for shard in shards])
+    columns = ShardColumns.concatenate([reindex_players(shard, table) for shard in shards])
     parts = tuple(ShardPart(it.stem, it.counts.games, it.counts.samples, it.header.evaluations) for it in group)
     return write_columns(folder, columns, header, parts)
 
 
-def with_players(shard: Shard, table: Sequence[ShardPlayer]) -> Columns:
+def reindex_players(shard: Shard, table: Sequence[ShardPlayer]) -> ShardColumns:
     """The columns of a shard with the numbers of its players in another table."""
     number = np.array([table.index(player) for player in shard.manifest.header.players], np.uint16)
     return replace(shard.columns, players=number[shard.columns.players])

@@ -5,9 +5,9 @@ stay small, so that the chosen ones come from many parts of the window. Only sha
 those from GPUs, make large ones, and only a day later: machines that play so fast have no window as long as that.
 """
 
-PARTS_LEAST = 8  # fewer are not worth the copying
+PARTS_MIN = 8  # fewer are not worth the copying
 MERGED_SAMPLES_MAX = 60_000  # of a merged shard
-LARGE_SAMPLES = MERGED_SAMPLES_MAX // PARTS_LEAST  # larger ones would never fit into such a shard
+LARGE_SAMPLES = MERGED_SAMPLES_MAX // PARTS_MIN  # larger ones would never fit into such a shard
 LARGE_SAMPLES_MAX = 500_000  # of a shard that is merged from large ones
 LARGE_AGE_S = 86_400.0  # of large shards that are merged, counted from the newest shard: games may pause
 
@@ -17,7 +17,7 @@ def merged_samples_max(samples: int) -> int:
     return LARGE_SAMPLES_MAX if samples > LARGE_SAMPLES else MERGED_SAMPLES_MAX
 
 
-def is_due(samples: int, at: float, newest: float, before: float) -> bool:
+def is_merge_due(samples: int, at: float, newest: float, before: float) -> bool:
     """Whether a shard with this many rows, made `at` a time, may be merged with others that were made `before` a time.
 
     `newest` is when the newest shard of the folder was made. All times are in unix seconds.

@@ -10,14 +10,14 @@ from pathlib import Path
 
 import numpy as np
 
-from ringrift_core.selfplay.columns import Columns
+from ringrift_core.selfplay.columns import ShardColumns
 from ringrift_core.selfplay.fault import ShardError
-from ringrift_core.selfplay.merge import with_players
+from ringrift_core.selfplay.merge import reindex_players
 from ringrift_core.selfplay.shard import Shard, read_shard
 from ringrift_core.storage import is_read_error
 
 
-def found_parts(merged: Path, parts: Iterable[Path]) -> list[str]:
+def find_merged_parts(merged: Path, parts: Iterable[Path]) -> list[str]:
     """Return the names of those shards whose games are all in a merged one, equal in every column.
 
     ShardError when a read fails or the merged one is invalid; a missing or damaged part is not found.
@@ -26,10 +26,10 @@ def found_parts(merged: Path, parts: Iterable[Path]) -> list[str]:
     named = whole.manifest.parts
     firsts = dict(zip((part.stem for part in named), accumulate((it.games for it in named), initial=0), strict=False))
     ranges = {it.stem: (firsts[it.stem], firsts[it.stem] + it.games) for it in named}
-    return [path.stem for path in parts if path.stem in ranges and _is_in(whole, *ranges[path.stem], path)]
+    return [path.stem for path in parts if path.stem in ranges and _contains_part(whole, *ranges[path.stem], path)]
 
 
-def _is_in(whole: Shard, first: int, last: int, path: Path) -> bool:
+def _contains_part(whole: Shard, first: int, last: int, path: Path) -> bool:
     try:
         part = read_shard(path)
     except ShardError as error:
@@ -40,5 +40,5 @@ def _is_in(whole: Shard, first: int, last: int, path: Path) -> bool:
     alike = (header.config_key, header.swap) == (whole.manifest.header.config_key, whole.manifest.header.swap)
     if not alike or part.manifest.stem != path.stem or last > len(whole) or not {*header.players} <= {*table}:
         return False
-    ours, theirs = with_players(part, table), whole.columns.cut(first, last)
-    return all(np.array_equal(getattr(ours, it.name), getattr(theirs, it.name)) for it in fields(Columns))
+    ours, theirs = reindex_players(part, table), whole.columns.slice_games(first, last)
+    return all(np.array_equal(getattr(ours, it.name), getattr(theirs, it.name)) for it in fields(ShardColumns))

@@ -27,7 +27,7 @@ SURPRISE_MAX = 65504.0  # the largest float16
 
 
 @dataclass(frozen=True, slots=True)
-class Ending:
+class GameEnding:
     """How a game ended, by agent. An agent keeps its number when the swap option exchanges seats."""
 
     hash: int  # state hash of the final state
@@ -37,7 +37,7 @@ class Ending:
     plies: int
 
     @staticmethod
-    def of(games: GameBatch, rows: Sequence[int]) -> "list[Ending]":
+    def of(games: GameBatch, rows: Sequence[int]) -> "list[GameEnding]":
         """The endings of some games of a batch; InvariantError when one of them is not over."""
         agents, winners, plies, reasons = games.agent_of_seat, games.winner, games.plies, games.reasons()
         endings = []
@@ -46,7 +46,7 @@ class Ending:
                 raise InvariantError(f"game {row} of the batch is not over")
             order = np.argsort(agents[row])
             endings.append(
-                Ending(
+                GameEnding(
                     int(value),
                     int(agents[row, winners[row] - 1]),
                     tuple(ranks[order].tolist()),
@@ -73,11 +73,11 @@ class PlayedGame:
     players: tuple[int, ...]  # by agent: index into the manifest's table of players
     seed: int  # of this game, 0 .. 2^64 - 1
     number: int  # of this game in its run, from 0
-    ending: Ending
+    ending: GameEnding
     takeover: int | None = None  # choices that earlier nets or jobs made; None if unknown
 
     @property
-    def full(self) -> npt.NDArray[np.bool_]:
+    def has_policy_target(self) -> npt.NDArray[np.bool_]:
         """Which choices have a policy target, [choices]."""
         full: npt.NDArray[np.bool_] = (self.flags & FULL) != 0
         return full
@@ -85,7 +85,7 @@ class PlayedGame:
 
 def check_game(game: PlayedGame, key: ConfigKey, table_size: int) -> None:
     """InvariantError when the parts of a game do not fit together. It is not replayed here."""
-    samples = int(game.full.sum())
+    samples = int(game.has_policy_target.sum())
     sizes = all(
         (
             game.choices.dtype == np.uint16 and game.choices.ndim == 1 and 0 < len(game.choices) <= CHOICES_MAX,
@@ -108,10 +108,10 @@ def check_game(game: PlayedGame, key: ConfigKey, table_size: int) -> None:
     )
     if not numbers:
         raise InvariantError(f"game {game.number}: a flag, player, seed, number or ending is out of its range")
-    _check_findings(game)
+    _check_search_results(game)
 
 
-def _check_findings(game: PlayedGame) -> None:
+def _check_search_results(game: PlayedGame) -> None:
     for target in game.targets:
         if target.ndim != 1 or len(target) < 2 or not np.isfinite(target).all() or target.min() < 0 or not target.any():
             raise InvariantError(

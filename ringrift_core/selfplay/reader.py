@@ -19,11 +19,11 @@ from ringrift_core.kernel_cache import KernelSet, ensure_compiled
 from ringrift_core.players.roster import NamedEvaluator, load_evaluator
 from ringrift_core.selfplay.check import check_shard
 from ringrift_core.selfplay.columns import IntArray
-from ringrift_core.selfplay.merged_parts import found_parts
+from ringrift_core.selfplay.merged_parts import find_merged_parts
 from ringrift_core.selfplay.reading import ShardReadRequest, ShardReadResponse
-from ringrift_core.selfplay.second_search import auditable_samples, compare
+from ringrift_core.selfplay.second_search import compare_with_search, count_auditable
 from ringrift_core.selfplay.shard import read_shard
-from ringrift_core.selfplay.suspicion import LAST_SAMPLES, Comparison, Suspicion
+from ringrift_core.selfplay.suspicion import LAST_SAMPLES, AuditCounts, CheatingTest
 from ringrift_core.storage import is_read_error
 
 NICE = 10  # as jobs: what is read later counts later
@@ -46,9 +46,9 @@ def handle_request(request: ShardReadRequest) -> ShardReadResponse:
         response = ShardReadResponse(games=counts.games, rows=counts.samples, evaluations=evaluations)
         began = monotonic()
         try:
-            compared = searched_again(request) if request.player else Comparison()
+            compared = audit_shard(request) if request.player else AuditCounts()
             is_auditable = request.player and not verdict.manifest.lacks_takeovers
-            auditable = int(auditable_samples(read_shard(request.shard)).sum()) if is_auditable else 0
+            auditable = int(count_auditable(read_shard(request.shard)).sum()) if is_auditable else 0
         except StorageError as error:
             return ShardReadResponse(
                 problem=str(error), is_false=not is_read_error(error), is_unreadable=is_read_error(error)
@@ -57,34 +57,34 @@ def handle_request(request: ShardReadRequest) -> ShardReadResponse:
             update={"compared": compared, "auditable": auditable, "searched_s": monotonic() - began}
         )
     try:
-        found = found_parts(request.shard, request.parts) if request.parts else []
+        found = find_merged_parts(request.shard, request.parts) if request.parts else []
     except StorageError as error:
         return ShardReadResponse(problem=str(error), is_unreadable=is_read_error(error))
     return response.model_copy(update={"found": tuple(found)})
 
 
-def searched_again(request: ShardReadRequest) -> Comparison:
+def audit_shard(request: ShardReadRequest) -> AuditCounts:
     """Search some of a shard's games again; the sender cannot know which."""
     shard, rng = read_shard(request.shard), np.random.default_rng(secrets.randbits(64))
     number = min(request.games_max, int(request.share * len(shard) + rng.random()))
-    samples = auditable_samples(shard)
+    samples = count_auditable(shard)
     named = _try_load_evaluator(request.player, shard.manifest.header.config_key) if number and samples.any() else None
     if named is None:
-        return Comparison()
-    first, last = _choose_games(samples, number * LAST_SAMPLES, rng)
-    compared, deadline = Comparison(), monotonic() + request.limit_s
+        return AuditCounts()
+    first, last = _choose_audit_games(samples, number * LAST_SAMPLES, rng)
+    compared, deadline = AuditCounts(), monotonic() + request.limit_s
     batch = last - first if named.on_gpu else 1  # a GPU takes about as long for all games as for one
     while first < last:
         began, batch = monotonic(), min(batch, BATCH_GAMES_MAX)
-        compared += compare(shard, first, min(last, first + batch), named.evaluator, rng)
+        compared += compare_with_search(shard, first, min(last, first + batch), named.evaluator, rng)
         first, game_s = first + batch, (monotonic() - began) / batch
         batch = min(2 * batch, int((deadline - monotonic()) / game_s))
-        if batch < 1 or Suspicion().accuses(compared):
+        if batch < 1 or CheatingTest().find_violation(compared):
             break
     return compared
 
 
-def _choose_games(samples: IntArray, wanted: int, rng: np.random.Generator) -> tuple[int, int]:
+def _choose_audit_games(samples: IntArray, wanted: int, rng: np.random.Generator) -> tuple[int, int]:
     """A random range of games with up to `wanted` of the `samples` [games]: more games where each has fewer."""
     ends = np.cumsum(samples)
     starts = ends - samples

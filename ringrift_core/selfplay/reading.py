@@ -5,7 +5,7 @@ from pathlib import Path
 from pydantic import BaseModel, ConfigDict
 
 from ringrift_core.selfplay.manifest import GAMES_MAX
-from ringrift_core.selfplay.suspicion import Comparison
+from ringrift_core.selfplay.suspicion import AuditCounts
 
 
 class ShardReadRequest(BaseModel):
@@ -38,7 +38,7 @@ class ShardReadResponse(BaseModel):
     games: int = 0
     rows: int = 0
     evaluations: int = 0  # as the manifest says, within reason
-    compared: Comparison = Comparison()  # with the games that were searched again
+    compared: AuditCounts = AuditCounts()  # with the games that were searched again
     auditable: int = 0  # samples of the whole shard whose targets and values can be compared
     searched_s: float = 0.0  # how long that took
     found: tuple[str, ...] = ()  # names of the parts whose games are all in it

@@ -10,7 +10,7 @@ from ringrift_core.game import Board, Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import jit
 from ringrift_core.game.state import END_REASONS, StateVector, scratch_length
-from ringrift_core.selfplay.columns import Columns, IntArray, offsets_of
+from ringrift_core.selfplay.columns import IntArray, ShardColumns, counts_to_offsets
 from ringrift_core.selfplay.kernels import replay as kernels
 from ringrift_core.selfplay.played_game import Uint16Array
 
@@ -22,13 +22,13 @@ CHUNK_SAMPLES = 4096
 PROBLEMS = {
     kernels.ENDED_EARLY: "the game is already over at that point",
     kernels.ILLEGAL: "it is not legal",
-    kernels.OTHER_LENGTH: "its policy target does not match the number of legal decisions",
+    kernels.WRONG_LENGTH: "its policy target does not match the number of legal decisions",
     kernels.UNFINISHED: "the game continues after the last choice",
 }
 
 
 @dataclass(frozen=True, slots=True)
-class Replayed:
+class ReplayedStates:
     """States that replayed games pass through; a full row is a choice with a policy target."""
 
     states: Int16Array  # [full rows, words] the state at each full row
@@ -36,21 +36,21 @@ class Replayed:
     finals: Int16Array  # [games, words] the final states
 
 
-class Replayer:
+class ShardReplayer:
     """Replays the games of one shard."""
 
-    def __init__(self, key: ConfigKey, columns: Columns, *, swap: bool) -> None:
+    def __init__(self, key: ConfigKey, columns: ShardColumns, *, swap: bool) -> None:
         game = Game.start(key, swap=swap)
         self.board: Board = game.board
         self.seats = key.players
         self.columns = columns
-        self.choice_offsets = offsets_of(columns.counts)
+        self.choice_offsets = counts_to_offsets(columns.counts)
         full = (columns.flags & kernels.FULL_FLAG) != 0
         self.sample_offsets: IntArray = np.concatenate([[0], np.cumsum(full)])[self.choice_offsets]
-        self.id_offsets = offsets_of(columns.policy_counts)
+        self.id_offsets = counts_to_offsets(columns.policy_counts)
         self._start: StateVector = game.row
 
-    def replay(self, first: int, last: int) -> Replayed:
+    def replay(self, first: int, last: int) -> ReplayedStates:
         """Replay the games first .. last - 1; StorageError names the first one that differs from its record."""
         columns = self.columns
         games = last - first
@@ -58,7 +58,7 @@ class Replayer:
         samples = slice(self.sample_offsets[first], self.sample_offsets[last])
         id_offsets = self.id_offsets[samples.start : samples.stop + 1] - self.id_offsets[samples.start]
         words = len(self._start)
-        replayed = Replayed(
+        replayed = ReplayedStates(
             states=np.zeros((samples.stop - samples.start, words), np.int16),
             legal=np.zeros(id_offsets[-1], np.uint16),
             finals=np.zeros((games, words), np.int16),
@@ -73,10 +73,10 @@ class Replayer:
             *(replayed.finals, replayed.states, replayed.legal, endings, problems),
         )
         kernels.replay_games(*map(jit.as_kernel_arg, arrays))
-        self._compare(first, endings, problems)
+        self._check_endings(first, endings, problems)
         return replayed
 
-    def check_all(self) -> None:
+    def check_all_games(self) -> None:
         """Replay every game, a few at a time; StorageError names the first one that differs from its record."""
         games, first = len(self.columns.counts), 0
         while first < games:
@@ -85,7 +85,7 @@ class Replayer:
             self.replay(first, last)
             first = last
 
-    def _compare(self, first: int, endings: IntArray, problems: IntArray) -> None:
+    def _check_endings(self, first: int, endings: IntArray, problems: IntArray) -> None:
         stopped = np.flatnonzero(problems[:, 0])
         if len(stopped):
             problem, choice = problems[stopped[0]].tolist()
@@ -101,9 +101,9 @@ class Replayer:
             wrong = np.flatnonzero((recorded != found).reshape(len(found), -1).any(axis=1))
             if len(wrong):
                 i = int(wrong[0])
-                says, is_in_truth = recorded[i].tolist(), found[i].tolist()
+                stored, actual = recorded[i].tolist(), found[i].tolist()
                 if name == "reason":
-                    says, is_in_truth = END_REASONS[says], END_REASONS[is_in_truth]
+                    stored, actual = END_REASONS[stored], END_REASONS[actual]
                 raise StorageError(
-                    f"game {first + i} does not replay: {name} {says} was recorded, but the replay gives {is_in_truth}"
+                    f"game {first + i} does not replay: {name} {stored} was recorded, but the replay gives {actual}"
                 )

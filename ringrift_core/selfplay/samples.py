@@ -9,10 +9,10 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.rules import jit
 from ringrift_core.game.rules import layout as at
-from ringrift_core.selfplay.columns import IntArray, restored
+from ringrift_core.selfplay.columns import IntArray, dequantize_policy
 from ringrift_core.selfplay.kernels.replay import observe_samples
 from ringrift_core.selfplay.played_game import FULL, Float32Array
-from ringrift_core.selfplay.replay import Int16Array, Replayed, Replayer
+from ringrift_core.selfplay.replay import Int16Array, ReplayedStates, ShardReplayer
 
 Int8Array = npt.NDArray[np.int8]
 
@@ -43,27 +43,27 @@ class Samples:
         return len(self.states)
 
 
-def samples_of(replayer: Replayer, first: int, last: int) -> Samples:
+def build_samples(replayer: ShardReplayer, first: int, last: int) -> Samples:
     """The rows of the games first .. last - 1; StorageError when a game does not replay."""
     columns, replayed = replayer.columns, replayer.replay(first, last)
     samples = slice(replayer.sample_offsets[first], replayer.sample_offsets[last])
-    game_of, choice_of = _origin(replayer, first, last)
-    cells, values = _observed(replayer, replayed.states)
+    game_of, choice_of = _game_and_choice_indices(replayer, first, last)
+    cells, values = _encode_observations(replayer, replayed.states)
     offsets = replayer.id_offsets[samples.start : samples.stop + 1]
     entries = slice(offsets[0], offsets[-1])
     offsets = offsets - offsets[0]
-    agents = _agents(replayed.states, replayer.seats)
+    agents = _agents_by_relative_seat(replayed.states, replayer.seats)
     root_values = columns.root_values[samples].astype(np.float32)
     return Samples(
         cells=cells,
         globals=values,
         legal=RaggedIds(replayed.legal, offsets),
-        policy=restored(columns.policy[entries], offsets),
+        policy=dequantize_policy(columns.policy[entries], offsets),
         win=(agents == columns.winners[first:last][game_of, None] - 1).astype(np.float32),
         root_value=np.take_along_axis(root_values, agents, axis=1),
         agents=agents,
-        ownership=_ownership(replayer, replayed, game_of, agents),
-        score=_scores(replayer, replayed.finals)[game_of[:, None], agents],
+        ownership=_ownership_targets(replayer, replayed, game_of, agents),
+        score=_score_targets(replayer, replayed.finals)[game_of[:, None], agents],
         surprise=columns.surprise[samples].astype(np.float32),
         states=replayed.states,
         row_of=np.stack([game_of + first, choice_of], axis=1),
@@ -71,7 +71,7 @@ def samples_of(replayer: Replayer, first: int, last: int) -> Samples:
     )
 
 
-def _origin(replayer: Replayer, first: int, last: int) -> tuple[IntArray, IntArray]:
+def _game_and_choice_indices(replayer: ShardReplayer, first: int, last: int) -> tuple[IntArray, IntArray]:
     """For each row the number of its game, counted from `first`, and of its choice within the game."""
     offsets = replayer.choice_offsets
     flags = replayer.columns.flags[offsets[first] : offsets[last]]
@@ -80,7 +80,7 @@ def _origin(replayer: Replayer, first: int, last: int) -> tuple[IntArray, IntArr
     return games, choices - offsets[first + games]
 
 
-def _observed(replayer: Replayer, states: Int16Array) -> tuple[Int8Array, Int16Array]:
+def _encode_observations(replayer: ShardReplayer, states: Int16Array) -> tuple[Int8Array, Int16Array]:
     fields, cell_count = len(GameBatch.CELL_FIELDS), replayer.board.cell_count
     cells = np.zeros((len(states), fields * cell_count), np.int8)
     values = np.zeros((len(states), len(GameBatch.GLOBAL_FIELDS)), np.int16)
@@ -93,23 +93,25 @@ def _observed(replayer: Replayer, states: Int16Array) -> tuple[Int8Array, Int16A
     return cells.reshape(len(states), fields, cell_count), values
 
 
-def _agents(states: Int16Array, seats: int) -> IntArray:
+def _agents_by_relative_seat(states: Int16Array, seats: int) -> IntArray:
     """Agent, from 0, on each relative seat, [B, players]."""
     seat_of = (states[:, at.PLAYER, None] - 1 + np.arange(seats)) % seats
-    agents: IntArray = np.take_along_axis(_seats(states, at.AGENT, seats), seat_of, axis=1) - 1
+    agents: IntArray = np.take_along_axis(_per_seat(states, at.AGENT, seats), seat_of, axis=1) - 1
     return agents
 
 
-def _seats(states: Int16Array, block: int, seats: int) -> IntArray:
+def _per_seat(states: Int16Array, block: int, seats: int) -> IntArray:
     """The words of a state that hold one value per seat, seat 1 first, [B, players]."""
     return states[:, block + 1 : block + 1 + seats].astype(np.int64)
 
 
-def _ownership(replayer: Replayer, replayed: Replayed, game_of: IntArray, agents: IntArray) -> Int8Array:
+def _ownership_targets(
+    replayer: ShardReplayer, replayed: ReplayedStates, game_of: IntArray, agents: IntArray
+) -> Int8Array:
     seats, finals = replayer.seats, replayed.finals
     owners = finals[:, at.CODE : at.CODE + replayer.board.cell_count].astype(np.int64) - at.COLLAPSED
     owners[owners < 0] = 0
-    final_agents = _seats(finals, at.AGENT, seats) - 1
+    final_agents = _per_seat(finals, at.AGENT, seats) - 1
     relative = np.argsort(agents, axis=1)  # relative seat of each agent at the row
     seen = np.zeros((len(agents), seats + 1), np.int8)  # by final seat, 0 = nobody
     seen[:, 1:] = np.take_along_axis(relative, final_agents[game_of], axis=1) + 1
@@ -117,13 +119,13 @@ def _ownership(replayer: Replayer, replayed: Replayed, game_of: IntArray, agents
     return ownership
 
 
-def _scores(replayer: Replayer, finals: Int16Array) -> Float32Array:
+def _score_targets(replayer: ShardReplayer, finals: Int16Array) -> Float32Array:
     """Rings eliminated and territory by agent, as fractions of the amount that wins, [games, players, 2]."""
     board, seats = replayer.board, replayer.seats
     stalemate = finals[:, at.REASON, None] >= at.STALEMATE_TERRITORY
-    rings = _seats(finals, at.ELIMINATED, seats) + stalemate * _seats(finals, at.HAND, seats)  # R176
-    territory = _seats(finals, at.TERRITORY, seats)
+    rings = _per_seat(finals, at.ELIMINATED, seats) + stalemate * _per_seat(finals, at.HAND, seats)  # R176
+    territory = _per_seat(finals, at.TERRITORY, seats)
     by_seat = np.stack([rings / board.rings_to_win(seats), territory / board.territory_to_win(seats)], axis=2)
-    seat_of = np.argsort(_seats(finals, at.AGENT, seats), axis=1)
+    seat_of = np.argsort(_per_seat(finals, at.AGENT, seats), axis=1)
     scores: Float32Array = np.take_along_axis(by_seat, seat_of[:, :, None], axis=1).astype(np.float32)
     return scores

@@ -25,11 +25,11 @@ from ringrift_core.search.noisy_evaluator import NoisyEvaluator
 from ringrift_core.search.settings import AnySettings, GumbelSettings, default_settings
 from ringrift_core.search.versions import create_search
 from ringrift_core.search.winning_turn import can_find_wins, override_with_wins
-from ringrift_core.selfplay.columns import IntArray, offsets_of, quantised, restored
+from ringrift_core.selfplay.columns import IntArray, counts_to_offsets, dequantize_policy, quantize_policy
 from ringrift_core.selfplay.played_game import FULL, OPENING
 from ringrift_core.selfplay.samples import Samples
 from ringrift_core.selfplay.shard import Shard
-from ringrift_core.selfplay.suspicion import LAST_SAMPLES, Comparison, Counts
+from ringrift_core.selfplay.suspicion import LAST_SAMPLES, AuditCounts, NearerFarther
 
 SIMS_MAX = 4096  # longer searches are not repeated
 ROUNDING = 0.1  # summed over a policy or the winning chances; smaller differences do not count
@@ -39,43 +39,45 @@ CONTROL_NOISE = 0.07
 UNLIKELY = 0.5  # of the probability in a uniform policy
 
 
-def auditable_samples(shard: Shard) -> IntArray:
+def count_auditable(shard: Shard) -> IntArray:
     """How many of the last samples of each game can be searched again, [games].
 
     StorageError when the shard names settings that no search has.
     """
     manifest, columns = shard.manifest, shard.columns
     takeovers = manifest.takeovers if manifest.searched_by_net else None  # only nets take over games
-    sims, _, _ = _settings(manifest.header.search)
+    sims, _, _ = _parse_search_settings(manifest.header.search)
     if sims > SIMS_MAX:
         return np.zeros(len(shard), np.int64)
-    offsets, samples_before = offsets_of(columns.counts), offsets_of(columns.flags & np.uint8(FULL))
+    offsets, samples_before = counts_to_offsets(columns.counts), counts_to_offsets(columns.flags & np.uint8(FULL))
     firsts = offsets[:-1] + np.minimum(takeovers or 0, columns.counts)
     counts: IntArray = np.minimum(LAST_SAMPLES, samples_before[offsets[1:]] - samples_before[firsts])
     return counts
 
 
-def compare(shard: Shard, first: int, last: int, judge: Evaluator, rng: np.random.Generator) -> Comparison:
+def compare_with_search(shard: Shard, first: int, last: int, judge: Evaluator, rng: np.random.Generator) -> AuditCounts:
     """Search the last positions of the games first .. last - 1 again with `judge`, which the shard names as player.
 
     StorageError when a game does not replay, or the shard names settings that no search has.
     """
-    samples = _AuditSamples.of(shard.samples(first, last), auditable_samples(shard))
+    samples = _AuditSamples.from_samples(shard.samples(first, last), count_auditable(shard))
     if not len(samples.states):
-        return Comparison()
+        return AuditCounts()
     control = NoisyEvaluator(judge, CONTROL_NOISE, rng) if shard.manifest.searched_by_net else judge
-    one, other = (_Searched.of(shard, samples, evaluator, rng) for evaluator in (judge, control))
-    starts = offsets_of(shard.columns.counts)
+    one, other = (_AuditSearch.run(shard, samples, evaluator, rng) for evaluator in (judge, control))
+    starts = counts_to_offsets(shard.columns.counts)
     openings = np.add.reduceat((shard.columns.flags & OPENING) != 0, starts[:-1])
     game, number = samples.row_of.T
     played = shard.columns.choices[starts[game] + number].astype(np.int64)
     again = np.where(number - openings[game] < one.drawn_decisions, other.drawn, other.best)
     if shard.manifest.lacks_takeovers:
-        return Comparison(choices=_count_unexplained_moves(one, played, again), rows=len(samples.states))
-    return Comparison(
-        targets=_counted(one.apart(samples.policy), one.apart(other.policy), ROUNDING),
-        values=_counted(_difference(samples.values, one.values), _difference(other.values, one.values), ROUNDING),
-        choices=_counted(-one.move_probability(played), -one.move_probability(again)),
+        return AuditCounts(choices=_count_unexplained_moves(one, played, again), rows=len(samples.states))
+    return AuditCounts(
+        targets=_count_nearer_farther(one.policy_distance(samples.policy), one.policy_distance(other.policy), ROUNDING),
+        values=_count_nearer_farther(
+            _l1_distance(samples.values, one.values), _l1_distance(other.values, one.values), ROUNDING
+        ),
+        choices=_count_nearer_farther(-one.move_probability(played), -one.move_probability(again)),
         rows=len(samples.states),
     )
 
@@ -93,7 +95,7 @@ class _AuditSamples:
     row_of: IntArray
 
     @staticmethod
-    def of(samples: Samples, counts: IntArray) -> "_AuditSamples":
+    def from_samples(samples: Samples, counts: IntArray) -> "_AuditSamples":
         """The last `counts[game]` samples of each game."""
         game = samples.row_of[:, 0]
         which = np.flatnonzero(np.searchsorted(game, game, "right") - np.arange(len(game)) <= counts[game])
@@ -112,7 +114,7 @@ class _AuditSamples:
 
 
 @dataclass(frozen=True, slots=True)
-class _Searched:
+class _AuditSearch:
     """What new searches of some rows have found."""
 
     samples: _AuditSamples
@@ -123,9 +125,9 @@ class _Searched:
     drawn_decisions: int  # of a game are drawn, later ones are the best
 
     @staticmethod
-    def of(shard: Shard, samples: _AuditSamples, evaluator: Evaluator, rng: np.random.Generator) -> "_Searched":
+    def run(shard: Shard, samples: _AuditSamples, evaluator: Evaluator, rng: np.random.Generator) -> "_AuditSearch":
         key, count = shard.manifest.header.config_key, len(samples.states)
-        sims, drawn_decisions, settings = _settings(shard.manifest.header.search)
+        sims, drawn_decisions, settings = _parse_search_settings(shard.manifest.header.search)
         search, slots = create_search(Board.of(key.board_type), key.players, count, settings), np.arange(count)
         search.begin(slots, samples.states, np.full(count, sims), rng.integers(1, LEHMER_MODULUS, count))
         roots = search.run(evaluator, slots)
@@ -133,16 +135,18 @@ class _Searched:
             roots = override_with_wins(
                 roots, GameBatch(search.board, GameBatch.start(key, 1).variant, samples.states), slots
             )
-        packed = np.concatenate([quantised(roots.target[a:b]) for a, b in pairwise(samples.offsets)])
+        packed = np.concatenate([quantize_policy(roots.target[a:b]) for a, b in pairwise(samples.offsets)])
         values = np.take_along_axis(roots.values, samples.agents, 1)
-        return _Searched(samples, restored(packed, samples.offsets), values, roots.best, roots.drawn, drawn_decisions)
+        return _AuditSearch(
+            samples, dequantize_policy(packed, samples.offsets), values, roots.best, roots.drawn, drawn_decisions
+        )
 
-    def apart(self, policy: Float32Array) -> npt.NDArray[np.float64]:
+    def policy_distance(self, policy: Float32Array) -> npt.NDArray[np.float64]:
         """How far another policy is from this one, by row."""
-        apart: npt.NDArray[np.float64] = np.add.reduceat(
+        distance: npt.NDArray[np.float64] = np.add.reduceat(
             np.abs(policy.astype(np.float64) - self.policy), self.samples.offsets[:-1]
         )
-        return apart
+        return distance
 
     def move_probability(self, chosen: IntArray) -> Float32Array:
         """The probability of a decision of each row in this policy."""
@@ -151,7 +155,7 @@ class _Searched:
         return found
 
 
-def _count_unexplained_moves(reference: _Searched, played: IntArray, control: IntArray) -> Counts:
+def _count_unexplained_moves(reference: _AuditSearch, played: IntArray, control: IntArray) -> NearerFarther:
     """Count moves that any net may have chosen: against the shard only if its own target makes them unlikely, too."""
     samples, sizes = reference.samples, np.diff(reference.samples.offsets)
     is_unlikely = samples.policy[samples.ids == np.repeat(played, sizes)] < UNLIKELY / sizes
@@ -159,7 +163,7 @@ def _count_unexplained_moves(reference: _Searched, played: IntArray, control: In
     return int((gain > 0).sum()), int(((gain < 0) & is_unlikely).sum())
 
 
-def _settings(search: Mapping[str, Any]) -> tuple[int, int, AnySettings]:
+def _parse_search_settings(search: Mapping[str, Any]) -> tuple[int, int, AnySettings]:
     """The simulations, the number of drawn decisions and the other settings that a shard names."""
     try:
         sims, drawn = int(search["sims"]), int(search["drawn_decisions"])
@@ -176,11 +180,11 @@ def _settings(search: Mapping[str, Any]) -> tuple[int, int, AnySettings]:
     return sims, drawn, settings
 
 
-def _difference(one: Float32Array, other: Float32Array) -> npt.NDArray[np.float64]:
-    apart: npt.NDArray[np.float64] = np.abs(one.astype(np.float64) - other).sum(1)
-    return apart
+def _l1_distance(one: Float32Array, other: Float32Array) -> npt.NDArray[np.float64]:
+    distance: npt.NDArray[np.float64] = np.abs(one.astype(np.float64) - other).sum(1)
+    return distance
 
 
-def _counted(shard: npt.NDArray[Any], search: npt.NDArray[Any], margin: float = 0.0) -> Counts:
+def _count_nearer_farther(shard: npt.NDArray[Any], search: npt.NDArray[Any], margin: float = 0.0) -> NearerFarther:
     """In how many rows the shard is the nearer and the farther one, by more than `margin`."""
     return int((shard + margin < search).sum()), int((shard > search + margin).sum())

@@ -21,8 +21,8 @@ from ringrift_core.search.findings import summarize_root
 from ringrift_core.search.settings import AnySettings, GumbelSettings
 from ringrift_core.search.versions import create_search
 from ringrift_core.search.winning_turn import override_with_wins
-from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING, Ending, PlayedGame
-from ringrift_core.selfplay.unfinished import no_ending, replayed
+from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING, GameEnding, PlayedGame
+from ringrift_core.selfplay.unfinished import placeholder_ending, replay_unfinished
 
 LEARNER = 0  # index in the table of players of the one that the games are for; only its searches give policy targets
 
@@ -77,7 +77,7 @@ class ActiveGame:
     surprise: list[float] = field(default_factory=list)
 
     @staticmethod
-    def of(game: PlayedGame) -> "ActiveGame":
+    def from_unfinished(game: PlayedGame) -> "ActiveGame":
         """An unfinished game that continues after its opening."""
         return ActiveGame(
             number=game.number,
@@ -94,12 +94,12 @@ class ActiveGame:
             surprise=game.surprise.tolist(),
         )
 
-    def note(self, choice: int, flags: int) -> None:
+    def record_choice(self, choice: int, flags: int) -> None:
         """Record a decision."""
         self.choices.append(choice)
         self.flags.append(flags)
 
-    def finished(self, ending: Ending) -> PlayedGame:
+    def to_played_game(self, ending: GameEnding) -> PlayedGame:
         """The record of the finished game."""
         return PlayedGame(
             choices=np.array(self.choices, np.uint16),
@@ -128,7 +128,7 @@ class SelfplayCounts:
     batch_room: int = 0  # games in play at the start of the tick, summed over the batches
 
     @property
-    def fill(self) -> float:
+    def batch_fill_ratio(self) -> float:
         """The mean share of the games in play that had a position in a batch; each model has its own batches."""
         return self.batch_positions / self.batch_room if self.batch_room else 0.0
 
@@ -181,9 +181,9 @@ class Selfplay:
         RulesError if one of them cannot have been played; then none is continued.
         """
         games = games[: len(self._games)]
-        self._batch.assign(range(len(games)), replayed(self._fresh, games))
+        self._batch.assign(range(len(games)), replay_unfinished(self._fresh, games))
         for slot, game in enumerate(games):
-            self._assign_slot(slot, ActiveGame.of(game))
+            self._assign_slot(slot, ActiveGame.from_unfinished(game))
 
     def change(self, judges: Sequence[Evaluator]) -> None:
         """Continue all games with another table of players of the same length; call it between two ticks of `play`.
@@ -201,7 +201,7 @@ class Selfplay:
     def unfinished(self) -> list[PlayedGame]:
         """The games that are being played and have a policy target, as far as they are."""
         games = (game for game in self._games if game is not None and game.targets)
-        return [game.finished(no_ending(self._key.players)) for game in games]
+        return [game.to_played_game(placeholder_ending(self._key.players)) for game in games]
 
     def play(self, numbers: Iterator[int]) -> Iterator[list[PlayedGame]]:
         """Play the games with these numbers; yields after every tick the games that have finished, often none."""
@@ -215,18 +215,20 @@ class Selfplay:
                 if number is None:
                     supply = False
                 else:
-                    self._start(idle.pop(), number)
+                    self._start_game(idle.pop(), number)
             playing = len(self._games) - len(idle)
             waiting = np.flatnonzero(self._searching < 0).tolist()
-            over = self._move_on(np.array([slot for slot in waiting if self._games[slot] is not None], np.int64))
-            done = self._finish(over)
+            over = self._advance_to_search(
+                np.array([slot for slot in waiting if self._games[slot] is not None], np.int64)
+            )
+            done = self._finish_games(over)
             idle += over
-            self._tick(room=playing if supply else 0)
+            self._step_searches(room=playing if supply else 0)
             yield done
 
     # ---- one tick ----
 
-    def _move_on(self, slots: IntArray) -> list[int]:
+    def _advance_to_search(self, slots: IntArray) -> list[int]:
         """Advance games without a running search to their next search; returns the slots of finished games."""
         over: list[int] = []
         to_search = []
@@ -235,12 +237,12 @@ class Selfplay:
             ended = self._batch.are_over(slots)
             over += slots[ended].tolist()
             slots = slots[~ended]
-            opening = np.array([self._game(slot).opening > 0 for slot in slots.tolist()], bool)
+            opening = np.array([self._game_in_slot(slot).opening > 0 for slot in slots.tolist()], bool)
             to_search.append(slots[~opening])
             slots = slots[opening]
             self._play_openings(slots)
         if to_search:
-            self._begin(np.concatenate(to_search))
+            self._start_searches(np.concatenate(to_search))
         return over
 
     def _play_openings(self, slots: IntArray) -> None:
@@ -249,19 +251,19 @@ class Selfplay:
         legal = self._batch.legal(slots)
         chosen = np.zeros(len(slots), np.int64)
         for i, slot in enumerate(slots):
-            game = self._game(slot)
+            game = self._game_in_slot(slot)
             chosen[i] = legal[i][game.rng.integers(len(legal[i]))]
             game.opening -= 1
-            game.note(int(chosen[i]), OPENING)
+            game.record_choice(int(chosen[i]), OPENING)
         self._batch.apply(chosen, slots)
 
-    def _begin(self, slots: IntArray) -> None:
+    def _start_searches(self, slots: IntArray) -> None:
         """Start a search in each slot."""
         if not len(slots):
             return
         budgets, seeds, players = [], [], []
         for slot, agent in zip(slots.tolist(), self._batch.deciding_agents(slots).tolist(), strict=True):
-            game = self._game(slot)
+            game = self._game_in_slot(slot)
             player = game.players[agent - 1]
             game.full = game.rng.random() < self._settings.full_share or player != LEARNER
             budgets.append(self._settings.sims if game.full else self._settings.cheap_sims)
@@ -271,7 +273,7 @@ class Selfplay:
         evaluators = self._first_evaluator + self._searching[slots]
         self.search.begin(slots, self._batch.states[slots], np.array(budgets), np.array(seeds), judges=evaluators)
 
-    def _tick(self, *, room: int) -> None:
+    def _step_searches(self, *, room: int) -> None:
         """Run all searches up to their next evaluation, evaluate, and play the decisions of finished searches.
 
         `room` is the number of games in play, for the counts; 0 counts no batch.
@@ -286,9 +288,9 @@ class Selfplay:
             if room:
                 self.tally.batch_positions += len(positions)
                 self.tally.batch_room += room
-            self._decide(self.search.finished(slots), learner=player == LEARNER)
+            self._play_search_results(self.search.finished(slots), learner=player == LEARNER)
 
-    def _decide(self, slots: IntArray, *, learner: bool) -> None:
+    def _play_search_results(self, slots: IntArray, *, learner: bool) -> None:
         """Play the decisions of finished searches."""
         if not len(slots):
             return
@@ -298,7 +300,7 @@ class Selfplay:
         if self._watch is not None and slots[0] == 0:
             self._watch.record_search(summarize_root(self.search, roots, 0, 0))
         chosen = np.array(
-            self._choose_and_record([self._game(slot) for slot in slots.tolist()], roots, learner=learner)
+            self._choose_and_record([self._game_in_slot(slot) for slot in slots.tolist()], roots, learner=learner)
         )
         self._batch.apply(chosen, slots)
         self._searching[slots] = -1
@@ -322,24 +324,24 @@ class Selfplay:
                 game.surprise.append(max(0.0, surprise[i]))
                 self.tally.samples += 1
             game.decisions += 1
-            game.note(choice, flags)
+            game.record_choice(choice, flags)
             chosen.append(choice)
         return chosen
 
     # ---- games ----
 
-    def _start(self, slot: int, number: int) -> None:
+    def _start_game(self, slot: int, number: int) -> None:
         # depends on nothing but the run's seed and the game's number, so that any slot plays the same game
         seed = int(np.random.SeedSequence([self._seed, number]).generate_state(1, np.uint64)[0])
         rng = np.random.default_rng(seed)
         players = [LEARNER] * self._key.players
-        lot = rng.random()
+        draw = rng.random()
         for opponent, share in enumerate(self._settings.opponent_shares, 1):
-            if lot < share:
+            if draw < share:
                 players = [opponent] * self._key.players
                 players[int(rng.integers(self._key.players))] = LEARNER
                 break
-            lot -= share
+            draw -= share
         opening = int(rng.integers(self._settings.opening_max + 1))
         self._assign_slot(slot, ActiveGame(number, seed, rng, tuple(players), opening))
         self._batch.assign([slot], self._fresh)
@@ -349,9 +351,9 @@ class Selfplay:
         if self._watch is not None and slot == 0:
             self._watch.begin(game.players, game.choices)
 
-    def _finish(self, slots: list[int]) -> list[PlayedGame]:
-        endings = Ending.of(self._batch, slots) if slots else []
-        games = [self._game(slot).finished(ending) for slot, ending in zip(slots, endings, strict=True)]
+    def _finish_games(self, slots: list[int]) -> list[PlayedGame]:
+        endings = GameEnding.of(self._batch, slots) if slots else []
+        games = [self._game_in_slot(slot).to_played_game(ending) for slot, ending in zip(slots, endings, strict=True)]
         for slot, game in zip(slots, games, strict=True):
             self._games[slot] = None
             if self._watch is not None and slot == 0:
@@ -359,7 +361,7 @@ class Selfplay:
         self.tally.games += len(games)
         return games
 
-    def _game(self, slot: int) -> ActiveGame:
+    def _game_in_slot(self, slot: int) -> ActiveGame:
         game = self._games[slot]
         assert game is not None
         return game

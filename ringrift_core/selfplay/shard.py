@@ -16,22 +16,22 @@ import numpy as np
 from ringrift_core.blob import BlobRef
 from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.selfplay.columns import Columns
+from ringrift_core.selfplay.columns import ShardColumns
 from ringrift_core.selfplay.fault import ShardError, ShardFault
 from ringrift_core.selfplay.manifest import (
-    ARRAYS,
-    MANIFEST,
+    ARRAYS_SUFFIX,
     MANIFEST_BYTES_MAX,
+    MANIFEST_SUFFIX,
     PLAYERS_MAX,
     SHARD_BYTES_MAX,
     STEM_DIGITS,
-    Manifest,
     ShardHeader,
+    ShardManifest,
     ShardPart,
 )
 from ringrift_core.selfplay.played_game import PlayedGame, check_game
-from ringrift_core.selfplay.replay import Replayer
-from ringrift_core.selfplay.samples import Samples, samples_of
+from ringrift_core.selfplay.replay import ShardReplayer
+from ringrift_core.selfplay.samples import Samples, build_samples
 from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write_atomic
 
 
@@ -39,8 +39,8 @@ from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write
 class Shard:
     """The games of one file and its manifest. The arrays have been checked; the games have not been replayed yet."""
 
-    manifest: Manifest
-    columns: Columns
+    manifest: ShardManifest
+    columns: ShardColumns
 
     def __len__(self) -> int:
         return self.manifest.counts.games
@@ -51,27 +51,27 @@ class Shard:
         games = np.split(self.columns.choices.astype("<u2"), np.cumsum(self.columns.counts[:-1], dtype=np.int64))
         return [hashlib.sha256(header + game.tobytes()).hexdigest()[:STEM_DIGITS] for game in games]
 
-    def replayer(self) -> Replayer:
+    def replayer(self) -> ShardReplayer:
         """A replayer for the games of this shard."""
-        return Replayer(self.manifest.header.config_key, self.columns, swap=self.manifest.header.swap)
+        return ShardReplayer(self.manifest.header.config_key, self.columns, swap=self.manifest.header.swap)
 
     def samples(self, first: int = 0, last: int | None = None) -> Samples:
         """The training rows of the games first .. last - 1 (None: all); ShardError when one does not replay."""
-        return self._samples(self.replayer(), first, len(self) if last is None else last)
+        return self._build_samples(self.replayer(), first, len(self) if last is None else last)
 
-    def batches(self, games: int) -> Iterator[Samples]:
+    def sample_batches(self, games: int) -> Iterator[Samples]:
         """Yield the training rows of all games, `games` games at a time; ShardError when one does not replay."""
         if games < 1:
             raise InvariantError("a batch of samples needs at least one game")
         replayer = self.replayer()
         for first in range(0, len(self), games):
-            yield self._samples(replayer, first, min(first + games, len(self)))
+            yield self._build_samples(replayer, first, min(first + games, len(self)))
 
-    def _samples(self, replayer: Replayer, first: int, last: int) -> Samples:
+    def _build_samples(self, replayer: ShardReplayer, first: int, last: int) -> Samples:
         if not 0 <= first <= last <= len(self):
             raise InvariantError(f"games {first} to {last} are outside a shard of {len(self)} games")
         try:
-            return samples_of(replayer, first, last)
+            return build_samples(replayer, first, last)
         except StorageError as error:
             raise ShardError(ShardFault.REPLAY, f"shard {self.manifest.stem}: {error}") from error
 
@@ -87,9 +87,9 @@ def write_shard(folder: Path, games: Sequence[PlayedGame], head: ShardHeader) ->
         raise InvariantError(f"a shard needs a table of 1 to {PLAYERS_MAX} players")
     for game in games:
         check_game(game, head.config_key, len(head.players))
-    columns = Columns.of(games)
+    columns = ShardColumns.from_games(games)
     try:
-        Replayer(head.config_key, columns, swap=head.swap).check_all()
+        ShardReplayer(head.config_key, columns, swap=head.swap).check_all_games()
     except StorageError as error:
         raise InvariantError(f"not written: {error}") from error
     takeovers = tuple(game.takeover for game in games if game.takeover is not None)
@@ -98,27 +98,29 @@ def write_shard(folder: Path, games: Sequence[PlayedGame], head: ShardHeader) ->
 
 def write_columns(
     folder: Path,
-    columns: Columns,
+    columns: ShardColumns,
     header: ShardHeader,
     parts: tuple[ShardPart, ...] = (),
     takeovers: tuple[int, ...] | None = None,
 ) -> Path:
     """Write columns without checking them: first the arrays, then the manifest. `parts`: of a merged shard."""
-    content = columns.pack()
-    manifest = Manifest(BlobRef.from_bytes(content), header, RULES_DIGEST, columns.count(), parts, takeovers)
+    content = columns.to_npz()
+    manifest = ShardManifest(
+        BlobRef.from_bytes(content), header, RULES_DIGEST, columns.count_totals(), parts, takeovers
+    )
     manifest_json = manifest.to_json()
     make_folder(folder)
-    path = folder / f"{manifest.stem}{ARRAYS}"
-    if _stands(path, manifest):
+    path = folder / f"{manifest.stem}{ARRAYS_SUFFIX}"
+    if _is_already_written(path, manifest):
         return path
     write_atomic(path, content)
     fsync_folder(folder)  # so that no power cut leaves a manifest without its arrays
-    write_atomic(path.with_suffix(MANIFEST), manifest_json)
+    write_atomic(path.with_suffix(MANIFEST_SUFFIX), manifest_json)
     fsync_folder(folder)
     return path
 
 
-def _stands(path: Path, manifest: Manifest) -> bool:
+def _is_already_written(path: Path, manifest: ShardManifest) -> bool:
     """True when the folder has the same shard already; games played again from the same seed keep their first date."""
     try:
         return read_shard(path).manifest.blob == manifest.blob
@@ -126,11 +128,11 @@ def _stands(path: Path, manifest: Manifest) -> bool:
         return False
 
 
-def read_manifest(path: Path | str) -> Manifest:
+def read_manifest(path: Path | str) -> ShardManifest:
     """Read a shard's manifest; `path` is either of its files. ShardError when it is missing or invalid."""
-    manifest = Path(path).with_suffix(MANIFEST)
+    manifest = Path(path).with_suffix(MANIFEST_SUFFIX)
     try:
-        return Manifest.parse(read_bounded(manifest, MANIFEST_BYTES_MAX))
+        return ShardManifest.parse(read_bounded(manifest, MANIFEST_BYTES_MAX))
     except StorageError as error:
         text = str(error)
         raise ShardError(ShardFault.MANIFEST, text if str(manifest) in text else f"{manifest}: {text}") from error
@@ -138,7 +140,7 @@ def read_manifest(path: Path | str) -> Manifest:
 
 def read_shard(path: Path | str) -> Shard:
     """Read a shard; `path` is either of its files. ShardError, a StorageError, says what is wrong with it."""
-    arrays = Path(path).with_suffix(ARRAYS)
+    arrays = Path(path).with_suffix(ARRAYS_SUFFIX)
     manifest = read_manifest(arrays)
     try:
         content = read_bounded(arrays, SHARD_BYTES_MAX)
@@ -150,6 +152,6 @@ def read_shard(path: Path | str) -> Shard:
     if found != named:
         raise ShardError(ShardFault.DAMAGED, f"{arrays}: damaged: its digest does not match its manifest")
     try:
-        return Shard(manifest, Columns.unpack(content, manifest))
+        return Shard(manifest, ShardColumns.from_npz(content, manifest))
     except StorageError as error:
         raise ShardError(ShardFault.FORMAT, f"{arrays}: {error}") from error

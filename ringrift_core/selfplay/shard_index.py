@@ -22,13 +22,13 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.selfplay.manifest import (
-    MANIFEST,
     MANIFEST_BYTES_MAX,
+    MANIFEST_SUFFIX,
     QUARANTINE,
     STEM,
     STEM_DIGITS,
     TIME_FORMAT,
-    Manifest,
+    ShardManifest,
 )
 from ringrift_core.storage import UnreadableError, read_bounded, stat_if_exists
 
@@ -44,16 +44,16 @@ CREATE TABLE refused (
     folder TEXT NOT NULL, stem TEXT NOT NULL, version TEXT NOT NULL, reason TEXT NOT NULL,
     PRIMARY KEY (folder, stem)) WITHOUT ROWID;
 """
-DAMAGED = (
+DAMAGE_ADVICE = (
     "move it elsewhere (with its -wal and -shm files): the next scan rebuilds it, omitting previously deleted shards"
 )
-DATABASE_FORMAT = DatabaseFormat("index of shards", APPLICATION_ID, 1, TABLES, DAMAGED)
+DATABASE_FORMAT = DatabaseFormat("index of shards", APPLICATION_ID, 1, TABLES, DAMAGE_ADVICE)
 SUMS = """
 SELECT config_key, sum(games), sum(samples), sum(evaluations), max(created_at), count(*), sum(state = 'kept')
 FROM shards WHERE state != 'quarantined'
 """
 
-Row = tuple[str, str, int, int, int, str, str]  # of the table `shards`
+ShardIndexRow = tuple[str, str, int, int, int, str, str]  # of the table `shards`
 
 
 class ShardState(StrEnum):
@@ -85,14 +85,14 @@ class RefusedShard:
 
 
 @dataclass(frozen=True, slots=True)
-class Scan:
+class ShardScan:
     """The result of a scan; totals include all folders that were ever scanned."""
 
     totals: Mapping[str, ShardTotals]  # by config key
     new: int  # shards that this folder did not have at its last scan
     gone: int  # shards that have gone from the folder since then
     refused: tuple[RefusedShard, ...]  # all in the folder, sorted by name
-    whole: bool = True  # False: it has read as many manifests as it should, and there are more
+    is_complete: bool = True  # False: it has read as many manifests as it should, and there are more
 
     def of(self, key: ConfigKey) -> ShardTotals:
         """The totals of one configuration."""
@@ -100,7 +100,7 @@ class Scan:
 
 
 @dataclass(frozen=True, slots=True)
-class _Known:
+class _IndexedShards:
     """The entries of the index for one folder."""
 
     stems: Set[str]
@@ -108,11 +108,11 @@ class _Known:
 
 
 @dataclass(frozen=True, slots=True)
-class _Change:
+class _FolderDiff:
     """The differences between a folder and its entries in the index."""
 
-    found: tuple[Manifest, ...]
-    refused: Mapping[str, tuple[str, str]]  # all that are refused now, as in _Known
+    found: tuple[ShardManifest, ...]
+    refused: Mapping[str, tuple[str, str]]  # all that are refused now, as in _IndexedShards
     gone: Set[str]
     quarantined: Set[str]  # those of `gone` that are in quarantine
 
@@ -123,7 +123,7 @@ class ShardIndex:
     def __init__(self, path: Path) -> None:
         self._database = SqliteDatabase(path, DATABASE_FORMAT)
 
-    def scan(self, folder: Path, most: int | None = None, names: Set[str] | None = None) -> Scan:
+    def scan(self, folder: Path, most: int | None = None, names: Set[str] | None = None) -> ShardScan:
         """Update the index from a folder; StorageError when the folder cannot be listed or the index is damaged.
 
         It adds at most `most` shards, by default all that are new. With `names` the folder is not listed, but taken to
@@ -133,81 +133,85 @@ class ShardIndex:
         """
         place = self._relative_path(folder)
         with self._database.read_transaction() as connection:
-            known = _known(connection, place)
-        there = set(_stems(folder)) if names is None else names  # after `known`, so a concurrent scan loses nothing
-        change = _changes(folder, there, known, most)
+            known = _load_indexed(connection, place)
+        there = (
+            set(_list_shard_stems(folder)) if names is None else names
+        )  # after `known`, so a concurrent scan loses nothing
+        change = _diff_folder(folder, there, known, most)
         if not (change.found or change.gone or change.refused != known.refused) and self._database.path.exists():
             with self._database.read_transaction() as connection:
-                totals = _totals(connection)
+                totals = _query_totals(connection)
         else:
             with self._database.write_transaction() as connection:
                 _write_diff(connection, place, change)
-                totals = _totals(connection)
-        refused = tuple(RefusedShard(f"{stem}{MANIFEST}", change.refused[stem][1]) for stem in sorted(change.refused))
-        return Scan(totals, len(change.found), len(change.gone), refused, whole=len(change.found) != most)
+                totals = _query_totals(connection)
+        refused = tuple(
+            RefusedShard(f"{stem}{MANIFEST_SUFFIX}", change.refused[stem][1]) for stem in sorted(change.refused)
+        )
+        return ShardScan(totals, len(change.found), len(change.gone), refused, is_complete=len(change.found) != most)
 
     def totals(self, key: ConfigKey) -> ShardTotals:
         """The totals of a configuration in all scanned folders."""
         with self._database.read_transaction() as connection:
-            return _totals(connection, key).get(str(key), ShardTotals())
+            return _query_totals(connection, key).get(str(key), ShardTotals())
 
     def names_in(self, folder: Path) -> frozenset[str]:
         """The names of the shards that were in a folder at its last scan."""
         with self._database.read_transaction() as connection:
-            return frozenset(_known(connection, self._relative_path(folder)).stems)
+            return frozenset(_load_indexed(connection, self._relative_path(folder)).stems)
 
     def _relative_path(self, folder: Path) -> str:
         """The path of a folder relative to the index, so that both can be moved together."""
         return os.path.relpath(folder.resolve(), self._database.path.parent.resolve())
 
 
-def _known(connection: sqlite3.Connection, place: str) -> _Known:
+def _load_indexed(connection: sqlite3.Connection, place: str) -> _IndexedShards:
     stems = connection.execute("SELECT stem FROM places WHERE folder = ?", (place,)).fetchall()
     refused = connection.execute("SELECT stem, version, reason FROM refused WHERE folder = ?", (place,)).fetchall()
-    return _Known({stem for (stem,) in stems}, {stem: (version, reason) for stem, version, reason in refused})
+    return _IndexedShards({stem for (stem,) in stems}, {stem: (version, reason) for stem, version, reason in refused})
 
 
-def _changes(folder: Path, there: Set[str], known: _Known, most: int | None) -> _Change:
+def _diff_folder(folder: Path, there: Set[str], known: _IndexedShards, most: int | None) -> _FolderDiff:
     """Compare a folder with its entries in the index; reads only the manifests that are new, `most` valid ones."""
-    found, refused = list[Manifest](), dict[str, tuple[str, str]]()
+    found, refused = list[ShardManifest](), dict[str, tuple[str, str]]()
     for stem in sorted(there - known.stems):
         if len(found) == most:
             break
-        path = folder / f"{stem}{MANIFEST}"
-        version = _version(path)
+        path = folder / f"{stem}{MANIFEST_SUFFIX}"
+        version = _file_fingerprint(path)
         if version is None:  # deleted since it was listed
             continue
         if stem in known.refused and known.refused[stem][0] == version:
             refused[stem] = known.refused[stem]
             continue
         try:
-            found.append(_manifest(path))
+            found.append(_read_valid_manifest(path))
         except UnreadableError as error:  # without a version, so that the next scan reads it again
             refused[stem] = "", str(error).removeprefix(f"{path}: ")
         except StorageError as error:
-            if _version(path) is not None:
+            if _file_fingerprint(path) is not None:
                 refused[stem] = version, str(error).removeprefix(f"{path}: ")
     gone = known.stems - there
-    quarantined = gone & set(_quarantined(folder / QUARANTINE)) if gone else set()
-    return _Change(tuple(found), refused, gone, quarantined)
+    quarantined = gone & set(_list_quarantined(folder / QUARANTINE)) if gone else set()
+    return _FolderDiff(tuple(found), refused, gone, quarantined)
 
 
-def _stems(folder: Path) -> Iterator[str]:
+def _list_shard_stems(folder: Path) -> Iterator[str]:
     """The names of the shards that have a manifest in a folder; other JSON files are left out."""
-    for name in _names(folder):
-        stem = name.removesuffix(MANIFEST)
+    for name in _list_file_names(folder):
+        stem = name.removesuffix(MANIFEST_SUFFIX)
         if stem != name and STEM.fullmatch(stem):
             yield stem
 
 
-def _quarantined(folder: Path) -> Iterator[str]:
+def _list_quarantined(folder: Path) -> Iterator[str]:
     """The names of the shards in a quarantine, whose files may have a number or `.reason` after the name."""
-    for name in _names(folder) if folder.is_dir() else []:
+    for name in _list_file_names(folder) if folder.is_dir() else []:
         if STEM.fullmatch(name[:STEM_DIGITS]):
             yield name[:STEM_DIGITS]
 
 
-def _names(folder: Path) -> list[str]:
+def _list_file_names(folder: Path) -> list[str]:
     try:
         with os.scandir(folder) as entries:
             return [entry.name for entry in entries]
@@ -215,16 +219,16 @@ def _names(folder: Path) -> list[str]:
         raise StorageError(f"{folder}: cannot be listed: {error.strerror}") from error
 
 
-def _version(path: Path) -> str | None:
+def _file_fingerprint(path: Path) -> str | None:
     """A string that changes when a file is replaced; None if the file is missing."""
     if (state := stat_if_exists(path)) is None:
         return None
     return f"{state.st_size} {state.st_mtime_ns} {state.st_ino}"
 
 
-def _manifest(path: Path) -> Manifest:
+def _read_valid_manifest(path: Path) -> ShardManifest:
     """Read the manifest of a shard; StorageError when the shard does not count, with the reason."""
-    manifest = Manifest.parse(read_bounded(path, MANIFEST_BYTES_MAX))
+    manifest = ShardManifest.parse(read_bounded(path, MANIFEST_BYTES_MAX))
     if manifest.stem != path.stem:
         raise StorageError(f"{path}: its name does not match its content; expected {manifest.stem}")
     if manifest.rules_digest != RULES_DIGEST:
@@ -234,12 +238,12 @@ def _manifest(path: Path) -> Manifest:
     return manifest
 
 
-def _write_diff(connection: sqlite3.Connection, place: str, change: _Change) -> None:
+def _write_diff(connection: sqlite3.Connection, place: str, change: _FolderDiff) -> None:
     """Write the changes of a folder to the index."""
     connection.executemany(
         "INSERT INTO shards VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT (stem) DO UPDATE SET state = excluded.state, "
         "created_at = min(created_at, excluded.created_at)",
-        [_row(manifest) for manifest in change.found],
+        [_shard_row(manifest) for manifest in change.found],
     )
     parts = [row for manifest in change.found for row in _part_rows(manifest)]
     connection.executemany("INSERT OR IGNORE INTO shards VALUES (?, ?, ?, ?, ?, ?, ?)", parts)
@@ -257,27 +261,27 @@ def _write_diff(connection: sqlite3.Connection, place: str, change: _Change) -> 
     connection.executemany("INSERT INTO refused VALUES (?, ?, ?, ?)", rows)
 
 
-def _row(manifest: Manifest) -> Row:
+def _shard_row(manifest: ShardManifest) -> ShardIndexRow:
     """The entry of a shard; a merged one adds nothing to the totals, since its parts have entries."""
     counts, evaluations = manifest.counts, manifest.header.evaluations
     made = (0, 0, 0) if manifest.parts else (counts.games, counts.samples, evaluations)
-    return _entry(manifest, manifest.stem, made, ShardState.KEPT)
+    return _build_row(manifest, manifest.stem, made, ShardState.KEPT)
 
 
-def _part_rows(manifest: Manifest) -> Iterator[Row]:
+def _part_rows(manifest: ShardManifest) -> Iterator[ShardIndexRow]:
     """The entries of the parts of a merged shard, for an index that has never seen them."""
     for part in manifest.parts:
-        yield _entry(manifest, part.stem, (part.games, part.samples, part.evaluations), ShardState.DELETED)
+        yield _build_row(manifest, part.stem, (part.games, part.samples, part.evaluations), ShardState.DELETED)
 
 
-def _entry(manifest: Manifest, stem: str, made: tuple[int, int, int], state: ShardState) -> Row:
+def _build_row(manifest: ShardManifest, stem: str, made: tuple[int, int, int], state: ShardState) -> ShardIndexRow:
     games, samples, evaluations = made
     created_at = manifest.header.created_at.astimezone(UTC).strftime(TIME_FORMAT)
     evaluated = evaluations if manifest.searched_by_net else 0
     return stem, str(manifest.header.config_key), games, samples, evaluated, created_at, state
 
 
-def _totals(connection: sqlite3.Connection, key: ConfigKey | None = None) -> dict[str, ShardTotals]:
+def _query_totals(connection: sqlite3.Connection, key: ConfigKey | None = None) -> dict[str, ShardTotals]:
     """The totals of one configuration, or of all, by config key."""
     where, given = ("", ()) if key is None else (" AND config_key = ?", (str(key),))
     rows = connection.execute(f"{SUMS}{where} GROUP BY config_key", given)

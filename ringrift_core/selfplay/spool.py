@@ -15,14 +15,14 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.check import quarantine
-from ringrift_core.selfplay.columns import Columns
+from ringrift_core.selfplay.check import quarantine_shard
+from ringrift_core.selfplay.columns import ShardColumns
 from ringrift_core.selfplay.fault import ShardError
-from ringrift_core.selfplay.manifest import ARRAYS, GAMES_MAX, MANIFEST, Manifest
+from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, GAMES_MAX, MANIFEST_SUFFIX, ShardManifest
 from ringrift_core.selfplay.merge import BYTES_MAX
 from ringrift_core.selfplay.merge_limits import MERGED_SAMPLES_MAX
 from ringrift_core.selfplay.shard import read_shard, write_columns
-from ringrift_core.selfplay.shard_folder import leftovers, shards_in
+from ringrift_core.selfplay.shard_folder import list_abandoned_files, list_shard_paths
 from ringrift_core.storage import exists, make_folder, move_atomic, write_atomic
 
 PACK_S = 60.0  # between two batches; a machine that vanishes loses the games of about this long
@@ -37,16 +37,16 @@ def pack_spool(spool: Path, out: Path, now: float, *, force: bool = False, inter
 
     StorageError when a folder cannot be read or written.
     """
-    if not force and not _is_due(spool, now, interval_s):
+    if not force and not _is_packing_due(spool, now, interval_s):
         return []
     with lock_spool(spool):
-        if not force and not _is_due(spool, now, interval_s):  # another process was faster
+        if not force and not _is_packing_due(spool, now, interval_s):  # another process was faster
             return []
-        packed = _finish_batch(spool, out, now)  # of a process that was killed
-        if names := [path.stem for path in shards_in(spool)]:
+        packed = _pack_pending_batch(spool, out, now)  # of a process that was killed
+        if names := [path.stem for path in list_shard_paths(spool)]:
             write_atomic(spool / PACKING, "\n".join(names).encode())
-            packed += _finish_batch(spool, out, now)
-        for path in leftovers(spool, now):
+            packed += _pack_pending_batch(spool, out, now)
+        for path in list_abandoned_files(spool, now):
             path.unlink(missing_ok=True)
         return packed
 
@@ -63,54 +63,54 @@ def lock_spool(spool: Path) -> Iterator[None]:
         raise StorageError(f"{spool}: cannot be read or written: {error.strerror}") from error
 
 
-def _is_due(spool: Path, now: float, interval_s: float) -> bool:
+def _is_packing_due(spool: Path, now: float, interval_s: float) -> bool:
     for name in (PACKING, PACKED):  # so that no process waits for the lock while another one is packing
         with suppress(OSError):
             return abs(now - (spool / name).stat().st_mtime) >= interval_s
     return True
 
 
-def _finish_batch(spool: Path, out: Path, now: float) -> list[Path]:
+def _pack_pending_batch(spool: Path, out: Path, now: float) -> list[Path]:
     """Pack the batch that is stored, if there is one, and delete what has been packed."""
     packed = list[Path]()
     if exists(spool / PACKING):
-        for group in _group_alike(list(_read_batch(spool))):
+        for group in _group_by_settings(list(_read_batch(spool))):
             evaluations = sum(it.header.evaluations for it in group)
             made_at = min(now, max(manifest.header.created_at.timestamp() for manifest in group) + DATE_LAG_S)
             header = replace(group[0].header, created_at=datetime.fromtimestamp(made_at, UTC), evaluations=evaluations)
-            columns = Columns.joined([read_shard(spool / it.stem).columns for it in group])
+            columns = ShardColumns.concatenate([read_shard(spool / it.stem).columns for it in group])
             takeovers = tuple(choice for manifest in group for choice in manifest.takeovers or ())
             packed.append(write_columns(out, columns, header, (), takeovers or None))
         move_atomic(spool / PACKING, spool / PACKED)
     for name in (spool / PACKED).read_text().split() if (spool / PACKED).exists() else ():
-        for suffix in (MANIFEST, ARRAYS):
+        for suffix in (MANIFEST_SUFFIX, ARRAYS_SUFFIX):
             (spool / f"{name}{suffix}").unlink(missing_ok=True)
     return packed
 
 
-def _read_batch(spool: Path) -> Iterator[Manifest]:
+def _read_batch(spool: Path) -> Iterator[ShardManifest]:
     for name in (spool / PACKING).read_text().split():
         try:
             yield read_shard(spool / name).manifest
         except ShardError as error:
             logger.warning("moving a spooled shard to quarantine: %s", error)
-            quarantine(spool / name, str(error))
+            quarantine_shard(spool / name, str(error))
 
 
-def _group_alike(manifests: Sequence[Manifest]) -> Iterator[list[Manifest]]:
+def _group_by_settings(manifests: Sequence[ShardManifest]) -> Iterator[list[ShardManifest]]:
     """Yield groups with the same players and search, each as large as fits in a shard."""
-    groups: dict[object, list[Manifest]] = {}
+    groups: dict[object, list[ShardManifest]] = {}
     for manifest in manifests:
         header = manifest.header
         search = json.dumps(dict(header.search), sort_keys=True)
         kind = (tuple(it.sha256 for it in header.players), search, manifest.takeovers is None)
-        if kind in groups and not _fits([*groups[kind], manifest]):
+        if kind in groups and not _fits_one_shard([*groups[kind], manifest]):
             yield groups.pop(kind)
         groups.setdefault(kind, []).append(manifest)
     yield from groups.values()
 
 
-def _fits(group: Sequence[Manifest]) -> bool:
+def _fits_one_shard(group: Sequence[ShardManifest]) -> bool:
     return (
         sum(it.counts.samples for it in group) <= MERGED_SAMPLES_MAX
         and sum(it.counts.games for it in group) <= GAMES_MAX

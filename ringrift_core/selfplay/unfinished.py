@@ -1,7 +1,7 @@
 """Unfinished games: what a stopped selfplay job was playing, for the next one to continue.
 
     write_unfinished(folder, selfplay.unfinished(), head)
-    selfplay.resume(take_unfinished(folder, key, players, now_s))  # in the next job
+    selfplay.resume(claim_unfinished(folder, key, players, now_s))  # in the next job
 
 Without them every stop would lose long games more often than short ones. A file has one line with the manifest of a
 shard and then its arrays (docs/formats/shard.md); the endings in it are placeholders. It may come from another node.
@@ -21,10 +21,16 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state import END_REASONS
-from ringrift_core.selfplay.columns import Columns, offsets_of, restored
-from ringrift_core.selfplay.manifest import Manifest, ShardHeader
-from ringrift_core.selfplay.played_game import FULL, Ending, PlayedGame
-from ringrift_core.selfplay.unfinished_files import BYTES_MAX, parts_of, store_unfinished, unfinished_in, written_at
+from ringrift_core.selfplay.columns import ShardColumns, counts_to_offsets, dequantize_policy
+from ringrift_core.selfplay.manifest import ShardHeader, ShardManifest
+from ringrift_core.selfplay.played_game import FULL, GameEnding, PlayedGame
+from ringrift_core.selfplay.unfinished_files import (
+    BYTES_MAX,
+    list_unfinished,
+    modified_at,
+    split_unfinished_file,
+    store_unfinished,
+)
 from ringrift_core.storage import UnreadableError, read_bounded
 
 FASTEST = 1  # compression level: the owner of a machine, or its provider, gives a job only seconds to end
@@ -33,33 +39,33 @@ AGE_MAX_S = 3600.0  # then the nets that have judged them are too old
 logger = logging.getLogger(__name__)
 
 
-def no_ending(players: int) -> Ending:
+def placeholder_ending(players: int) -> GameEnding:
     """What is recorded as the ending of a game without one."""
-    return Ending(hash=0, winner=1, ranks=(1,) * players, reason=END_REASONS[1], plies=0)
+    return GameEnding(hash=0, winner=1, ranks=(1,) * players, reason=END_REASONS[1], plies=0)
 
 
 def write_unfinished(folder: Path, games: Sequence[PlayedGame], header: ShardHeader) -> None:
     """Write games as a file in a folder; StorageError if that fails."""
     if not games:
         return
-    columns = Columns.of(games)
-    arrays = columns.pack(FASTEST)
-    manifest = Manifest(BlobRef.from_bytes(arrays), header, RULES_DIGEST, columns.count()).to_json()
+    columns = ShardColumns.from_games(games)
+    arrays = columns.to_npz(FASTEST)
+    manifest = ShardManifest(BlobRef.from_bytes(arrays), header, RULES_DIGEST, columns.count_totals()).to_json()
     store_unfinished(folder, json.dumps(json.loads(manifest)).encode() + b"\n" + arrays)
 
 
-def take_unfinished(folder: Path, key: ConfigKey, players: Sequence[str], now_s: float) -> list[PlayedGame]:
+def claim_unfinished(folder: Path, key: ConfigKey, players: Sequence[str], now_s: float) -> list[PlayedGame]:
     """Remove the newest file and return its games; none if no file is valid. `now_s`: unix seconds.
 
     `players`: digests of the job that continues, its learner first. Games against others are left out.
     """
-    for path in unfinished_in(folder, str(key)):
+    for path in list_unfinished(folder, str(key)):
         try:
-            is_late = now_s - written_at(path) > AGE_MAX_S
+            is_late = now_s - modified_at(path) > AGE_MAX_S
             content = read_bounded(path, BYTES_MAX)
             path.unlink()
-            manifest, arrays = parts_of(content)
-            columns = Columns.unpack(arrays, manifest)
+            manifest, arrays = split_unfinished_file(content)
+            columns = ShardColumns.from_npz(arrays, manifest)
         except UnreadableError as error:
             logger.warning("leaving unfinished games to a later job: %s", error)
             continue
@@ -67,11 +73,13 @@ def take_unfinished(folder: Path, key: ConfigKey, players: Sequence[str], now_s:
             path.unlink(missing_ok=True)
             continue
         if not is_late and manifest.header.config_key == key and manifest.rules_digest == RULES_DIGEST:
-            return _seated(_games_of(columns, key.players), [it.sha256 for it in manifest.header.players], players)
+            return _remap_opponents(
+                _columns_to_games(columns, key.players), [it.sha256 for it in manifest.header.players], players
+            )
     return []
 
 
-def replayed(start: GameBatch, games: Sequence[PlayedGame]) -> GameBatch:
+def replay_unfinished(start: GameBatch, games: Sequence[PlayedGame]) -> GameBatch:
     """The positions that games from the first position of `start` have reached; RulesError if one is impossible."""
     batch = start.copy([0] * len(games))
     lengths = np.array([len(game.choices) for game in games], np.int64)
@@ -90,12 +98,12 @@ def replayed(start: GameBatch, games: Sequence[PlayedGame]) -> GameBatch:
     return batch
 
 
-def _games_of(columns: Columns, players: int) -> list[PlayedGame]:
+def _columns_to_games(columns: ShardColumns, players: int) -> list[PlayedGame]:
     """The games of columns, without their endings."""
-    choices = offsets_of(columns.counts)
+    choices = counts_to_offsets(columns.counts)
     samples = np.concatenate([[0], np.cumsum((columns.flags & FULL) != 0)])[choices]
-    entries = offsets_of(columns.policy_counts)
-    targets = np.split(restored(columns.policy, entries), entries[1:-1])
+    entries = counts_to_offsets(columns.policy_counts)
+    targets = np.split(dequantize_policy(columns.policy, entries), entries[1:-1])
     return [
         PlayedGame(
             choices=columns.choices[choices[i] : choices[i + 1]],
@@ -106,13 +114,13 @@ def _games_of(columns: Columns, players: int) -> list[PlayedGame]:
             players=tuple(columns.players[i].tolist()),
             seed=int(columns.seeds[i]),
             number=int(columns.numbers[i]),
-            ending=no_ending(players),
+            ending=placeholder_ending(players),
         )
         for i in range(len(columns.counts))
     ]
 
 
-def _seated(games: Sequence[PlayedGame], before: Sequence[str], now: Sequence[str]) -> list[PlayedGame]:
+def _remap_opponents(games: Sequence[PlayedGame], before: Sequence[str], now: Sequence[str]) -> list[PlayedGame]:
     """The games whose opponents are still playing, with their new numbers; any learner can replace another."""
     numbers = {0: 0}
     numbers |= {old: now.index(digest, 1) for old, digest in enumerate(before) if old and digest in now[1:]}

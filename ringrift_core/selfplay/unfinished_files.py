@@ -4,7 +4,7 @@ from pathlib import Path
 
 from ringrift_core.blob import BlobRef
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.manifest import Manifest
+from ringrift_core.selfplay.manifest import ShardManifest
 from ringrift_core.storage import make_folder, write_atomic
 
 SUFFIX = ".games"  # after the configuration and the digest of the arrays
@@ -12,10 +12,10 @@ BYTES_MAX = 1 << 27
 FILES_MAX = 64  # in a folder, enough for all processes that leave a GPU at once; the oldest are deleted
 
 
-def parts_of(content: bytes) -> tuple[Manifest, bytes]:
+def split_unfinished_file(content: bytes) -> tuple[ShardManifest, bytes]:
     """The manifest and the arrays in a file; StorageError if they do not belong together."""
     line, _, arrays = content.partition(b"\n")
-    manifest = Manifest.parse(line)
+    manifest = ShardManifest.parse(line)
     if BlobRef.from_bytes(arrays) != manifest.blob:
         raise StorageError("damaged: its digest does not match its manifest")
     return manifest, arrays
@@ -23,19 +23,19 @@ def parts_of(content: bytes) -> tuple[Manifest, bytes]:
 
 def store_unfinished(folder: Path, content: bytes) -> None:
     """Store what is, or was, the content of such a file; StorageError if it is invalid or cannot be written."""
-    manifest, _ = parts_of(content)
+    manifest, _ = split_unfinished_file(content)
     make_folder(folder)
     write_atomic(folder / f"{manifest.header.config_key}-{manifest.stem}{SUFFIX}", content)
-    for path in unfinished_in(folder)[FILES_MAX:]:
+    for path in list_unfinished(folder)[FILES_MAX:]:
         path.unlink(missing_ok=True)
 
 
-def unfinished_in(folder: Path, game: str = "*") -> list[Path]:
+def list_unfinished(folder: Path, game: str = "*") -> list[Path]:
     """The files in a folder, of one configuration or all, newest first."""
-    return sorted(folder.glob(f"{game}-*{SUFFIX}"), key=written_at, reverse=True)
+    return sorted(folder.glob(f"{game}-*{SUFFIX}"), key=modified_at, reverse=True)
 
 
-def written_at(path: Path) -> float:
+def modified_at(path: Path) -> float:
     """Unix seconds; 0 for a file that is gone."""
     try:
         return path.stat().st_mtime

@@ -6,7 +6,7 @@ of selfplay that is known from other projects and that no other check notices.
 
 import numpy as np
 
-from ringrift_core.selfplay.columns import offsets_of
+from ringrift_core.selfplay.columns import counts_to_offsets
 from ringrift_core.selfplay.shard import Shard
 
 GAMES_MIN = 50  # fewer games show no pattern
@@ -27,7 +27,7 @@ def quality_problem(shard: Shard) -> str:
             return f"its games are suspiciously short: a median of {np.median(columns.counts):.0f} choices per game"
     samples = len(columns.policy_counts)
     if samples >= SAMPLES_MIN:
-        offsets = offsets_of(columns.policy_counts)
+        offsets = counts_to_offsets(columns.policy_counts)
         soft = np.add.reduceat((columns.policy > 0).astype(np.int64), offsets[:-1]) > 1
         if soft.mean() < SOFT_SHARE_MIN:
             return (

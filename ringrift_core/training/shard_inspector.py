@@ -55,7 +55,7 @@ class ShardInspector:
 def _games_of(it: FoundShard) -> list[str]:
     """Replay a shard and return the ids of its games; StorageError when it is unfit for training."""
     shard = read_any(it.paths)
-    shard.replayer().check_all()
+    shard.replayer().check_all_games()
     problem = quality_problem(shard)
     if problem:
         raise StorageError(problem)

@@ -16,7 +16,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.selfplay.fault import ShardError
-from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, STEM, Manifest
+from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, STEM, ShardManifest
 from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.training.shard_choice import ShardChoice, newest_first
 
@@ -25,7 +25,7 @@ from ringrift_core.training.shard_choice import ShardChoice, newest_first
 class FoundShard:
     """A shard and the paths of its copies; its manifest is kept without the parts, since there may be very many."""
 
-    manifest: Manifest
+    manifest: ShardManifest
     parts: frozenset[str]  # names of those parts that are still in the folders
     paths: list[Path] = field(default_factory=list)
 
@@ -94,13 +94,13 @@ class Survey:
         times = [0.0]
         for folder in self._unread[stem]:
             with suppress(OSError):  # deleted since it was listed
-                times.append((folder / f"{stem}{MANIFEST}").stat().st_mtime)
+                times.append((folder / f"{stem}{MANIFEST_SUFFIX}").stat().st_mtime)
         return max(times)
 
     def _read(self, stem: str) -> FoundShard | None:
         """Read the manifests of a shard's copies; None when none of them can be used."""
         for folder in self._unread.pop(stem):
-            path = folder / f"{stem}{ARRAYS}"
+            path = folder / f"{stem}{ARRAYS_SUFFIX}"
             manifest = self._manifest(path)
             if manifest is None:
                 continue
@@ -112,7 +112,7 @@ class Survey:
             it.paths.append(path)
         return self._found.get(stem)
 
-    def _manifest(self, path: Path) -> Manifest | None:
+    def _manifest(self, path: Path) -> ShardManifest | None:
         """The manifest of a shard of our configuration, None when it has another one or is refused."""
         try:
             manifest = read_manifest(path)
@@ -137,7 +137,7 @@ class Survey:
 def reason_of(path: Path, error: StorageError) -> str:
     """The error in a shard without its folder, because the digest of a window covers this text."""
     text = str(error)
-    for ending in (ARRAYS, MANIFEST):
+    for ending in (ARRAYS_SUFFIX, MANIFEST_SUFFIX):
         text = text.removeprefix(f"{path.with_suffix(ending)}: ")
     return text
 
@@ -149,6 +149,6 @@ def _stems(folder: Path) -> Iterator[str]:
     except OSError as error:
         raise StorageError(f"{folder}: cannot be listed: {error.strerror}") from error
     for name in names:
-        stem = name.removesuffix(MANIFEST)
-        if stem != name and (STEM.fullmatch(stem) or f"{stem}{ARRAYS}" in names):
+        stem = name.removesuffix(MANIFEST_SUFFIX)
+        if stem != name and (STEM.fullmatch(stem) or f"{stem}{ARRAYS_SUFFIX}" in names):
             yield stem

@@ -19,7 +19,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.older_data import reject_original_data
-from ringrift_core.selfplay.manifest import ARRAYS, GAMES_MAX, SAMPLES_MAX, STEM_DIGITS
+from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, GAMES_MAX, SAMPLES_MAX, STEM_DIGITS
 from ringrift_core.selfplay.shard import Shard
 from ringrift_core.storage import read_bounded
 from ringrift_core.training.run_folder import WINDOW_BYTES_MAX
@@ -57,7 +57,7 @@ class WindowShard(WindowRecord):
     @property
     def file(self) -> str:
         """Its file name."""
-        return f"{self.sha256[:STEM_DIGITS]}{ARRAYS}"
+        return f"{self.sha256[:STEM_DIGITS]}{ARRAYS_SUFFIX}"
 
 
 class Refusal(WindowRecord):

@@ -23,7 +23,7 @@ from p2p.membership.recovery import prepare_recovery, recover_as_new_cluster
 from p2p.membership.resting import NON_VOTER_FACT, write_node_facts
 from p2p.node.running import running_node
 from ringrift_core.registry.model_files import file_sha256
-from ringrift_core.selfplay.manifest import ARRAYS
+from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX
 from tests.training_shards import shard
 from tests.typed import typed
 from tests.unpacking import unpack
@@ -92,7 +92,7 @@ def test_a_new_cluster_goes_on_with_what_the_old_one_had(old: Path, tmp_path: Pa
             assert verify_backup(previous).problems == verify_backup(backup).problems == ()
             later = await asyncio.to_thread(backed_up, new, tmp_path / "later", "--games-gb", 0)
             assert later["missing"] == []
-            assert not list((tmp_path / "later").glob(f"data/**/*{ARRAYS}"))
+            assert not list((tmp_path / "later").glob(f"data/**/*{ARRAYS_SUFFIX}"))
 
     asyncio.run(run())
 
@@ -117,7 +117,7 @@ def test_stopped_voters_and_non_voters_are_backed_up_even_after_a_recovery(old: 
 def test_damaged_files_of_a_backup_are_left_out(old: Path, tmp_path: Path):
     backup = tmp_path / "backup"
     backed_up(old, backup)
-    games = next(backup.glob(f"data/fetched/{GAME}/*{ARRAYS}"))
+    games = next(backup.glob(f"data/fetched/{GAME}/*{ARRAYS_SUFFIX}"))
     games.write_bytes(games.read_bytes()[:-1] + b"?")
     done = restore(backup, NodeFolder(tmp_path / "new"))
     assert len(done.damaged) == 1

@@ -4,7 +4,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from ringrift_core.selfplay.check import FolderCheck, check_folder
+from ringrift_core.selfplay.check import FolderCheckResult, check_folder
 from ringrift_core.selfplay.fault import ShardFault
 from ringrift_core.selfplay.shard_folder import LEFTOVER_AGE_S
 from tests.tidy import ROOT
@@ -12,7 +12,7 @@ from tests.tidy import ROOT
 KILLS = 20
 
 
-def killed_writers(folder: Path, *options: str) -> tuple[FolderCheck, list[str]]:
+def killed_writers(folder: Path, *options: str) -> tuple[FolderCheckResult, list[str]]:
     """The state of a folder after the kills, and the names of the acknowledged shards."""
     command = [sys.executable, "-m", "tests.e2e.shard_writer", str(folder), "1", str(KILLS), *options]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=120, check=True)

@@ -23,8 +23,8 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.selfplay.check import check_folder
 from ringrift_core.selfplay.shard import Shard, read_shard
-from ringrift_core.selfplay.shard_folder import shards_in
-from ringrift_core.selfplay.unfinished import take_unfinished
+from ringrift_core.selfplay.shard_folder import list_shard_paths
+from ringrift_core.selfplay.unfinished import claim_unfinished
 from tests.slurm import SlurmCluster
 
 GAME = "hex8_2p"
@@ -74,7 +74,7 @@ def whole_shards(folder: Path) -> list[Shard]:
     """All shards of a job, each of them valid."""
     check = check_folder(folder / "out", datetime.now(UTC).timestamp())
     assert {verdict.fault for verdict in check.verdicts} == {None}
-    return [read_shard(path) for path in shards_in(folder / "out")]
+    return [read_shard(path) for path in list_shard_paths(folder / "out")]
 
 
 @pytest.mark.parametrize("command", [JOB_COMMAND, SLURM_COMMAND], ids=["child", "slurm"])
@@ -97,7 +97,7 @@ def test_a_job_changes_its_net_twice_and_loses_no_game(tmp_path: Path, command: 
     assert len(players) == NETS
     written = [number for shard in shards for number in shard.columns.numbers.tolist()]
     assert len(written) == len(set(written)) == done["written_games"] == done["games"]
-    left = take_unfinished(tmp_path / "left", ConfigKey.parse(GAME), digests[-1:], datetime.now(UTC).timestamp())
+    left = claim_unfinished(tmp_path / "left", ConfigKey.parse(GAME), digests[-1:], datetime.now(UTC).timestamp())
     found = {*written, *(game.number for game in left)}
     assert set(range(max(written))) <= found, "a game that ended had begun after these, so all of them have choices"
 
@@ -114,5 +114,5 @@ def test_a_job_that_is_killed_while_it_changes_its_net_leaves_whole_shards(tmp_p
             else:
                 sleep(0.2 * kill)
             os.kill(process.pid, signal.SIGKILL)
-    assert acknowledged <= {path.name for path in shards_in(tmp_path / "out")}
+    assert acknowledged <= {path.name for path in list_shard_paths(tmp_path / "out")}
     assert whole_shards(tmp_path)

@@ -14,7 +14,7 @@ import numpy as np
 import pytest
 
 from ringrift_core.selfplay.check import check_folder
-from ringrift_core.selfplay.shard_folder import shards_in
+from ringrift_core.selfplay.shard_folder import list_shard_paths
 from tests.typed import typed
 from tests.waiting import wait_until
 
@@ -35,10 +35,10 @@ def test_games_of_a_net_from_two_processes(tmp_path: Path):
     )  # fmt: skip
     assert done.returncode == 0, done.stderr
     report = json.loads(done.stdout)
-    names = sorted(path.name for path in shards_in(out))
+    names = sorted(path.name for path in list_shard_paths(out))
     again = ringrift(*[str(tmp_path / "again") if word == str(out) else word for word in done.args[1:]])
     assert again.returncode == 0
-    assert sorted(path.name for path in shards_in(tmp_path / "again")) == names  # named by their bytes
+    assert sorted(path.name for path in list_shard_paths(tmp_path / "again")) == names  # named by their bytes
     check = check_folder(out, 0.0)
     assert [verdict.fault for verdict in check.verdicts] == [None, None]
     counted = [verdict.manifest.counts for verdict in check.verdicts if verdict.manifest is not None]
@@ -108,7 +108,7 @@ def endless(out: Path) -> "Iterator[subprocess.Popen[str]]":
         [*command, "--out", str(out), "--json"], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
     ) as run:
         try:
-            wait_until(lambda: out.is_dir() and bool(shards_in(out)))
+            wait_until(lambda: out.is_dir() and bool(list_shard_paths(out)))
             yield run
         finally:
             run.kill()

@@ -13,10 +13,10 @@ import psutil
 import pytest
 
 from managers.runtime.node_folder import NodeFolder
-from ringrift_core.selfplay.manifest import Manifest
+from ringrift_core.selfplay.manifest import ShardManifest
 from ringrift_core.selfplay.shard import read_manifest
-from ringrift_core.selfplay.shard_folder import shards_in
-from ringrift_core.selfplay.unfinished_files import unfinished_in
+from ringrift_core.selfplay.shard_folder import list_shard_paths
+from ringrift_core.selfplay.unfinished_files import list_unfinished
 from tests.mesh_cluster import SETTINGS, Cluster
 from tests.soak.servers import promote
 from tests.unit.registry.nets import saved_net
@@ -45,8 +45,8 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 
 def targets_at(folder: NodeFolder) -> tuple[int, int]:
     """Policy targets in the shards that a node has copied, and in unfinished games that it was given."""
-    copied = sum(read_manifest(path).counts.samples for path in shards_in(folder.fetched_shards(GAME)))
-    left = [Manifest.parse(path.read_bytes().partition(b"\n")[0]) for path in unfinished_in(folder.unfinished)]
+    copied = sum(read_manifest(path).counts.samples for path in list_shard_paths(folder.fetched_shards(GAME)))
+    left = [ShardManifest.parse(path.read_bytes().partition(b"\n")[0]) for path in list_unfinished(folder.unfinished)]
     return copied, sum(it.counts.samples for it in left)
 
 
@@ -62,7 +62,7 @@ def test_without_a_notice_only_games_in_play_are_lost(cluster: Cluster, tmp_path
         it.kill()
     sleep(PLAYED_S)  # what another node has asked for before may still come
     written, copied = (
-        {path.stem: (read_manifest(path).counts.games, path.stat().st_mtime) for path in shards_in(folder)}
+        {path.stem: (read_manifest(path).counts.games, path.stat().st_mtime) for path in list_shard_paths(folder)}
         for folder in (leaves.shards(GAME), stays.fetched_shards(GAME))
     )
     lost = [written[stem] for stem in written.keys() - copied.keys()]

@@ -13,17 +13,17 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.columns import Columns
-from ringrift_core.selfplay.manifest import Manifest
+from ringrift_core.selfplay.columns import ShardColumns
+from ringrift_core.selfplay.manifest import ShardManifest
 from ringrift_core.selfplay.shard import Shard, read_shard, write_shard
 from tests.played_games import played_games, shard_metadata
 from tests.property import SCALE
 
-NAMES = [column.name for column in fields(Columns)]
+NAMES = [column.name for column in fields(ShardColumns)]
 
 
 @cache
-def original() -> tuple[bytes, Manifest]:
+def original() -> tuple[bytes, ShardManifest]:
     with TemporaryDirectory() as folder:
         path = write_shard(Path(folder), played_games(count=2), shard_metadata())
         return path.read_bytes(), read_shard(path).manifest
@@ -33,7 +33,7 @@ def survives(content: bytes) -> bool:
     """Read and replay whatever is there; False when it was refused. Anything but a StorageError is a failure."""
     manifest = original()[1]
     try:
-        shard = Shard(manifest, Columns.unpack(content, manifest))
+        shard = Shard(manifest, ShardColumns.from_npz(content, manifest))
         shard.samples()
     except StorageError:
         return False

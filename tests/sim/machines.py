@@ -14,7 +14,7 @@ from ringrift_core.jobs.contest import MATCH_GAMES_MAX
 from ringrift_core.jobs.spec import resolve_playout_cap
 from ringrift_core.nn.net_size import inference_cost
 from ringrift_core.players.names import NET_SIMS
-from ringrift_core.selfplay.games_in_play import GAME_S, LEAST
+from ringrift_core.selfplay.games_in_play import GAME_S, GAMES_MIN
 from tests.cards import card_speed
 from tests.sim.hidden_strengths import Strengths
 from tests.sim.sized_strengths import FITTED, SizedStrengths
@@ -124,7 +124,7 @@ class GpuLearners(Learners):
 
     def games_in_play(self, sims: float, size: str) -> float:
         processes = self.gpus_per_core * _processes(self.model, size)
-        return processes * min(self.slots, max(LEAST, GAME_S * self.games_per_s(sims, size) / processes))
+        return processes * min(self.slots, max(GAMES_MIN, GAME_S * self.games_per_s(sims, size) / processes))
 
     def step_s(self, size: str, samples: float) -> float:
         return max(card_speed.step_s(self.model, BOARD, size, samples), samples * SAMPLE_CPU_S)

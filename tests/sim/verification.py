@@ -13,7 +13,7 @@ from managers.state.learners import Learner, NetRecord
 from managers.state.tasks import GauntletOutcome, GauntletTask
 from ringrift_core.evaluation import evidence
 from ringrift_core.players.names import NET_SIMS
-from ringrift_core.selfplay.suspicion import Comparison, Suspicion
+from ringrift_core.selfplay.suspicion import AuditCounts, CheatingTest
 from tests.sim.shards import Shard
 
 if TYPE_CHECKING:
@@ -137,7 +137,7 @@ class Verification:
                 counts += self._rng.multinomial(ROWS_PER_GAME * games, ODDS[shard.fault])
                 rows, left, wanted = rows + ROWS_PER_GAME * games, left - games, wanted - games
                 took_s += self._search(auditor, shard, games)
-                if wanted and (took_s > request.time_limit_s or Suspicion().accuses(_compare(counts, rows))):
+                if wanted and (took_s > request.time_limit_s or CheatingTest().find_violation(_compare(counts, rows))):
                     wanted = 0
         return AuditResult(compared=_compare(counts, rows)), took_s
 
@@ -154,6 +154,6 @@ class Verification:
         return core_s * auditor.gpus / auditor.cores / machines.match_share(size)
 
 
-def _compare(counts: np.ndarray, rows: int) -> Comparison:
+def _compare(counts: np.ndarray, rows: int) -> AuditCounts:
     targets, values, choices = counts[:, :2].tolist()
-    return Comparison(targets=targets, values=values, choices=choices, rows=rows)
+    return AuditCounts(targets=targets, values=values, choices=choices, rows=rows)

@@ -21,7 +21,7 @@ from ringrift_core.commands.net import create_net_file
 from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.selfplay.fault import ShardError
 from ringrift_core.selfplay.shard import read_shard
-from ringrift_core.selfplay.shard_folder import shards_in
+from ringrift_core.selfplay.shard_folder import list_shard_paths
 from tests.soak.servers import GAME, Servers, agreed, hindered, promote, servers
 
 NAMES = "abcde"
@@ -58,12 +58,12 @@ def faults(cluster: Servers, champion: str) -> Iterator[str]:
             if file_sha256(net) != net.stem:
                 yield f"{net} is damaged"
         for shards in (folder.shards(GAME), folder.fetched_shards(GAME)):
-            for path in shards_in(shards) if shards.exists() else ():
+            for path in list_shard_paths(shards) if shards.exists() else ():
                 try:
                     read_shard(path)
                 except ShardError as error:
                     yield str(error)
-    if (left := len(shards_in(NodeFolder(cluster.folder / MAKER).shards(GAME)))) != SHARDS:
+    if (left := len(list_shard_paths(NodeFolder(cluster.folder / MAKER).shards(GAME)))) != SHARDS:
         yield f"{left} of {SHARDS} shards are left"
 
 

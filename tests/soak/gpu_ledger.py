@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from managers.runtime.node_folder import NodeFolder
-from ringrift_core.selfplay.columns import Columns
+from ringrift_core.selfplay.columns import ShardColumns
 from ringrift_core.selfplay.selfplay import Selfplay
 from ringrift_core.selfplay.shard import read_shard
-from ringrift_core.selfplay.shard_folder import shards_in
-from ringrift_core.selfplay.unfinished_files import parts_of, unfinished_in
+from ringrift_core.selfplay.shard_folder import list_shard_paths
+from ringrift_core.selfplay.unfinished_files import list_unfinished, split_unfinished_file
 from tests.cards.card_job import main
 from tests.cards.driver import FOLDER
 
@@ -67,10 +67,10 @@ class Ledgers:
 def stored_seeds(node: NodeFolder, game: str) -> set[int]:
     """The games that a stopped node has, finished or not."""
     folders = filter(Path.exists, (node.shards(game), node.root / "data/spool" / game))  # 0.3.0 has no spool
-    stored = [read_shard(path).columns for folder in folders for path in shards_in(folder)]
-    for path in unfinished_in(node.unfinished):
-        manifest, arrays = parts_of(path.read_bytes())
-        stored.append(Columns.unpack(arrays, manifest))
+    stored = [read_shard(path).columns for folder in folders for path in list_shard_paths(folder)]
+    for path in list_unfinished(node.unfinished):
+        manifest, arrays = split_unfinished_file(path.read_bytes())
+        stored.append(ShardColumns.from_npz(arrays, manifest))
     return {seed for columns in stored for seed in columns.seeds.tolist()}
 
 

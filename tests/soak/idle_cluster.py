@@ -20,7 +20,7 @@ import psutil
 from benchmarks.many_shards import MIB, MONTH, ShardMaker
 from managers.runtime.node_folder import NodeFolder
 from p2p.exchange.replicas import LiveNodes, choose_replica_nodes
-from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, PARTS_MAX
+from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, PARTS_MAX
 from ringrift_core.storage import make_folder
 from tests.soak.servers import GAME, Servers, agreed, hindered, servers
 
@@ -61,7 +61,7 @@ def fill(folder: Path, names: str, shards: int) -> None:
         maker = names[number % len(names)]
         made = makers[maker].write(number, now - MONTH * (1 - number / count), merged=PARTS_MAX)
         for keeper in {*choose_replica_nodes(made.blob.sha256, [maker], LiveNodes(maker, nodes))} - {maker}:
-            for ending in (ARRAYS, MANIFEST):
+            for ending in (ARRAYS_SUFFIX, MANIFEST_SUFFIX):
                 name = f"{made.stem}{ending}"
                 os.link(folders[maker].shards(GAME) / name, folders[keeper].fetched_shards(GAME) / name)
 

@@ -22,7 +22,7 @@ import psutil
 
 from managers.runtime.node_folder import NodeFolder
 from ringrift_core.selfplay.shard import read_manifest
-from ringrift_core.selfplay.shard_folder import shards_in
+from ringrift_core.selfplay.shard_folder import list_shard_paths
 from tests.mesh_cluster import Cluster, JsonResponse, agreed
 from tests.soak.counting_node import COUNTS, JOB, counts_in
 
@@ -164,7 +164,7 @@ class Stopped:
         """The shards that were made, by name, with their games."""
         found: dict[str, int] = {}
         for name in NAMES:
-            for path in shards_in(NodeFolder(self.cluster.folder / name).shards(GAME)):
+            for path in list_shard_paths(NodeFolder(self.cluster.folder / name).shards(GAME)):
                 found[path.name] = read_manifest(path).counts.games
         return found
 
@@ -174,7 +174,9 @@ class Stopped:
         for name in NAMES:
             folder = NodeFolder(self.cluster.folder / name)
             here = {
-                path.name for place in (folder.shards(GAME), folder.fetched_shards(GAME)) for path in shards_in(place)
+                path.name
+                for place in (folder.shards(GAME), folder.fetched_shards(GAME))
+                for path in list_shard_paths(place)
             }
             for shard in here:
                 found[shard] = found.get(shard, 0) + 1

@@ -29,9 +29,9 @@ from ringrift_core.jobs.latest_ratings import rate_recent_matches
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.registry.history import read_history
 from ringrift_core.selfplay.reading import ShardReadRequest
-from ringrift_core.selfplay.shard_folder import leftovers
+from ringrift_core.selfplay.shard_folder import list_abandoned_files
 from ringrift_core.selfplay.shard_index import ShardIndex
-from ringrift_core.selfplay.unfinished import take_unfinished
+from ringrift_core.selfplay.unfinished import claim_unfinished
 from ringrift_core.selfplay.unfinished_files import SUFFIX
 from ringrift_core.storage import UnreadableError
 from ringrift_core.training.run_folder import window_shards
@@ -108,7 +108,7 @@ def test_a_training_run_with_an_unreadable_window_is_not_removed(tmp_path):
 def test_unreadable_unfinished_games_are_not_deleted(tmp_path):
     path = write(tmp_path / f"{GAME}-1{SUFFIX}")
     with unreadable(path):
-        assert take_unfinished(tmp_path, KEY, [], 0.0) == []
+        assert claim_unfinished(tmp_path, KEY, [], 0.0) == []
     assert path.exists()
 
 
@@ -121,7 +121,7 @@ def test_an_unreadable_shard_is_reported_but_not_quarantined(manifest):
 def test_arrays_with_an_unreadable_manifest_are_not_leftovers(manifest, monkeypatch):
     monkeypatch.setattr(Path, "is_file", os.path.isfile)  # as since Python 3.14
     with unreadable(manifest, can_stat=False), pytest.raises(UnreadableError):
-        leftovers(manifest.parent, 1e10)
+        list_abandoned_files(manifest.parent, 1e10)
 
 
 def test_a_guest_is_not_accused_when_the_auditor_cannot_read(manifest):

@@ -23,9 +23,9 @@ from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.shard_reader import RESPONSE_S, ShardReaderProcess
 from p2p.net.node_calls import CallError
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.manifest import ARRAYS, MANIFEST, MANIFEST_BYTES_MAX, Manifest
+from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_BYTES_MAX, MANIFEST_SUFFIX, ShardManifest
 from ringrift_core.selfplay.reading import ShardReadRequest
-from ringrift_core.selfplay.suspicion import LAST_SAMPLES, Comparison, Suspicion
+from ringrift_core.selfplay.suspicion import LAST_SAMPLES, AuditCounts, CheatingTest
 from ringrift_core.storage import make_folder, write_atomic
 
 DOWNLOAD_S = 120.0
@@ -65,10 +65,10 @@ class Auditor:
         listed = await self._shards.list_remote(request.guest, f"/cluster/shards?after={int(request.after)}")
         refs = [ref for ref in listed if ref.own and ref.rows]
         games = min(request.games_max, ceil(request.share * sum(ref.games for ref in refs)))
-        compared, error, deadline = Comparison(), "", monotonic() + request.time_limit_s
+        compared, error, deadline = AuditCounts(), "", monotonic() + request.time_limit_s
         read_games = auditable = 0
         for ref in _sort_shards_for_audit(refs, request)[:SHARDS_MAX]:
-            if games <= 0 or monotonic() >= deadline or Suspicion().accuses(compared):
+            if games <= 0 or monotonic() >= deadline or CheatingTest().find_violation(compared):
                 break
             try:
                 result = await self._audit_shard(request.guest, ref, games, deadline, reader)
@@ -86,7 +86,7 @@ class Auditor:
     ) -> AuditResult:
         content = await self._download_blob(guest, ref.manifest or "", MANIFEST_BYTES_MAX)
         validate_manifest(content, ref.sha256, ref.game)
-        manifest = Manifest.parse(content)
+        manifest = ShardManifest.parse(content)
         if problem := self._shards.find_mismatch(ref, manifest):
             # Right after a new net or job, this node's state may be behind, or the guest may have been cut off.
             jobs = self._node.state.jobs.on(guest)
@@ -94,7 +94,7 @@ class Auditor:
             is_settled &= ref.at < self._node.state.now
             return AuditResult(invalid=problem, shard=ref.sha256) if is_settled else AuditResult(error=problem)
         player = await self._files.fetch_shard_player(manifest)
-        path = self._node.folder.audited_shards / f"{ref.stem}{ARRAYS}"
+        path = self._node.folder.audited_shards / f"{ref.stem}{ARRAYS_SUFFIX}"
         arrays = await self._download_blob(guest, ref.sha256, SHARD_BYTES_MAX)
         try:
             await asyncio.to_thread(_store_shard, path, arrays, content)
@@ -127,4 +127,4 @@ def _sort_shards_for_audit(refs: Sequence[FileRef], request: AuditRequest) -> li
 def _store_shard(path: Path, arrays: bytes, manifest: bytes) -> None:
     make_folder(path.parent)
     write_atomic(path, arrays)
-    write_atomic(path.with_suffix(MANIFEST), manifest)
+    write_atomic(path.with_suffix(MANIFEST_SUFFIX), manifest)

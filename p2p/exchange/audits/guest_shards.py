@@ -20,7 +20,7 @@ from p2p.exchange.download import FetchError
 from p2p.exchange.node_files import NodeFiles
 from p2p.net.node_calls import CallError
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.manifest import Manifest
+from ringrift_core.selfplay.manifest import ShardManifest
 
 LISTED_MAX = 2000  # shards of one guest, the newest
 LIST_BYTES_MAX = 1000 * LISTED_MAX
@@ -96,12 +96,12 @@ class GuestShardSource:
         """Fetch a shard whose `guest` names its maker; FetchError or StorageError if it is not here after that."""
 
         async def validate(_path: Path, manifest: bytes) -> None:
-            if problem := self.find_mismatch(ref, Manifest.parse(manifest)):
+            if problem := self.find_mismatch(ref, ShardManifest.parse(manifest)):
                 raise FetchError(f"shard {ref.stem} of {ref.guest} was discarded: {problem}")
 
         await self._files.fetcher.fetch(ref.sha256, "shard", ref.game, holders, ref, read=validate)
 
-    def find_mismatch(self, ref: FileRef, manifest: Manifest) -> str:
+    def find_mismatch(self, ref: FileRef, manifest: ShardManifest) -> str:
         """Why a shard matches either no job or not its listing; "" if it does."""
         if not matches_listing(ref, manifest):
             return "it does not match its node's file list"

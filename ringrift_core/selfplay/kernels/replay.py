@@ -14,10 +14,10 @@ from ringrift_core.game.rules.phases import apply_action, play_forced_decisions
 FULL_FLAG = 1
 
 # problems
-SOUND = 0
+NO_PROBLEM = 0
 ENDED_EARLY = 1  # the game is over before this choice
 ILLEGAL = 2  # the choice is not legal
-OTHER_LENGTH = 3  # the policy target has not as many entries as the legal list
+WRONG_LENGTH = 3  # the policy target has not as many entries as the legal list
 UNFINISHED = 4  # the game continues after its last choice
 
 # columns of an ending; ranks by agent follow
@@ -29,7 +29,7 @@ RANKS = 4
 
 
 @kernel
-def holds(ids: Words, count: int, action: int) -> bool:
+def contains_sorted(ids: Words, count: int, action: int) -> bool:
     """True when an ascending list holds the id."""
     low = 0
     high = count
@@ -81,14 +81,14 @@ def replay_games(
         for k in range(len(start)):
             s[k] = start[k]
         row = row_offsets[i]
-        problem = SOUND
+        problem = NO_PROBLEM
         where = offsets[i]
-        while problem == SOUND and where < offsets[i + 1]:
+        while problem == NO_PROBLEM and where < offsets[i + 1]:
             count = play_forced_decisions(g, s, w, out)
             action = choices[where]
             if count == 0:
                 problem = ENDED_EARLY
-            elif not holds(out, count, action):
+            elif not contains_sorted(out, count, action):
                 problem = ILLEGAL
             elif flags[where] & FULL_FLAG:
                 if policy_counts[row] == count:
@@ -98,13 +98,13 @@ def replay_games(
                         legal[id_offsets[row] + k] = out[k]
                     row += 1
                 else:
-                    problem = OTHER_LENGTH
-            if problem == SOUND:
+                    problem = WRONG_LENGTH
+            if problem == NO_PROBLEM:
                 apply_action(g, s, w, out, action)
                 where += 1
-        if problem == SOUND and play_forced_decisions(g, s, w, out) != 0:
+        if problem == NO_PROBLEM and play_forced_decisions(g, s, w, out) != 0:
             problem = UNFINISHED
-        if problem == SOUND:
+        if problem == NO_PROBLEM:
             write_ending(g, s, endings[i])
         problems[i][0] = problem
         problems[i][1] = where - offsets[i]

@@ -22,7 +22,7 @@ from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.play.game_file import prune_oldest_games
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import ModelFiles
-from ringrift_core.selfplay.shard_folder import leftovers
+from ringrift_core.selfplay.shard_folder import list_abandoned_files
 from ringrift_core.training.window import ShardStore, commit_window
 
 KEY = ConfigKey.parse("hex8_2p")
@@ -91,7 +91,7 @@ def test_no_message_advises_saving_a_binary_file_as_text(folder):
 
 def test_cleanup_leaves_them_alone(folder):
     os.utime(folder / "samples.npz", (0, 0))
-    assert leftovers(folder, NOW.timestamp()) == []
+    assert list_abandoned_files(folder, NOW.timestamp()) == []
     (folder / "samples.json").write_text("{}")
     before = snapshot(folder)
     with pytest.raises(StorageError, match="original AI service"):

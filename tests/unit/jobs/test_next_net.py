@@ -23,7 +23,7 @@ from ringrift_core.play.game_file import read_game
 from ringrift_core.players.roster import load_evaluator
 from ringrift_core.selfplay.check import check_folder
 from ringrift_core.selfplay.shard import read_shard
-from ringrift_core.selfplay.shard_folder import shards_in
+from ringrift_core.selfplay.shard_folder import list_shard_paths
 from tests.unit.nn.timed_card import plug_in
 
 KEY = ConfigKey.parse("hex8_2p")
@@ -81,7 +81,7 @@ def played(nets: Nets) -> dict[int, str]:
     folder = nets.folder / "shards"
     assert {verdict.fault for verdict in check_folder(folder, 0.0).verdicts} == {None}
     found: dict[int, str] = {}
-    for path in shards_in(folder):
+    for path in list_shard_paths(folder):
         shard = read_shard(path)
         (player,) = shard.manifest.header.players
         numbers = shard.columns.numbers.tolist()
@@ -187,7 +187,7 @@ def test_memory_does_not_grow_with_the_changes(nets: Nets):
 def test_a_guest_records_where_its_net_took_over_and_packs_all_when_it_ends(nets: Nets):
     given = {games: "ba"[games % 2] for games in range(2, 12)}
     reports = play(nets, given, spool=nets.folder / "spool")
-    manifests = [read_shard(path).manifest for path in shards_in(nets.folder / "shards")]
+    manifests = [read_shard(path).manifest for path in list_shard_paths(nets.folder / "shards")]
     assert sum(it.counts.games for it in manifests) == GAMES
     assert 0 < sum(choice > 0 for manifest in manifests for choice in manifest.takeovers) < GAMES
     assert len(manifests) == sum(it["event"] == "shard" for it in reports) < reports[-1]["shards"]

@@ -19,7 +19,7 @@ from ringrift_core.play.game_file import read_game
 from ringrift_core.selfplay.check import check_folder
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING
 from ringrift_core.selfplay.shard import Shard, read_shard
-from ringrift_core.selfplay.shard_folder import shards_in
+from ringrift_core.selfplay.shard_folder import list_shard_paths
 
 
 def spec(out: Path, **changes: Any) -> SelfplaySpec:
@@ -34,7 +34,7 @@ def play(asked: SelfplaySpec) -> list[dict[str, Any]]:
 
 
 def only_shard(folder: Path) -> Shard:
-    (path,) = shards_in(folder)
+    (path,) = list_shard_paths(folder)
     return read_shard(path)
 
 
@@ -108,7 +108,7 @@ def test_against_an_opponent_only_the_learner_leaves_samples(tmp_path: Path):
 def test_the_same_spec_gives_the_same_bytes(tmp_path: Path):
     for name in ("a", "b"):
         play(spec(tmp_path / name, model="heuristic", sims=6, games=6))
-    first, second = (next(iter(shards_in(tmp_path / name))) for name in ("a", "b"))
+    first, second = (next(iter(list_shard_paths(tmp_path / name))) for name in ("a", "b"))
     assert first.name == second.name
     assert first.read_bytes() == second.read_bytes()
 
@@ -128,11 +128,11 @@ def test_a_game_does_not_depend_on_the_games_beside_it(tmp_path: Path):
 def test_shards_are_cut_by_age_unless_deterministic(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     play(spec(tmp_path / "aged", deterministic=False, slots=2, shard_seconds=0))
     play(spec(tmp_path / "counted", slots=2))
-    assert len(shards_in(tmp_path / "aged")) > 1
-    assert len(shards_in(tmp_path / "counted")) == 1
+    assert len(list_shard_paths(tmp_path / "aged")) > 1
+    assert len(list_shard_paths(tmp_path / "counted")) == 1
     monkeypatch.setattr(job, "GAMES_PER_SHARD", 5)
     play(spec(tmp_path / "fives"))
-    assert sorted(len(read_shard(path)) for path in shards_in(tmp_path / "fives")) == [2, 5, 5]
+    assert sorted(len(read_shard(path)) for path in list_shard_paths(tmp_path / "fives")) == [2, 5, 5]
 
 
 def test_a_stopped_job_writes_what_is_finished(tmp_path: Path):

@@ -187,7 +187,7 @@ def test_a_game_that_does_not_replay_is_an_error(tmp_path: Path):
 
 def test_a_game_is_found_by_its_old_id_after_its_shard_was_merged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(merge, "PARTS_MAX", 3)
-    monkeypatch.setattr(merge, "PARTS_LEAST", 2)
+    monkeypatch.setattr(merge, "PARTS_MIN", 2)
     games, folder = played_games("hex8_2p", 8), tmp_path / "shards" / "hex8_2p"
     paths = [write_shard(folder, games[2 * it : 2 * it + 2], shard_metadata(seed=it)) for it in range(4)]
     shelf = shelf_in(tmp_path)

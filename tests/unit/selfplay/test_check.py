@@ -12,11 +12,11 @@ import pytest
 
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay import replay
-from ringrift_core.selfplay.check import check_folder, check_shard, quarantine
+from ringrift_core.selfplay.check import check_folder, check_shard, quarantine_shard
 from ringrift_core.selfplay.fault import ShardFault
 from ringrift_core.selfplay.played_game import FULL
 from ringrift_core.selfplay.shard import read_shard, write_shard
-from ringrift_core.selfplay.shard_folder import LEFTOVER_AGE_S, leftovers
+from ringrift_core.selfplay.shard_folder import LEFTOVER_AGE_S, list_abandoned_files
 from ringrift_core.storage import TEMP_PREFIX
 from tests.played_games import edited_manifest, played_games, shard_metadata, tampered, with_content
 
@@ -266,7 +266,7 @@ def test_quarantine_moves_a_shard_with_the_reason(path):
     for number in ("", "-2"):
         path.write_bytes(content[:100])
         verdict = check_shard(path)
-        moved = quarantine(path, verdict.reason)
+        moved = quarantine_shard(path, verdict.reason)
         assert moved == path.parent / "quarantine" / f"{path.stem}{number}.npz"
         assert not path.exists()
         assert not path.with_suffix(".json").exists()
@@ -282,8 +282,8 @@ def test_what_killed_writers_leave_is_found_when_it_is_old(path):
     for file in (unfinished, alone):
         file.write_bytes(b"PK")
         os.utime(file, (1000.0, 1000.0))
-    assert leftovers(path.parent, 999.0 + LEFTOVER_AGE_S) == []
-    assert leftovers(path.parent, 1000.0 + LEFTOVER_AGE_S) == [unfinished, alone]
+    assert list_abandoned_files(path.parent, 999.0 + LEFTOVER_AGE_S) == []
+    assert list_abandoned_files(path.parent, 1000.0 + LEFTOVER_AGE_S) == [unfinished, alone]
     check = check_folder(path.parent, 1000.0 + LEFTOVER_AGE_S)
     assert check.leftovers == (unfinished, alone)
     assert [verdict.fault for verdict in check.verdicts] == [None]

@@ -8,21 +8,21 @@ import pytest
 from ringrift_core.blob import BlobRef
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
-from ringrift_core.selfplay.manifest import Counts, Manifest
+from ringrift_core.selfplay.manifest import ShardCounts, ShardManifest
 from tests.played_games import shard_metadata
 
 PART = {"stem": "a" * 16, "games": 1, "samples": 2, "evaluations": 0}
 
 
-def manifest(**head) -> Manifest:
-    return Manifest(BlobRef.from_bytes(b"x"), shard_metadata(**head), Game.RULES_DIGEST, Counts(1, 2, 3, 4))
+def manifest(**head) -> ShardManifest:
+    return ShardManifest(BlobRef.from_bytes(b"x"), shard_metadata(**head), Game.RULES_DIGEST, ShardCounts(1, 2, 3, 4))
 
 
 def test_what_is_written_is_read_again():
-    assert Manifest.parse(manifest().to_json()) == manifest()
+    assert ShardManifest.parse(manifest().to_json()) == manifest()
     assert manifest().stem == BlobRef.from_bytes(b"x").sha256[:16]
     elsewhere = datetime(2026, 1, 31, 14, tzinfo=timezone(timedelta(hours=2)))
-    assert Manifest.parse(manifest(created_at=elsewhere).to_json()).header.created_at == datetime(
+    assert ShardManifest.parse(manifest(created_at=elsewhere).to_json()).header.created_at == datetime(
         2026, 1, 31, 12, tzinfo=UTC
     )
 
@@ -41,7 +41,7 @@ def test_what_is_written_is_read_again():
 )
 def test_what_is_no_manifest_is_refused(content, message):
     with pytest.raises(StorageError, match=message):
-        Manifest.parse(content)
+        ShardManifest.parse(content)
 
 
 @pytest.mark.parametrize(
@@ -78,11 +78,11 @@ def test_what_is_no_manifest_is_refused(content, message):
 def test_a_refusal_names_the_key(change, message):
     form = {**json.loads(manifest().to_json()), **change}
     with pytest.raises(StorageError, match=message):
-        Manifest.parse(json.dumps(form).encode())
+        ShardManifest.parse(json.dumps(form).encode())
 
 
 def test_no_key_may_be_missing():
     form = json.loads(manifest().to_json())
     for key in form:
         with pytest.raises(StorageError):
-            Manifest.parse(json.dumps({name: value for name, value in form.items() if name != key}).encode())
+            ShardManifest.parse(json.dumps({name: value for name, value in form.items() if name != key}).encode())

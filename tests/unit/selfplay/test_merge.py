@@ -11,8 +11,8 @@ from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 from ringrift_core.selfplay import merge, merge_limits
 from ringrift_core.selfplay.check import check_folder
 from ringrift_core.selfplay.manifest import PARTS_MAX, ShardPlayer
-from ringrift_core.selfplay.merge import groups, merge_folder
-from ringrift_core.selfplay.merge_limits import is_due
+from ringrift_core.selfplay.merge import group_for_merging, merge_folder
+from ringrift_core.selfplay.merge_limits import is_merge_due
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.selfplay.shard_index import ShardIndex
 from ringrift_core.training.window import ShardStore, commit_window
@@ -27,7 +27,7 @@ NETS = [ShardPlayer(f"net {number}", f"{number}" * 64) for number in range(1, 4)
 def few(monkeypatch: pytest.MonkeyPatch):
     """Three shards are enough to merge."""
     monkeypatch.setattr(merge, "PARTS_MAX", 3)
-    monkeypatch.setattr(merge, "PARTS_LEAST", 2)
+    monkeypatch.setattr(merge, "PARTS_MIN", 2)
 
 
 def written(folder: Path, count: int = 4) -> list[Path]:
@@ -86,7 +86,7 @@ def test_only_shards_that_were_played_alike_are_merged():
     made = [
         manifest(len(kinds) * it + number, **kind) for it in range(PARTS_MAX + 1) for number, kind in enumerate(kinds)
     ]
-    found = list(groups(made))
+    found = list(group_for_merging(made))
     assert len(found) == len(kinds)
     assert all(len(group) == PARTS_MAX for group in found)
     assert all(
@@ -95,26 +95,26 @@ def test_only_shards_that_were_played_alike_are_merged():
 
 
 def test_the_newest_group_may_still_grow():
-    assert list(groups([manifest(it) for it in range(PARTS_MAX)])) == []
+    assert list(group_for_merging([manifest(it) for it in range(PARTS_MAX)])) == []
 
 
 def test_large_shards_are_merged_with_each_other():
     """A GPU writes shards of 256 games, which have about 15,000 rows."""
     large = [manifest(2 * it, samples=15_000) for it in range(3 * PARTS_MAX + 1)]
     small = [manifest(2 * it + 1, samples=7_000) for it in range(9)]
-    found = list(groups([*large, *small]))
+    found = list(group_for_merging([*large, *small]))
     assert sorted(map(len, found)) == [8, PARTS_MAX, PARTS_MAX, PARTS_MAX]
     assert all(len({it.counts.samples for it in group}) == 1 for group in found)
-    huge = list(groups([manifest(it, samples=60_000) for it in range(20)]))
+    huge = list(group_for_merging([manifest(it, samples=60_000) for it in range(20)]))
     assert [len(group) for group in huge] == [8, 8], "half a million rows are enough for one shard"
 
 
 def test_large_shards_wait_until_a_day_of_games_has_followed_them():
     newest, before = 1e9, 1e9 - 1800
-    assert is_due(7500, before - 1, newest, before)
-    assert not is_due(7500, before, newest, before)
-    assert not is_due(7501, newest - 86_400, newest, before)
-    assert is_due(7501, newest - 86_401, newest, before)
+    assert is_merge_due(7500, before - 1, newest, before)
+    assert not is_merge_due(7500, before, newest, before)
+    assert not is_merge_due(7501, newest - 86_400, newest, before)
+    assert is_merge_due(7501, newest - 86_401, newest, before)
 
 
 @pytest.mark.usefixtures("few")

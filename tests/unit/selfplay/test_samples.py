@@ -7,7 +7,7 @@ import pytest
 
 from ringrift_core.errors import InvariantError
 from ringrift_core.game import Game, GameBatch
-from ringrift_core.selfplay.columns import quantised, restored
+from ringrift_core.selfplay.columns import dequantize_policy, quantize_policy
 from ringrift_core.selfplay.played_game import FULL, PlayedGame
 from ringrift_core.selfplay.shard import read_shard, write_shard
 from tests.played_games import played_games, shard_metadata
@@ -32,7 +32,7 @@ def slow_rows(key: str, game: PlayedGame) -> list[dict[str, Any]]:
                     "cells": cells[0],
                     "globals": values[0],
                     "legal": legal,
-                    "policy": restored(quantised(target), np.array([0, len(target)])),
+                    "policy": dequantize_policy(quantize_policy(target), np.array([0, len(target)])),
                     "root_value": [game.root_values[len(rows)][agent - 1] for agent in agents],
                     "surprise": game.surprise[len(rows)],
                     "states": board_game.row,
@@ -126,12 +126,12 @@ def arrays(samples) -> dict[str, np.ndarray]:
 
 def test_batches_are_the_same_rows_in_parts(tmp_path):
     shard = read_shard(write_shard(tmp_path, played_games(count=5), shard_metadata()))
-    whole, parts = shard.samples(), list(shard.batches(2))
+    whole, parts = shard.samples(), list(shard.sample_batches(2))
     assert len(parts) == 3
     for name, array in arrays(whole).items():
         np.testing.assert_array_equal(np.concatenate([getattr(part, name) for part in parts]), array)
     np.testing.assert_array_equal(np.concatenate([part.legal.ids for part in parts]), whole.legal.ids)
     with pytest.raises(InvariantError):
-        next(shard.batches(0))
+        next(shard.sample_batches(0))
     with pytest.raises(InvariantError):
         shard.samples(0, 6)

@@ -18,11 +18,11 @@ from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.search.gumbel import GumbelSettings
 from ringrift_core.selfplay import second_search
 from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer
-from ringrift_core.selfplay.search_settings import NET_VALUE_WEIGHT, net_search_settings
-from ringrift_core.selfplay.second_search import LAST_SAMPLES, compare
+from ringrift_core.selfplay.search_settings import SELFPLAY_VALUE_WEIGHT, selfplay_search_settings
+from ringrift_core.selfplay.second_search import LAST_SAMPLES, compare_with_search
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import Shard, read_shard, write_shard
-from ringrift_core.selfplay.suspicion import Comparison, Suspicion
+from ringrift_core.selfplay.suspicion import AuditCounts, CheatingTest
 
 KEY = ConfigKey.parse("hex8_2p")
 GAMES = 50
@@ -50,11 +50,11 @@ def honest(tmp_path_factory):
     return played(tmp_path_factory.mktemp("honest"), HeuristicEvaluator())
 
 
-def found(shard: Shard) -> Comparison:
-    return compare(shard, 0, len(shard), HeuristicEvaluator(), np.random.default_rng(1))
+def found(shard: Shard) -> AuditCounts:
+    return compare_with_search(shard, 0, len(shard), HeuristicEvaluator(), np.random.default_rng(1))
 
 
-def shares(comparison: Comparison) -> list[float]:
+def shares(comparison: AuditCounts) -> list[float]:
     """In which share of the positions where they differ the shard is the farther one."""
     return [farther / (nearer + farther) for nearer, farther in (comparison.targets, comparison.values)]
 
@@ -63,33 +63,37 @@ def test_an_honest_player_is_the_farther_one_half_of_the_time(honest):
     comparison = found(honest)
     assert comparison.rows == LAST_SAMPLES * GAMES
     assert shares(comparison) == pytest.approx([0.5, 0.5], abs=0.12)
-    assert not Suspicion().accuses(comparison)
+    assert not CheatingTest().find_violation(comparison)
 
 
 def test_who_plays_at_random_is_found_although_the_searches_are_honest(tmp_path):
     comparison = found(played(tmp_path, HeuristicEvaluator(), CheatingPlayer))
-    assert max(shares(comparison)) < Suspicion().share
-    assert "its moves do not match" in Suspicion().accuses(comparison)
+    assert max(shares(comparison)) < CheatingTest().honest_share
+    assert "its moves do not match" in CheatingTest().find_violation(comparison)
 
 
 def test_wins_that_a_player_has_looked_for_are_looked_for_again(tmp_path):
     settings = replace(SETTINGS, find_wins=True)
     shard = played(tmp_path, HeuristicEvaluator(), settings=settings, games=2 * GAMES)
     undeclared = Shard(replace(shard.manifest, header=HEAD), shard.columns)
-    assert shares(found(shard))[0] < Suspicion().share < shares(found(undeclared))[0]
-    assert Suspicion().accuses(found(played(tmp_path, UniformEvaluator(), settings=settings, games=4 * GAMES)))
+    assert shares(found(shard))[0] < CheatingTest().honest_share < shares(found(undeclared))[0]
+    assert CheatingTest().find_violation(
+        found(played(tmp_path, UniformEvaluator(), settings=settings, games=4 * GAMES))
+    )
 
 
 def test_search_version_2_is_audited_with_that_version(tmp_path):
-    settings = replace(SETTINGS, search=net_search_settings(2, SETTINGS.sims))
+    settings = replace(SETTINGS, search=selfplay_search_settings(2, SETTINGS.sims))
     shard = played(tmp_path, HeuristicEvaluator(), settings=settings, games=2 * GAMES)
-    assert not Suspicion().accuses(found(shard))
-    assert Suspicion().accuses(found(Shard(replace(shard.manifest, header=HEAD), shard.columns)))
-    assert Suspicion().accuses(found(played(tmp_path, UniformEvaluator(), settings=settings, games=2 * GAMES)))
+    assert not CheatingTest().find_violation(found(shard))
+    assert CheatingTest().find_violation(found(Shard(replace(shard.manifest, header=HEAD), shard.columns)))
+    assert CheatingTest().find_violation(
+        found(played(tmp_path, UniformEvaluator(), settings=settings, games=2 * GAMES))
+    )
 
 
 def test_who_searches_with_another_net_is_found(tmp_path):
-    assert "its net" in Suspicion().accuses(found(played(tmp_path, UniformEvaluator())))
+    assert "its net" in CheatingTest().find_violation(found(played(tmp_path, UniformEvaluator())))
 
 
 @pytest.mark.parametrize("dtype", [torch.bfloat16, torch.int8])
@@ -102,9 +106,9 @@ def test_a_net_that_is_rounded_is_not_the_farther_one(tmp_path, monkeypatch, dty
 
     def excess() -> int:
         """By how many positions the shard is the farther one more often than an honest player may be."""
-        comparison = compare(shard, 0, len(shard), exact, np.random.default_rng(1))
+        comparison = compare_with_search(shard, 0, len(shard), exact, np.random.default_rng(1))
         counts = (comparison.targets, comparison.values)
-        return round(max(farther - Suspicion().share * (nearer + farther) for nearer, farther in counts))
+        return round(max(farther - CheatingTest().honest_share * (nearer + farther) for nearer, farther in counts))
 
     assert excess() <= 5
     monkeypatch.setattr(second_search, "ROUNDING", 0.0)
@@ -113,13 +117,13 @@ def test_a_net_that_is_rounded_is_not_the_farther_one(tmp_path, monkeypatch, dty
 
 def test_rounding_does_not_count_against_a_player_whose_search_amplifies_it(tmp_path, monkeypatch):
     net = load_checkpoint(expert_net_path(KEY, EXPERT_V1), KEY).net
-    settings = SelfplaySettings(8, 0, 0.3, search=GumbelSettings(4, value_weight=NET_VALUE_WEIGHT))
+    settings = SelfplaySettings(8, 0, 0.3, search=GumbelSettings(4, value_weight=SELFPLAY_VALUE_WEIGHT))
     shard = played(tmp_path, evaluator_in("int8", net), settings=settings)
     head = replace(shard.manifest.header, players=(ShardPlayer("expert", "ab" * 32),))
     shard = Shard(replace(shard.manifest, header=head), shard.columns)
 
     def farther_share() -> float:
-        nearer, farther = compare(shard, 0, GAMES, NetEvaluator(net), np.random.default_rng(1)).targets
+        nearer, farther = compare_with_search(shard, 0, GAMES, NetEvaluator(net), np.random.default_rng(1)).targets
         return farther / (nearer + farther)
 
     assert farther_share() < 0.5
@@ -128,20 +132,20 @@ def test_rounding_does_not_count_against_a_player_whose_search_amplifies_it(tmp_
 
 
 def test_of_a_million_honest_players_none_is_accused():
-    share = Suspicion().share
+    share = CheatingTest().honest_share
     farther = np.random.default_rng(1).binomial(2000, share, 1_000_000).max()
     assert farther > 2000 * share
-    assert not Suspicion().accuses(Comparison(choices=(2000 - int(farther), int(farther))))
+    assert not CheatingTest().find_violation(AuditCounts(choices=(2000 - int(farther), int(farther))))
 
 
 def test_who_begins_to_cheat_late_is_found_as_soon():
-    suspicion, known, honest, false = Suspicion(), Comparison(), (50, 50), (10, 90)
+    suspicion, known, honest, false = CheatingTest(), AuditCounts(), (50, 50), (10, 90)
     for _ in range(1000):
-        known = suspicion.remembered(known + Comparison(targets=honest, choices=honest, rows=100))
-    assert known.next_share < Comparison().next_share
+        known = suspicion.reset_cleared_counts(known + AuditCounts(targets=honest, choices=honest, rows=100))
+    assert known.next_audit_share < AuditCounts().next_audit_share
     for _ in range(3):
-        known += Comparison(targets=false, choices=honest, rows=100)
-    assert "its policy targets" in suspicion.accuses(known)
+        known += AuditCounts(targets=false, choices=honest, rows=100)
+    assert "its policy targets" in suspicion.find_violation(known)
 
 
 @pytest.mark.parametrize("search", [{}, {"sims": 10**12, "search": {}}, {"sims": 16, "search": {"considered": 0}}])

@@ -30,7 +30,7 @@ def test_playing_max_limits_the_games_in_play():
             assert len(begun) - before == max(0, playing_max - playing)
         assert len(begun) - ended <= playing_max
     assert ended > 10
-    assert 0.9 < selfplay.tally.fill <= 1
+    assert 0.9 < selfplay.tally.batch_fill_ratio <= 1
 
 
 class Judge(UniformEvaluator):

@@ -10,10 +10,10 @@ import pytest
 from ringrift_core.blob import CHUNK_BYTES, BlobRef
 from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.selfplay.check import check_folder
-from ringrift_core.selfplay.columns import quantised, restored
+from ringrift_core.selfplay.columns import dequantize_policy, quantize_policy
 from ringrift_core.selfplay.played_game import FULL
 from ringrift_core.selfplay.shard import read_shard, write_shard
-from ringrift_core.selfplay.shard_folder import shards_in
+from ringrift_core.selfplay.shard_folder import list_shard_paths
 from tests.full_disk import full_disk_at
 from tests.played_games import played_games, random_target, shard_metadata
 
@@ -71,11 +71,11 @@ def test_quantised_targets_stay_within_the_bound():
     for length in (2, 3, 80, 1100):
         for target in (random_target(rng, length), np.full(length, 1 / length, np.float32)):
             offsets = np.array([0, length])
-            found = restored(quantised(target), offsets)
+            found = dequantize_policy(quantize_policy(target), offsets)
             bound = np.sqrt(length * target.max()) / 255 + length * target.max() / 260_100
             assert np.abs(found - target).sum() / 2 <= bound
             assert found.sum() == pytest.approx(1, abs=1e-5)
-            assert quantised(target).max() == 255
+            assert quantize_policy(target).max() == 255
 
 
 def with_choice(game, choice):
@@ -152,7 +152,7 @@ def test_a_full_disk_leaves_nothing_that_counts(tmp_path, monkeypatch, step):
     monkeypatch.undo()
     assert not [path for path in tmp_path.iterdir() if path.name.startswith(".tmp-")]
     complete = step == 5  # only the last flush of the folder failed
-    assert len(shards_in(tmp_path)) == complete
+    assert len(list_shard_paths(tmp_path)) == complete
     assert all(verdict.fault is None for verdict in check_folder(tmp_path, 0.0).verdicts)
 
 

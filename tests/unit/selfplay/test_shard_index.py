@@ -10,7 +10,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
 from ringrift_core.selfplay import shard_index
-from ringrift_core.selfplay.check import quarantine
+from ringrift_core.selfplay.check import quarantine_shard
 from ringrift_core.selfplay.manifest import ShardPlayer
 from ringrift_core.selfplay.shard_index import ShardIndex, ShardTotals
 from ringrift_core.storage import read_bounded
@@ -67,7 +67,7 @@ def test_deleted_shards_count_on(index, folder):
 def test_quarantined_shards_do_not_count(index, folder):
     good, bad = (shard(folder, games(count=4, seed=seed)) for seed in (1, 2))
     index.scan(folder)
-    quarantine(bad, "does not replay")
+    quarantine_shard(bad, "does not replay")
     found = index.scan(folder)
     assert (found.of(HEX).games, found.of(HEX).shards_kept, found.gone) == (4, 1, 1)
     good.with_suffix(".json").unlink()
@@ -197,7 +197,7 @@ def test_a_scan_that_fails_keeps_nothing(index, folder, monkeypatch):
         raise OSError(28, "No space left on device")
 
     with monkeypatch.context() as patch:
-        patch.setattr(shard_index, "_totals", failing)  # the last thing within the transaction
+        patch.setattr(shard_index, "_query_totals", failing)  # the last thing within the transaction
         with pytest.raises(StorageError, match="No space left"):
             index.scan(folder)
     assert index.totals(HEX) == before

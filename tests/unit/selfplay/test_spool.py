@@ -9,7 +9,7 @@ from managers.files.guest_shard_rules import JOB_LAG_S
 from ringrift_core.selfplay import spool
 from ringrift_core.selfplay.check import check_folder
 from ringrift_core.selfplay.shard import read_manifest
-from ringrift_core.selfplay.shard_folder import shards_in
+from ringrift_core.selfplay.shard_folder import list_shard_paths
 from ringrift_core.selfplay.spool import PACK_S, pack_spool
 from tests.training_shards import NOON, games, shard
 
@@ -28,7 +28,7 @@ def test_games_with_the_same_search_are_packed_once_a_minute(tmp_path):
     pool, out, now = tmp_path / "spool", tmp_path / "out", time.time()
     fill(pool, range(9))
     pack_spool(pool, out, now)
-    assert (packed_games(out), shards_in(pool)) == ([4, 5], [])
+    assert (packed_games(out), list_shard_paths(pool)) == ([4, 5], [])
     fill(pool, [9])
     assert not pack_spool(pool, out, now)
     assert len(pack_spool(pool, out, time.time() + PACK_S + 1)) == 1

@@ -10,15 +10,15 @@ import pytest
 from ringrift_core.errors import StorageError
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.search.evaluator import UniformEvaluator
-from ringrift_core.selfplay.manifest import KEYS, Manifest, ShardPlayer
+from ringrift_core.selfplay.manifest import KEYS, ShardManifest, ShardPlayer
 from ringrift_core.selfplay.reader import handle_request
 from ringrift_core.selfplay.reading import ShardReadRequest
-from ringrift_core.selfplay.second_search import SIMS_MAX, auditable_samples
+from ringrift_core.selfplay.second_search import SIMS_MAX, count_auditable
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import read_manifest, read_shard, write_shard
 from ringrift_core.selfplay.spool import pack_spool
-from ringrift_core.selfplay.suspicion import COVERAGE_GAMES, LAST_SAMPLES, Coverage, Suspicion
-from ringrift_core.selfplay.unfinished import take_unfinished, write_unfinished
+from ringrift_core.selfplay.suspicion import COVERAGE_GAMES, LAST_SAMPLES, AuditCoverage, CheatingTest
+from ringrift_core.selfplay.unfinished import claim_unfinished, write_unfinished
 from tests.unit.selfplay.test_second_search import HEAD, KEY, CheatingPlayer
 
 NET_DIGEST = "ab" * 32  # the heuristic stands in for this net
@@ -47,13 +47,17 @@ def audit(folder, games, head=NET_HEAD, **limits):
 
 def test_only_samples_of_the_named_net_are_compared(tmp_path, games):
     result = audit(tmp_path / "true", games[0])
-    assert result.compared.rows == sum(min(LAST_SAMPLES, game.full[game.takeover :].sum()) for game in games[0])
-    assert not Suspicion().accuses(result.compared)
-    assert Suspicion().accuses(audit(tmp_path / "all", [replace(game, takeover=0) for game in games[0]]).compared)
+    assert result.compared.rows == sum(
+        min(LAST_SAMPLES, game.has_policy_target[game.takeover :].sum()) for game in games[0]
+    )
+    assert not CheatingTest().find_violation(result.compared)
+    assert CheatingTest().find_violation(
+        audit(tmp_path / "all", [replace(game, takeover=0) for game in games[0]]).compared
+    )
 
 
 def test_a_player_that_names_the_wrong_net_is_still_accused(tmp_path, games):
-    assert Suspicion().accuses(audit(tmp_path, games[1] * 2).compared)
+    assert CheatingTest().find_violation(audit(tmp_path, games[1] * 2).compared)
 
 
 def test_a_sample_has_as_many_positions_as_without_changes_of_net(tmp_path, games):
@@ -61,7 +65,7 @@ def test_a_sample_has_as_many_positions_as_without_changes_of_net(tmp_path, game
 
 
 def test_a_built_in_player_cannot_claim_takeovers(tmp_path, games):
-    assert set(auditable_samples(read_shard(write_shard(tmp_path, games[0][-5:], HEAD)))) == {LAST_SAMPLES}
+    assert set(count_auditable(read_shard(write_shard(tmp_path, games[0][-5:], HEAD)))) == {LAST_SAMPLES}
 
 
 def test_without_takeovers_only_moves_are_checked(tmp_path, games):
@@ -70,7 +74,7 @@ def test_without_takeovers_only_moves_are_checked(tmp_path, games):
     for played in (*games, faulty):
         result = audit(tmp_path, [replace(game, takeover=None) for game in played])
         assert result.auditable == 0
-        assert bool(Suspicion().accuses(result.compared)) == (played is faulty), result
+        assert bool(CheatingTest().find_violation(result.compared)) == (played is faulty), result
 
 
 def test_a_search_that_is_too_long_to_repeat_is_no_fault(tmp_path, games):
@@ -82,7 +86,7 @@ def test_a_job_takes_over_saved_games_where_they_stopped(tmp_path):
     first, second = (Selfplay(KEY, [UniformEvaluator()], SETTINGS, slots=4, seed=seed) for seed in (1, 2))
     list(islice(first.play(iter(range(4))), 40))
     write_unfinished(tmp_path, first.unfinished(), NET_HEAD)
-    second.resume(take_unfinished(tmp_path, KEY, [NET_DIGEST], NET_HEAD.created_at.timestamp()))
+    second.resume(claim_unfinished(tmp_path, KEY, [NET_DIGEST], NET_HEAD.created_at.timestamp()))
     takeovers = {game.number: game.takeover for batch in second.play(iter([4])) for game in batch}
     assert takeovers == {game.number: len(game.choices) for game in first.unfinished()} | {4: 0}
 
@@ -103,11 +107,11 @@ def test_invalid_takeovers_are_refused(tmp_path, games, takeovers):
     assert content.keys() == KEYS, "as earlier releases require"
     content["players"][0]["takeovers"] = takeovers
     with pytest.raises(StorageError, match="takeovers"):
-        Manifest.parse(json.dumps(content).encode())
+        ShardManifest.parse(json.dumps(content).encode())
 
 
 def test_coverage_is_low_only_while_nearly_all_samples_are_hidden():
-    coverage = Coverage()
+    coverage = AuditCoverage()
     for auditable in np.random.default_rng(1).random(10_000) < 0.3:  # a new net at every decision
         coverage = coverage.add(1, auditable)
         assert not coverage.is_low

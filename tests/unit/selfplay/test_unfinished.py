@@ -22,8 +22,8 @@ from ringrift_core.selfplay.check import check_folder
 from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard import read_shard
-from ringrift_core.selfplay.unfinished import take_unfinished, write_unfinished
-from ringrift_core.selfplay.unfinished_files import store_unfinished, unfinished_in
+from ringrift_core.selfplay.unfinished import claim_unfinished, write_unfinished
+from ringrift_core.selfplay.unfinished_files import list_unfinished, store_unfinished
 
 KEY = ConfigKey.parse("hex8_2p")
 NOW_S = time.time()
@@ -55,9 +55,9 @@ def after(ticks: int) -> Callable[[], bool]:
 def begun(folder: Path, ticks: int = 60) -> list[PlayedGame]:
     """The games that a stopped job leaves, which stay in the folder."""
     run_selfplay(spec(folder), lambda _: None, after(ticks))
-    (path,) = unfinished_in(folder / "left")
+    (path,) = list_unfinished(folder / "left")
     content = path.read_bytes()
-    games = take_unfinished(folder / "left", KEY, [NET], NOW_S)
+    games = claim_unfinished(folder / "left", KEY, [NET], NOW_S)
     store_unfinished(folder / "left", content)
     return games
 
@@ -81,18 +81,18 @@ def test_the_next_job_finishes_what_a_stopped_one_was_playing(tmp_path: Path):
     for game in games:
         assert found[game.seed][: len(game.choices)] == game.choices.tolist()
         assert len(found[game.seed]) > len(game.choices)
-    assert len(unfinished_in(tmp_path / "left")) == 1, "those that this one was playing"
+    assert len(list_unfinished(tmp_path / "left")) == 1, "those that this one was playing"
 
 
 def test_games_are_taken_once_and_only_while_they_are_fresh(tmp_path: Path):
     games = begun(tmp_path)
-    assert take_unfinished(tmp_path / "left", ConfigKey.parse("hex8_3p"), [NET], NOW_S) == []
-    assert len(take_unfinished(tmp_path / "left", KEY, [OTHER], NOW_S)) == len(games), "any learner goes on"
-    assert take_unfinished(tmp_path / "left", KEY, [NET], NOW_S) == []
+    assert claim_unfinished(tmp_path / "left", ConfigKey.parse("hex8_3p"), [NET], NOW_S) == []
+    assert len(claim_unfinished(tmp_path / "left", KEY, [OTHER], NOW_S)) == len(games), "any learner goes on"
+    assert claim_unfinished(tmp_path / "left", KEY, [NET], NOW_S) == []
     write_unfinished(tmp_path / "left", games, HEAD)
-    (path,) = unfinished_in(tmp_path / "left")
+    (path,) = list_unfinished(tmp_path / "left")
     os.utime(path, (NOW_S - 4000, NOW_S - 4000))
-    assert take_unfinished(tmp_path / "left", KEY, [NET], NOW_S) == []
+    assert claim_unfinished(tmp_path / "left", KEY, [NET], NOW_S) == []
 
 
 def test_an_opponent_plays_on_if_the_next_job_has_it(tmp_path: Path):
@@ -104,20 +104,20 @@ def test_an_opponent_plays_on_if_the_next_job_has_it(tmp_path: Path):
         ([OTHER, OTHER, HEURISTIC_V1_DIGEST], [(0, 0), (0, 2)]),
     ):
         write_unfinished(tmp_path / "with", games, HEAD)
-        assert [game.players for game in take_unfinished(tmp_path / "with", KEY, players, NOW_S)] == seated
+        assert [game.players for game in claim_unfinished(tmp_path / "with", KEY, players, NOW_S)] == seated
 
 
 @pytest.mark.parametrize("fault", ["illegal", "another target", "cut off"])
 def test_games_that_nobody_can_have_played_are_left_out(tmp_path: Path, fault: str):
     game, left = begun(tmp_path)[0], tmp_path / "left"
-    take_unfinished(left, KEY, [NET], NOW_S)
+    claim_unfinished(left, KEY, [NET], NOW_S)
     if fault == "illegal":
         game = replace(game, choices=np.full_like(game.choices, 60_000))
     elif fault == "another target":
         game = replace(game, targets=[np.ones(2, np.float32) for _ in game.targets])
     write_unfinished(left, [game], HEAD)
     if fault == "cut off":
-        (path,) = unfinished_in(left)
+        (path,) = list_unfinished(left)
         path.write_bytes(path.read_bytes()[:-9])
     reports: list[dict[str, Any]] = []
     run_selfplay(spec(tmp_path, games=2), reports.append, lambda: False)  # to the end of all games in play
@@ -130,6 +130,6 @@ def test_a_folder_keeps_few_files_and_only_valid_ones(tmp_path: Path, monkeypatc
     monkeypatch.setattr(unfinished_files, "FILES_MAX", 2)
     for number in range(4):
         write_unfinished(tmp_path / "few", games[number:], HEAD)
-    assert len(unfinished_in(tmp_path / "few")) == 2
+    assert len(list_unfinished(tmp_path / "few")) == 2
     with pytest.raises(StorageError):
         store_unfinished(tmp_path / "few", b"anything")

@@ -5,11 +5,11 @@ import pytest
 
 from managers.deciders.audit_schedule import INTERVAL_S, OVERDUE_S, OWN_DUTY, AuditResult, AuditSchedule
 from managers.state.members import CLOCK_SESSION_MIN
-from ringrift_core.selfplay.suspicion import Comparison
+from ringrift_core.selfplay.suspicion import AuditCounts
 from tests.commanded import Commanded, selfplay
 
-HONEST = AuditResult(compared=Comparison(choices=(32, 30), rows=192))
-FAULTY = AuditResult(compared=Comparison(choices=(70, 400), rows=768))
+HONEST = AuditResult(compared=AuditCounts(choices=(32, 30), rows=192))
+FAULTY = AuditResult(compared=AuditCounts(choices=(70, 400), rows=768))
 FIRST = "guest.10000000"
 
 
