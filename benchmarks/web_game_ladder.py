@@ -25,12 +25,12 @@ from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import layout as at
 from ringrift_core.players.names import EXPERT_V1
 from ringrift_core.serving.judges import EvaluatorCache
-from ringrift_core.serving.searches import Searches, SearchQuery, SearchResult
-from ringrift_core.serving.web_game.candidates import is_long_line, list_accepted
+from ringrift_core.serving.searches import SearchQuery, SearchResult, SearchScheduler
+from ringrift_core.serving.web_game.candidates import is_long_line, list_accepted_moves
 from ringrift_core.serving.web_game.ladder import LADDER
-from ringrift_core.serving.web_game.messages import Caller
+from ringrift_core.serving.web_game.messages import WebCaller
 from ringrift_core.serving.web_game.player import TierPlayer
-from ringrift_core.serving.web_game.positions import reset_rounds
+from ringrift_core.serving.web_game.positions import reset_last_standing
 from ringrift_core.storage import write_atomic
 
 BATCH_GAMES = 100
@@ -51,7 +51,7 @@ class Outcome(NamedTuple):
 
 def run_concurrently(tasks: Sequence[Generator[SearchQuery, SearchResult | None, Result]]) -> list[Result]:
     """The results of generators whose searches share batches, as in a worker."""
-    searches = Searches(monotonic)
+    searches = SearchScheduler(monotonic)
     results: dict[int, Result] = {}
     ready: list[tuple[int, SearchResult | None]] = [(number, None) for number in range(len(tasks))]
     while len(results) < len(tasks):
@@ -65,17 +65,17 @@ def run_concurrently(tasks: Sequence[Generator[SearchQuery, SearchResult | None,
 
 
 def play_game(
-    key: ConfigKey, upper: TierPlayer, lower: TierPlayer, caller: Caller, number: int
+    key: ConfigKey, upper: TierPlayer, lower: TierPlayer, caller: WebCaller, number: int
 ) -> Generator[SearchQuery, SearchResult | None, Outcome]:
     """Play one game; its number selects the seats and the seed."""
     start, rng, upper_seat = Game.start(key, swap=False), np.random.default_rng(number), 1 + number % 2
     position, decisions, has_long_line, claim_turn = Position(start.board, start.row), [], False, 0
     while legal := position.legal_decisions():
-        reset_rounds(position.state)
+        reset_last_standing(position.state)
         has_claimed_region = claim_turn == position.fields[at.TURN]
-        accepted = list_accepted(position, caller, has_claimed_region=has_claimed_region) or legal[-1:]
+        accepted = list_accepted_moves(position, caller, has_claimed_region=has_claimed_region) or legal[-1:]
         decision = accepted[0]
-        if len(accepted) > 1 and (caller is Caller.SANDBOX or position.fields[at.PHASE] < at.LINES):
+        if len(accepted) > 1 and (caller is WebCaller.SANDBOX or position.fields[at.PHASE] < at.LINES):
             player = upper if position.fields[at.PLAYER] == upper_seat else lower
             decision = (yield from player.choose(position, accepted, caller, rng)).decision
         has_long_line |= position.fields[at.PHASE] == at.LINES and is_long_line(position, decision)
@@ -87,7 +87,7 @@ def play_game(
 
 
 def measure_pair(
-    judges: EvaluatorCache, key: ConfigKey, difficulty: int, caller: Caller, games: int, results: Path | None = None
+    judges: EvaluatorCache, key: ConfigKey, difficulty: int, caller: WebCaller, games: int, results: Path | None = None
 ) -> dict[str, Any]:
     """The score of a difficulty; batches in `results` are reused if they had the same players."""
     start_s, net, outcomes = process_time(), judges.get(key, EXPERT_V1), []
@@ -118,7 +118,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("keys", nargs="*", metavar="GAME", default=["hex8_2p", "square8_2p"])
     parser.add_argument("--games", type=int, default=200, help="for each pair")
-    parser.add_argument("--caller", type=Caller, choices=list(Caller), default=Caller.SERVER)
+    parser.add_argument("--caller", type=WebCaller, choices=list(WebCaller), default=WebCaller.SERVER)
     parser.add_argument("--results", type=Path, help="JSON file from which an interrupted run resumes")
     options = parser.parse_args()
     keys = list(map(ConfigKey.parse, options.keys))

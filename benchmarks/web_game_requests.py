@@ -6,8 +6,8 @@ import msgspec
 
 from ringrift_core.game import Game
 from ringrift_core.game.notation import Position
-from ringrift_core.serving.web_game.messages import Caller
-from ringrift_core.serving.web_game.moves import encode_key, encode_move
+from ringrift_core.serving.web_game.messages import WebCaller
+from ringrift_core.serving.web_game.moves import encode_cell_key, encode_move
 
 
 class WebGame:
@@ -17,7 +17,7 @@ class WebGame:
         """`with_snapshots`: include `history`, whose four boards for each move make requests as large as real ones."""
         self.game = game
         self._with_snapshots = with_snapshots
-        self._keys = {text: encode_key(game.board, cell) for cell, text in enumerate(game.board.cell_text)}
+        self._keys = {text: encode_cell_key(game.board, cell) for cell, text in enumerate(game.board.cell_text)}
         self._moves: list[dict[str, Any]] = []
         self._snapshots: list[dict[str, Any]] = []
 
@@ -45,7 +45,7 @@ class WebGame:
                 {"action": self._moves[-1], "stateHashBefore": text, "stateHashAfter": text, **boards}
             )
 
-    def build_request(self, difficulty: int = 5, caller: Caller = Caller.SERVER) -> dict[str, Any]:
+    def build_request(self, difficulty: int = 5, caller: WebCaller = WebCaller.SERVER) -> dict[str, Any]:
         """The body of `/ai/move` for the current position."""
         game, state, keys = self.game, self.game.state(), self._keys
         game_state = {
@@ -68,4 +68,4 @@ class WebGame:
             "rulesOptions": {"swapRuleEnabled": game.variant.swap},
         }
         request = {"game_state": game_state, "player_number": game.player, "difficulty": difficulty}
-        return request | ({"ai_type": "heuristic", "seed": 1} if caller is Caller.SERVER else {})
+        return request | ({"ai_type": "heuristic", "seed": 1} if caller is WebCaller.SERVER else {})

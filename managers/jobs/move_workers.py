@@ -21,7 +21,7 @@ from managers.jobs.play_process import END_S, IDLE_S, PlayResponse
 from managers.runtime.service import Beat, Service
 from managers.state.ports import BusyError
 from ringrift_core.errors import StorageError
-from ringrift_core.serving.orders import CANCEL, Task
+from ringrift_core.serving.orders import CANCEL, WorkerTask
 from ringrift_core.serving.records import MS_MAX
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.serving")  # followed by device, niceness and worker index
@@ -100,7 +100,7 @@ class MoveWorkerPool:
             await self._any_ready.wait()
 
     async def request(
-        self, task: Task, content: bytes, champion: ChampionFile | None = None, game: int = 0
+        self, task: WorkerTask, content: bytes, champion: ChampionFile | None = None, game: int = 0
     ) -> PlayResponse:
         """The answer of a worker; `game` is any number that the requests of one game have in common.
 
@@ -144,7 +144,7 @@ class MoveWorkerPool:
         worker.champions[champion.game] = champion.sha256
         return self._send_request(worker, "net", f"{champion.game}\n".encode() + champion.content)
 
-    def _send_request(self, worker: _Worker, task: Task, content: bytes) -> int:
+    def _send_request(self, worker: _Worker, task: WorkerTask, content: bytes) -> int:
         number = next(self._numbers)
         worker.process.writer.write(b"%d %s %d\n%s" % (number, task.encode(), len(content), content))
         return number

@@ -23,7 +23,7 @@ from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response, raw_json_response
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.serving.orders import Task, may_be_for_champion, players_of, resolve_move_spec
+from ringrift_core.serving.orders import WorkerTask, list_game_players, may_use_champion, resolve_move_spec
 from ringrift_core.serving.records import (
     MoveRequest,
     PositionRequest,
@@ -64,9 +64,9 @@ class ChampionProvider(Protocol):
 def move_handlers(workers: MoveWorkerPool, champions: ChampionProvider) -> Handlers:
     """The handlers, by route."""
 
-    async def move(task: Task, request: web.Request) -> web.Response:
+    async def move(task: WorkerTask, request: web.Request) -> web.Response:
         now, body = time.monotonic(), await parse_request_body(request, MoveRequest)
-        champion = await champions.load_champion(str(body.key)) if may_be_for_champion(body) else None
+        champion = await champions.load_champion(str(body.key)) if may_use_champion(body) else None
         try:
             search = resolve_move_spec(body, task, champion and champion.player, now)
         except UnplayableError as error:
@@ -84,7 +84,7 @@ def move_handlers(workers: MoveWorkerPool, champions: ChampionProvider) -> Handl
         return raw_json_response(unwrap_worker_response(response))
 
     async def players(_request: web.Request) -> web.Response:
-        games = {str(key): players_of(key, champions.describe_champion(str(key))) for key in CONFIG_KEYS}
+        games = {str(key): list_game_players(key, champions.describe_champion(str(key))) for key in CONFIG_KEYS}
         return json_response(
             ServedPlayersResponse(
                 rules=RULES_DIGEST, games=games, cluster_id=champions.cluster_id, stale=champions.is_stale

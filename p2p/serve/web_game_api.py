@@ -22,7 +22,7 @@ from p2p.net.refusal_log import RateLimitBucket
 from p2p.serve.metrics import ServeMetrics
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.serving.web_game import messages, responses
-from ringrift_core.serving.web_game.ladder import EVALUATION, LADDER, Tier
+from ringrift_core.serving.web_game.ladder import EVALUATION_TIER, LADDER, DifficultyTier
 from ringrift_core.serving.web_game.messages import BODY_BYTES_MAX, GameState
 from ringrift_core.serving.web_game.orders import ChooseMove, EvaluatePosition, ValidateMove, WebTask, WebTaskResult
 
@@ -65,7 +65,7 @@ class WebGameApi:
 
     async def _handle_move(self, request: web.Request) -> web.Response:
         """An unplayable position gets a null move: five errors in a row would stop the requests of all games."""
-        start, body = time.monotonic(), await self._parse_body(request, messages.MoveRequest)
+        start, body = time.monotonic(), await self._parse_body(request, messages.WebMoveRequest)
         tier, champion, detail = LADDER[body.difficulty], None, None
         try:
             champion = await self._find_champion(tier, body.game_state)
@@ -80,14 +80,14 @@ class WebGameApi:
         return _json_response(response | {"detail": detail})
 
     async def _evaluate_position(self, request: web.Request) -> web.Response:
-        state = (await self._parse_body(request, messages.PositionRequest)).game_state
+        state = (await self._parse_body(request, messages.WebPositionRequest)).game_state
         result, champion = await self._evaluate(request, state)
         return _json_response(
             responses.build_position_response(state, result, champion and champion.player, self._now_iso())
         )
 
     async def _evaluate_seat(self, request: web.Request) -> web.Response:
-        body = await self._parse_body(request, messages.SeatRequest)
+        body = await self._parse_body(request, messages.SeatScoreRequest)
         result, _ = await self._evaluate(request, body.game_state)
         return _json_response(responses.build_score_response(body, result))
 
@@ -111,12 +111,12 @@ class WebGameApi:
         )
 
     async def _evaluate(self, request: web.Request, state: GameState) -> tuple[WebTaskResult, LoadedChampion | None]:
-        champion = await self._find_champion(EVALUATION, state)
-        deadline = time.monotonic() + EVALUATION.think_time_ms / 1000
+        champion = await self._find_champion(EVALUATION_TIER, state)
+        deadline = time.monotonic() + EVALUATION_TIER.think_time_ms / 1000
         task = EvaluatePosition(champion.file.sha256 if champion else None, deadline, state)
         return await self._run_on_worker(request, task, state, champion), champion
 
-    async def _find_champion(self, tier: Tier, state: GameState) -> LoadedChampion | None:
+    async def _find_champion(self, tier: DifficultyTier, state: GameState) -> LoadedChampion | None:
         return await self._champions.load_champion(str(state.key)) if tier.uses_champion else None
 
     async def _run_on_worker(

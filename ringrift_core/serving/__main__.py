@@ -29,38 +29,38 @@ from ringrift_core.serving.answers import compute_move, describe_position
 from ringrift_core.serving.judges import EvaluatorCache
 from ringrift_core.serving.orders import CANCEL, MoveSpec, resolve_move_spec
 from ringrift_core.serving.records import MoveRequest, PositionRequest, UnplayableError
-from ringrift_core.serving.replays import Replays
-from ringrift_core.serving.searches import IDLE_S, Searches, SearchQuery, SearchResult
+from ringrift_core.serving.replays import PositionCache
+from ringrift_core.serving.searches import IDLE_S, SearchQuery, SearchResult, SearchScheduler
 from ringrift_core.serving.web_game.tasks import run_web_task
 
 INTAKE_S = 0.02  # for new requests between two steps of the searches
 READ_BYTES = 1 << 20
 MESSAGE_CHARS_MAX = 1000  # errors quote what the caller has sent
-REHEARSAL = MoveRequest(game="hex8_2p", plies=["P 0,0 2"], sims=2)
+WARM_UP_REQUEST = MoveRequest(game="hex8_2p", plies=["P 0,0 2"], sims=2)
 
 Response = BaseModel | bytes  # bytes: JSON
-Answering = Generator[SearchQuery, SearchResult | None, Response]
+ResponseSteps = Generator[SearchQuery, SearchResult | None, Response]
 
 logger = logging.getLogger(__name__)
 
 
-class Worker:
+class MoveWorker:
     """Answers requests; the caller limits how many are open."""
 
     def __init__(self, evaluators: EvaluatorCache, responses: BinaryIO, clock: Callable[[], float] = monotonic) -> None:
         self._evaluators = evaluators
         self._responses = responses
         self._clock = clock
-        self._searches = Searches(clock)
-        self._replays = Replays()
+        self._searches = SearchScheduler(clock)
+        self._positions = PositionCache()
         self._received = bytearray()
-        self._new: deque[tuple[int, str, bytes]] = deque()
-        self._searching: dict[int, Answering] = {}
+        self._queued: deque[tuple[int, str, bytes]] = deque()
+        self._searching: dict[int, ResponseSteps] = {}
 
     @property
     def is_busy(self) -> bool:
         """Whether `step` has something to do."""
-        return bool(self._new) or self._searches.is_busy
+        return bool(self._queued) or self._searches.is_busy
 
     def receive(self, data: bytes) -> None:
         """Take the next bytes of the requests."""
@@ -71,84 +71,86 @@ class Worker:
             if len(self._received) < last:
                 return
             if task == CANCEL:
-                self._cancel(int(number))
+                self._cancel_request(int(number))
             else:
-                self._new.append((int(number), task, bytes(self._received[end + 1 : last])))
+                self._queued.append((int(number), task, bytes(self._received[end + 1 : last])))
             del self._received[:last]
 
     def step(self) -> None:
         """Begin some new requests, advance the searches, and send the answers that are ready."""
         until = self._clock() + INTAKE_S
-        while self._new and self._clock() < until:
-            number, task, content = self._new.popleft()
-            self._attempt(number, partial(self._begin, number, task, content))
+        while self._queued and self._clock() < until:
+            number, task, content = self._queued.popleft()
+            self._run_and_respond(number, partial(self._start_request, number, task, content))
         for number, result in self._searches.step():
-            self._attempt(number, partial(self._continue, number, self._searching.pop(number), result))
+            self._run_and_respond(number, partial(self._resume_request, number, self._searching.pop(number), result))
         self._responses.flush()
-        self._evaluators.release_retired(self._searches.uses)
+        self._evaluators.release_retired(self._searches.uses_evaluator)
 
-    def send(self, number: int, status: int, content: bytes) -> None:
+    def send_response(self, number: int, status: int, content: bytes) -> None:
         """Write an answer; the next step flushes it."""
         self._responses.write(b"%d %d %d\n%s" % (number, status, len(content), content))
 
-    def _cancel(self, number: int) -> None:
-        self._new = deque(request for request in self._new if request[0] != number)
+    def _cancel_request(self, number: int) -> None:
+        self._queued = deque(request for request in self._queued if request[0] != number)
         self._searching.pop(number, None)
         self._searches.cancel(number)
-        self._refuse(number, 499, "the request was cancelled")
+        self._send_error(number, 499, "the request was cancelled")
 
-    def _begin(self, number: int, task: str, content: bytes) -> Response | None:
+    def _start_request(self, number: int, task: str, content: bytes) -> Response | None:
         if task == "net":
             game, _, net = content.partition(b"\n")
             key = ConfigKey.parse(game.decode())
-            return self._evaluators.load_champion(key, Path(f"canonical_{key}.pth"), net, self._searches.uses)
+            return self._evaluators.load_champion(key, Path(f"canonical_{key}.pth"), net, self._searches.uses_evaluator)
         if task == "position":
-            return describe_position(self._replays.game(PositionRequest.model_validate(json.loads(content))))
+            return describe_position(self._positions.load_game(PositionRequest.model_validate(json.loads(content))))
         if task == "web_game":
-            return self._continue(number, run_web_task(content, self._evaluators), None)
+            return self._resume_request(number, run_web_task(content, self._evaluators), None)
         spec = MoveSpec.model_validate(json.loads(content))  # pydantic's own parser refuses deep nesting
-        answering = compute_move(self._replays.game(spec.form), spec, self._evaluators.of(spec), task, self._clock)
-        return self._continue(number, answering, None)
+        steps = compute_move(
+            self._positions.load_game(spec.form), spec, self._evaluators.get_for_move(spec), task, self._clock
+        )
+        return self._resume_request(number, steps, None)
 
-    def _continue(self, number: int, answering: Answering, result: SearchResult | None) -> Response | None:
+    def _resume_request(self, number: int, steps: ResponseSteps, result: SearchResult | None) -> Response | None:
         try:
-            query = answering.send(result)
+            query = steps.send(result)
         except StopIteration as done:
             response: Response = done.value
             return response
         self._searches.add(number, query)
-        self._searching[number] = answering
+        self._searching[number] = steps
         return None
 
-    def _attempt(self, number: int, work: Callable[[], Response | None]) -> None:
+    def _run_and_respond(self, number: int, work: Callable[[], Response | None]) -> None:
         """Do some work for a request, and send its answer or its error if there is one."""
         try:
             response = work()
         except UnplayableError as error:
-            self._refuse(number, 409, str(error), error.code)
+            self._send_error(number, 409, str(error), error.code)
         except RulesError as error:
-            self._refuse(number, 400, str(error))
+            self._send_error(number, 400, str(error))
         except StorageError as error:
-            self._refuse(number, 503, str(error))
+            self._send_error(number, 503, str(error))
         except MemoryError:
-            self._refuse(number, 503, "the server does not have enough memory")
+            self._send_error(number, 503, "the server does not have enough memory")
         except Exception:
             logger.exception("a request failed")
-            self._refuse(number, 500, "internal error; see the server log for details")
+            self._send_error(number, 500, "internal error; see the server log for details")
         else:
             if isinstance(response, BaseModel):
                 response = response.model_dump_json(by_alias=True).encode()
             if response is not None:
-                self.send(number, 200, response)
+                self.send_response(number, 200, response)
 
-    def _refuse(self, number: int, status: int, message: str, code: str = "") -> None:
-        self.send(number, status, json.dumps({"message": message[:MESSAGE_CHARS_MAX], "code": code}).encode())
+    def _send_error(self, number: int, status: int, message: str, code: str = "") -> None:
+        self.send_response(number, status, json.dumps({"message": message[:MESSAGE_CHARS_MAX], "code": code}).encode())
 
 
-def rehearse(evaluators: EvaluatorCache) -> None:
+def warm_up(evaluators: EvaluatorCache) -> None:
     """Answer one request to nobody: it loads the kernels, for which the first callers would wait a second."""
-    worker = Worker(evaluators, io.BytesIO())
-    spec = resolve_move_spec(REHEARSAL, "move", None, monotonic()).model_dump_json().encode()
+    worker = MoveWorker(evaluators, io.BytesIO())
+    spec = resolve_move_spec(WARM_UP_REQUEST, "move", None, monotonic()).model_dump_json().encode()
     worker.receive(b"0 move %d\n%s" % (len(spec), spec))
     while worker.is_busy:
         worker.step()
@@ -163,9 +165,9 @@ def main() -> None:
     os.dup2(2, 1)  # so that nothing else gets between the answers
     ensure_compiled(KernelSet.ALL, lambda line: print(line, file=sys.stderr, flush=True))  # noqa: T201
     evaluators = EvaluatorCache(device, int(index[0]) if index else 0)
-    rehearse(evaluators)
-    worker = Worker(evaluators, responses)
-    worker.send(0, 200, b"{}")
+    warm_up(evaluators)
+    worker = MoveWorker(evaluators, responses)
+    worker.send_response(0, 200, b"{}")
     try:
         while True:
             worker.step()

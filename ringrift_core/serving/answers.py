@@ -33,7 +33,7 @@ from ringrift_core.serving.records import (
     PositionResponse,
     UnplayableError,
 )
-from ringrift_core.serving.replays import copy_of
+from ringrift_core.serving.replays import copy_position
 from ringrift_core.serving.searches import SearchQuery, SearchResult
 
 CONSIDERED = {"move": 3, "analysis": 16}  # plies in an answer, at most
@@ -43,17 +43,17 @@ GROWTH_MAX = 8  # of the simulations from one search by time to the next: cached
 DIGITS = 4  # of chances
 
 Clock = Callable[[], float]
-Answering = Generator[SearchQuery, SearchResult | None, MoveResponse]
-Searching = Generator[SearchQuery, SearchResult | None, SearchResult]
+MoveSteps = Generator[SearchQuery, SearchResult | None, MoveResponse]
+SearchSteps = Generator[SearchQuery, SearchResult | None, SearchResult]
 
 
 def describe_position(start: Game) -> PositionResponse:
     """Describe the position of a game after its forced plies."""
-    game = copy_of(start)
+    game = copy_position(start)
     game.advance()
     legal, state = game.legal_plies(), game.row
     return PositionResponse(
-        **_continuation(game, game.plies),
+        **_continuation_fields(game, game.plies),
         game=str(game.config_key),
         board=build_board_shape(game.board),
         state=game.state() | {"p": game.player, "f": PHASE_CODES[state[at.PHASE]]},
@@ -64,35 +64,37 @@ def describe_position(start: Game) -> PositionResponse:
     )
 
 
-def compute_move(start: Game, spec: MoveSpec, evaluator: NamedEvaluator, task: str, clock: Clock) -> Answering:
+def compute_move(start: Game, spec: MoveSpec, evaluator: NamedEvaluator, task: str, clock: Clock) -> MoveSteps:
     """Choose a ply in the position of `start`; UnplayableError if that game is over."""
     if start.outcome is not None:
         raise UnplayableError(
             "game_over", f"the game is over: seat {start.outcome.winner} has won {describe_victory(start)}"
         )
-    game = copy_of(start)
+    game = copy_position(start)
     game.advance()
     if game.outcome is not None:
         values = [float(agent == game.outcome.winner_agent) for agent in sorted(game.agent_of_seat)]
-        return _build_response(spec, start, game, values, [_forced(start, game, values)], 0)
+        return _build_response(spec, start, game, values, [_build_forced_ply(start, game, values)], 0)
     settings = PUCT_SETTINGS[task] if spec.search == PuctSettings.VERSION else GumbelSettings()
-    search = partial(_searched, game, evaluator, settings, until=spec.until, clock=clock)
+    search = partial(_search_within_limit, game, evaluator, settings, until=spec.until, clock=clock)
     if game.plies:  # the ply is forced, so the chances are those at the next choice; a move needs no search for them
         found = yield from search(spec.sims if task == "analysis" else 0)
-        return _build_response(spec, start, game, found.values, [_forced(start, game, found.values)], found.sims)
+        return _build_response(
+            spec, start, game, found.values, [_build_forced_ply(start, game, found.values)], found.sims
+        )
     found = yield from search(spec.sims)
-    chosen = _chosen(found, spec)
-    others = [_considered(start, found, it) for it in _ranked(found, CONSIDERED[task]) if it != chosen]
+    chosen = _choose_decision(found, spec)
+    others = [_build_considered_ply(start, found, it) for it in _top_decisions(found, CONSIDERED[task]) if it != chosen]
     game.decide_legal(chosen)
     game.advance()
     while not game.plies:  # a recovery slide takes up to three decisions
-        game.decide_legal(_chosen((yield from search(spec.sims)), spec))
+        game.decide_legal(_choose_decision((yield from search(spec.sims)), spec))
         game.advance()
-    plies = [_considered(start, found, chosen, game), *others][: CONSIDERED[task]]
+    plies = [_build_considered_ply(start, found, chosen, game), *others][: CONSIDERED[task]]
     return _build_response(spec, start, game, found.values, plies, found.sims)
 
 
-def _continuation(game: Game, forced: Iterable[str]) -> dict[str, Any]:
+def _continuation_fields(game: Game, forced: Iterable[str]) -> dict[str, Any]:
     """The fields of `Continuation`."""
     outcome = game.outcome
     return {
@@ -103,9 +105,9 @@ def _continuation(game: Game, forced: Iterable[str]) -> dict[str, Any]:
     }
 
 
-def _searched(
+def _search_within_limit(
     game: Game, evaluator: NamedEvaluator, settings: AnySettings, sims: int | None, until: float, clock: Clock
-) -> Searching:
+) -> SearchSteps:
     """Search with `sims` simulations, or with as many as fit; without time for any, use the policy alone.
 
     A search has to know its length in advance. So a search by time is repeated with more simulations while the time
@@ -126,7 +128,7 @@ def _searched(
     return best
 
 
-def _chosen(found: SearchResult, spec: MoveSpec) -> int:
+def _choose_decision(found: SearchResult, spec: MoveSpec) -> int:
     if spec.temperature is None:
         return found.best
     legal = RaggedIds(np.array(found.ids, np.uint16), np.array([0, len(found.ids)]))
@@ -135,15 +137,15 @@ def _chosen(found: SearchResult, spec: MoveSpec) -> int:
     )
 
 
-def _ranked(found: SearchResult, count: int) -> list[int]:
+def _top_decisions(found: SearchResult, count: int) -> list[int]:
     """The decisions with the most visits; of equal ones, those with the highest prior."""
     visits = [found.branches[it].visits if it in found.branches else 0 for it in found.ids]
     return [found.ids[it] for it in np.lexsort((-found.priors, -np.array(visits)))[:count]]
 
 
-def _considered(start: Game, found: SearchResult, decision: int, played: Game | None = None) -> ConsideredPly:
+def _build_considered_ply(start: Game, found: SearchResult, decision: int, played: Game | None = None) -> ConsideredPly:
     """A decision as a ply with its line; `played` is the game after that ply, if it was chosen."""
-    branch, game = found.branches.get(decision), copy_of(start)
+    branch, game = found.branches.get(decision), copy_position(start)
     for action_id in [decision] if branch is None else extend_winning_line(GameBatch.of(start, 1), branch):
         game.advance()
         game.decide_legal(action_id)
@@ -158,14 +160,14 @@ def _considered(start: Game, found: SearchResult, decision: int, played: Game | 
         ids=ids,
         prior=round(float(found.priors[found.ids.index(decision)]), DIGITS),
         visits=0 if branch is None else branch.visits,
-        chances=None if branch is None else _by_seat(start, branch.values),
+        chances=None if branch is None else _win_probs_by_seat(start, branch.values),
         line=tuple(game.plies),
     )
 
 
-def _forced(start: Game, game: Game, values: list[float]) -> ConsideredPly:
+def _build_forced_ply(start: Game, game: Game, values: list[float]) -> ConsideredPly:
     text, ids = game.record[0]
-    chances = _by_seat(start, values)
+    chances = _win_probs_by_seat(start, values)
     return ConsideredPly(text=text, ids=ids, prior=1.0, visits=0, chances=chances, line=tuple(game.plies))
 
 
@@ -174,12 +176,12 @@ def _build_response(
 ) -> MoveResponse:
     chosen = plies[0]
     return MoveResponse(
-        **_continuation(game, game.plies[1:]),
+        **_continuation_fields(game, game.plies[1:]),
         game=str(start.config_key),
         seat=start.player,
         ply=Ply(text=chosen.text, ids=chosen.ids),
         says=describe_ply(start.board, start.row, chosen.text),
-        chances=_by_seat(start, values),
+        chances=_win_probs_by_seat(start, values),
         considered=tuple(plies),
         line=chosen.line,
         player=spec.player,
@@ -188,5 +190,5 @@ def _build_response(
     )
 
 
-def _by_seat(game: Game, values: list[float]) -> tuple[float, ...]:
+def _win_probs_by_seat(game: Game, values: list[float]) -> tuple[float, ...]:
     return tuple(round(values[agent - 1], DIGITS) for agent in game.agent_of_seat)

@@ -38,12 +38,12 @@ class EvaluatorCache:
             Net(ConfigKey("hex8", 2), "nano", NET_VERSION)
         )  # loads the kernels of nets before the first request
 
-    def of(self, spec: MoveSpec) -> NamedEvaluator:
+    def get_for_move(self, spec: MoveSpec) -> NamedEvaluator:
         """The evaluator for an order; StorageError if its champion is not the one that was loaded last."""
         return self.get(spec.form.key, spec.evaluator, spec.player.sha256)
 
     def get(self, key: ConfigKey, name: str, champion_sha256: str | None = None) -> NamedEvaluator:
-        """The evaluator with a name; errors as `of`."""
+        """The evaluator with a name; errors as `get_for_move`."""
         named = self._loaded.get((key, name))
         if name == CHAMPION and (named is None or named.sha256 != champion_sha256):
             raise StorageError(f"cannot load the champion of {key}; see the server log for details")
@@ -61,7 +61,7 @@ class EvaluatorCache:
         old = previous.evaluator if previous is not None and isinstance(previous.evaluator, NetEvaluator) else None
         if old is not None and old.net.arch == checkpoint.net.arch and not in_use(old):
             evaluator = old
-            _replace_or_restore(evaluator, checkpoint.net)
+            _swap_net_or_restore(evaluator, checkpoint.net)
         else:
             evaluator = self._create_evaluator(checkpoint.net)
             if old is not None:
@@ -85,7 +85,7 @@ class EvaluatorCache:
         return evaluator
 
 
-def _replace_or_restore(evaluator: NetEvaluator, net: Net) -> None:
+def _swap_net_or_restore(evaluator: NetEvaluator, net: Net) -> None:
     """Load a net into an evaluator; after any error the evaluator has its previous weights."""
     with ExitStack() as rollback:
         rollback.callback(replace_net, evaluator, evaluator.net)

@@ -14,7 +14,7 @@ ANALYSIS_SIMS = 256  # of an analysis that names no effort
 HEURISTIC = "heuristic"
 CANCEL = "cancel"  # in place of a task: stops the request with the same number
 
-Task = Literal["move", "analysis", "position", "web_game", "net"]  # "net": the content is the file of a champion
+WorkerTask = Literal["move", "analysis", "position", "web_game", "net"]  # "net": the content is the file of a champion
 
 
 class MoveSpec(BaseModel):
@@ -29,12 +29,12 @@ class MoveSpec(BaseModel):
     until: float  # when the search ends, by time.monotonic(), which all processes of a machine share
 
 
-def may_be_for_champion(request: MoveRequest) -> bool:
+def may_use_champion(request: MoveRequest) -> bool:
     """Whether the champion answers a request, if there is one."""
     return (request.level or request.player or CHAMPION) == CHAMPION
 
 
-def resolve_move_spec(request: MoveRequest, task: Task, champion: ServedPlayer | None, now: float) -> MoveSpec:
+def resolve_move_spec(request: MoveRequest, task: WorkerTask, champion: ServedPlayer | None, now: float) -> MoveSpec:
     """The order for a request that came at `now`; RulesError or UnplayableError if its player is not available."""
     key, until = request.key, now + (request.ms or MS_MAX) / 1000
     if request.level is not None and request.level != CHAMPION:
@@ -44,27 +44,29 @@ def resolve_move_spec(request: MoveRequest, task: Task, champion: ServedPlayer |
         return MoveSpec(
             form=request, player=player, evaluator=EXPERT_V1, sims=level.sims, temperature=temperature, until=until
         )
-    player = _strongest(key, champion) if request.player is None else _named(request.player, key, champion)
+    player = (
+        _strongest_player(key, champion) if request.player is None else _player_by_name(request.player, key, champion)
+    )
     usual = ANALYSIS_SIMS if task == "analysis" else NET_SIMS
     sims = usual if request.sims is None and request.ms is None else request.sims
     search = request.search or NEWEST_SEARCH
     return MoveSpec(form=request, player=player, evaluator=player.name, sims=sims, search=search, until=until)
 
 
-def players_of(key: ConfigKey, champion: ServedPlayer | None) -> GamePlayers:
+def list_game_players(key: ConfigKey, champion: ServedPlayer | None) -> GamePlayers:
     """The champion and the levels of a game."""
     fixed = (ServedPlayer(name=level.name, elo=level.elo) for level in LEVELS[str(key)])
     return GamePlayers(
-        champion=champion, levels=(*fixed, _strongest(key, champion).model_copy(update={"name": CHAMPION}))
+        champion=champion, levels=(*fixed, _strongest_player(key, champion).model_copy(update={"name": CHAMPION}))
     )
 
 
-def _strongest(key: ConfigKey, champion: ServedPlayer | None) -> ServedPlayer:
+def _strongest_player(key: ConfigKey, champion: ServedPlayer | None) -> ServedPlayer:
     """Who plays the level `champion`."""
-    return champion or _named(EXPERT, key, None)
+    return champion or _player_by_name(EXPERT, key, None)
 
 
-def _named(name: str, key: ConfigKey, champion: ServedPlayer | None) -> ServedPlayer:
+def _player_by_name(name: str, key: ConfigKey, champion: ServedPlayer | None) -> ServedPlayer:
     if name == HEURISTIC:
         return ServedPlayer(name=HEURISTIC)
     if name == EXPERT:

@@ -52,7 +52,7 @@ class PositionRequest(BaseModel):
     ] = None
 
     @model_validator(mode="after")
-    def _has_one_game(self) -> Self:
+    def _check_game_or_record(self) -> Self:
         if self.record is None and self.game is None:
             raise ValueError('specify a game, such as "game": "hex8_2p", or send a record')
         others = self.game is not None or self.plies or self.position is not None or self.swap is not None
@@ -79,7 +79,7 @@ class MoveRequest(PositionRequest):
     ] = None
 
     @model_validator(mode="after")
-    def _has_one_player(self) -> Self:
+    def _check_level_or_player(self) -> Self:
         if self.level is not None and self.player is not None:
             raise ValueError("choose a level or a player, not both")
         if self.level not in {None, "champion"}:

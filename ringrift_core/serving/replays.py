@@ -1,4 +1,4 @@
-"""Replays: finds the position of a request by playing its plies.
+"""PositionCache: finds the position of a request by playing its plies.
 
 The next request of a game repeats the plies of the previous one. So the latest positions are remembered by the digest
 of what has led to them, and only the new plies are played. That changes no answer.
@@ -20,13 +20,13 @@ POSITIONS_MAX = 4096  # remembered; on the largest board they take 30 MB
 NEW_PLIES_MAX = 32  # since a remembered position; with more the game is played from its start
 
 
-class Replays:
+class PositionCache:
     """The positions of the latest requests."""
 
     def __init__(self) -> None:
         self._states: OrderedDict[bytes, StateVector] = OrderedDict()  # the latest last
 
-    def game(self, request: PositionRequest) -> Game:
+    def load_game(self, request: PositionRequest) -> Game:
         """A game at the position of a request, without its earlier plies.
 
         RulesError names the wrong ply or field; UnplayableError if the caller expects other rules.
@@ -35,21 +35,21 @@ class Replays:
             raise UnplayableError(
                 "other_rules", f"this server uses the rules {RULES_DIGEST}, not {request.rules}; use the same version"
             )
-        record = _record_of(request) if request.record is None else request.record
+        record = _to_game_record(request) if request.record is None else request.record
         start, plies = Game.from_json(record, plies=0), extract_plies(record)
         if len(plies) > PLIES_MAX:
             raise InvalidArgumentError(f"the record has {len(plies)} plies; the limit is {PLIES_MAX}")
-        continued = self._continued(start, plies) if record.get("end") is None else None
+        continued = self._resume_from_cache(start, plies) if record.get("end") is None else None
         game = continued or Game.from_json(record)
-        self._states[_digest(start, plies)] = game.row
+        self._states[_position_key(start, plies)] = game.row
         if len(self._states) > POSITIONS_MAX:
             self._states.popitem(last=False)
-        return copy_of(game)
+        return copy_position(game)
 
-    def _continued(self, start: Game, plies: list[str]) -> Game | None:
+    def _resume_from_cache(self, start: Game, plies: list[str]) -> Game | None:
         """The game from a remembered position on; None without one, or if a later ply is wrong."""
         for known in reversed(range(max(0, len(plies) - NEW_PLIES_MAX), len(plies) + 1)):
-            if (state := self._states.get(_digest(start, plies[:known]))) is not None:
+            if (state := self._states.get(_position_key(start, plies[:known]))) is not None:
                 game = Game(start.board, start.variant, state, None)
                 with suppress(RulesError):  # a replay from the start reports it with the number of the ply
                     for text in plies[known:]:
@@ -59,17 +59,17 @@ class Replays:
         return None
 
 
-def copy_of(game: Game) -> Game:
+def copy_position(game: Game) -> Game:
     """A game that begins at the present position of another one."""
     return Game(game.board, game.variant, game.row, None)
 
 
-def _record_of(request: PositionRequest) -> GameRecord:
+def _to_game_record(request: PositionRequest) -> GameRecord:
     key = request.key
     swap = key.players == 2 and request.position is None if request.swap is None else request.swap
     record = {"bd": key.board_type, "n": key.players, "sw": int(swap), "plies": request.plies}
     return record if request.position is None else record | {"init": request.position}
 
 
-def _digest(start: Game, plies: list[str]) -> bytes:
+def _position_key(start: Game, plies: list[str]) -> bytes:
     return hashlib.sha256(json.dumps([start.board.board_type, plies]).encode() + start.row.tobytes()).digest()

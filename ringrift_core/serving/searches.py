@@ -1,4 +1,4 @@
-"""Searches: runs the searches of many requests side by side, so that their nets get full batches.
+"""SearchScheduler: runs the searches of many requests side by side, so that their nets get full batches.
 
 Searches with the same evaluator and settings and a similar length share a *lane*, whose slots are refilled as soon
 as they are free. Lanes share the time equally, so long searches and large boards do not hold up short ones.
@@ -54,10 +54,10 @@ class SearchResult:
     sims: int  # the part of the budget that was spent
 
 
-Ended = list[tuple[int, SearchResult | None]]  # by the number of the request; None: no slot was free in time
+FinishedSearches = list[tuple[int, SearchResult | None]]  # by the number of the request; None: no slot was free in time
 
 
-class Lane:
+class SearchLane:
     """The searches of one evaluator up to a certain length."""
 
     def __init__(self, first: SearchQuery, longest: int) -> None:
@@ -78,24 +78,24 @@ class Lane:
         """Whether it has a search to work on."""
         return bool(self._running or self.waiting)
 
-    def step(self, clock: Callable[[], float]) -> Ended:
+    def step(self, clock: Callable[[], float]) -> FinishedSearches:
         """Evaluate one position of each running search."""
         search = self._search
-        self._begin_waiting()
+        self._start_waiting()
         slots = np.fromiter(self._running, np.int64)
         if len(positions := search.collect_positions(slots)):
             search.feed_evaluation(self.evaluator.evaluate(positions))
         now = clock()
         if late := [slot for slot, (_, it) in self._running.items() if it.until <= now]:
             search.stop(np.array(late))
-        return [*self._finished(search.finished(slots)), *self._given_up(now)]
+        return [*self._pop_finished(search.finished(slots)), *self._drop_expired(now)]
 
     def cancel(self, number: int) -> None:
         """Drop the search of a request; no evaluation is pending between steps, so its slot can be reused at once."""
         self.waiting = deque(search for search in self.waiting if search[0] != number)
         self._running = {slot: search for slot, search in self._running.items() if search[0] != number}
 
-    def _begin_waiting(self) -> None:
+    def _start_waiting(self) -> None:
         if not self.waiting:
             return
         free = [slot for slot in range(self._search.slots) if slot not in self._running][: len(self.waiting)]
@@ -110,7 +110,7 @@ class Lane:
                 self._search.restrict_root(slot, query.root_logits)
         self._running |= begun
 
-    def _finished(self, slots: IntArray) -> Ended:
+    def _pop_finished(self, slots: IntArray) -> FinishedSearches:
         if not len(slots):
             return []
         roots = self._search.roots(slots)
@@ -123,28 +123,28 @@ class Lane:
         ids, values = roots.legal[i].tolist(), roots.values[i].tolist()
         return number, SearchResult(ids, priors, values, int(roots.best[i]), branches, sims)
 
-    def _given_up(self, now: float) -> Ended:
-        late: Ended = [(number, None) for number, it in self.waiting if it.until <= now]
+    def _drop_expired(self, now: float) -> FinishedSearches:
+        late: FinishedSearches = [(number, None) for number, it in self.waiting if it.until <= now]
         if late:
             self.waiting = deque(it for it in self.waiting if it[1].until > now)
         return late
 
 
-class Searches:
+class SearchScheduler:
     """All lanes of a worker. The caller limits the number of questions."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         """`clock` gives the time in which questions state their end."""
         self._clock = clock
         # by game, evaluator, digest, settings and longest search: new weights of an evaluator need a new cache
-        self._lanes: dict[tuple[str, int, str, AnySettings, int], Lane] = {}
+        self._lanes: dict[tuple[str, int, str, AnySettings, int], SearchLane] = {}
 
     @property
     def is_busy(self) -> bool:
         """Whether `step` has something to do."""
         return any(lane.is_busy for lane in self._lanes.values())
 
-    def uses(self, evaluator: Evaluator) -> bool:
+    def uses_evaluator(self, evaluator: Evaluator) -> bool:
         """Whether a running or waiting search needs this evaluator."""
         return any(lane.is_busy and lane.evaluator is evaluator for lane in self._lanes.values())
 
@@ -155,7 +155,7 @@ class Searches:
         name = str(query.game.config_key), id(net.evaluator), net.sha256, query.settings, longest
         lane = self._lanes.get(name)
         if lane is None:
-            lane = self._lanes[name] = Lane(query, longest)
+            lane = self._lanes[name] = SearchLane(query, longest)
         if not lane.is_busy:
             lane.used_s = min((it.used_s for it in self._lanes.values() if it.is_busy), default=0.0)
         lane.waiting.append((number, query))
@@ -165,7 +165,7 @@ class Searches:
         for lane in self._lanes.values():
             lane.cancel(number)
 
-    def step(self) -> Ended:
+    def step(self) -> FinishedSearches:
         """Advance the busy lane that has had the least time; returns the searches that have ended."""
         lane = min((it for it in self._lanes.values() if it.is_busy), key=lambda it: it.used_s, default=None)
         ended = []

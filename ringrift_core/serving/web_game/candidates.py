@@ -3,14 +3,14 @@
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import layout as at
-from ringrift_core.serving.web_game.messages import Caller
+from ringrift_core.serving.web_game.messages import WebCaller
 
 LOOKAHEAD_POSITIONS_MAX = 2000  # for one request; chain captures can have millions
 DEPTH_MAX = 100  # decisions in a turn
 SQUARE8_DETECTED_RUN = 3  # the game takes such a run for the line of a slide, even where lines need four markers
 
 
-def list_accepted(position: Position, caller: Caller, *, has_claimed_region: bool = False) -> list[int]:
+def list_accepted_moves(position: Position, caller: WebCaller, *, has_claimed_region: bool = False) -> list[int]:
     """The legal decisions that the caller offers and can play; empty only in recovery."""
     legal, phase = position.legal_decisions(), position.fields[at.PHASE]
     actions = position.board.actions
@@ -21,13 +21,15 @@ def list_accepted(position: Position, caller: Caller, *, has_claimed_region: boo
         return legal[:1]  # the game completes a slide itself
     if special + at.SKIP_RECOVERY in legal:
         return (
-            [] if caller is Caller.SANDBOX else [slide for slide in legal[:-1] if _is_playable_slide(position, slide)]
+            []
+            if caller is WebCaller.SANDBOX
+            else [slide for slide in legal[:-1] if _is_playable_slide(position, slide)]
         )
     if phase == at.LINES:
         whole = [decision for decision in legal if actions.kind(decision) is not ActionKind.LINE_SEG]
         return [decision for decision in whole if not is_long_line(position, decision)] or whole
     missing = {
-        special + at.SKIP_CAPTURE: caller is Caller.SERVER,
+        special + at.SKIP_CAPTURE: caller is WebCaller.SERVER,
         special + at.SKIP_TERRITORY: has_claimed_region,
     }
     return [decision for decision in legal if not missing.get(decision)] or legal
@@ -47,7 +49,7 @@ def is_long_line(position: Position, decision: int) -> bool:
 class HangDetector:
     """Looks ahead to the end of the movement, since a placement or a capture can force the move that hangs the game."""
 
-    def __init__(self, position: Position, caller: Caller) -> None:
+    def __init__(self, position: Position, caller: WebCaller) -> None:
         self._position = Position(position.board, position.state.copy())
         self._caller = caller
         self._positions_left = LOOKAHEAD_POSITIONS_MAX
@@ -65,15 +67,17 @@ class HangDetector:
         elif self._positions_left <= 0 or depth >= DEPTH_MAX:
             is_safe = True
         else:
-            is_safe = any(self.is_safe(following, depth + 1) for following in list_accepted(position, self._caller))
+            is_safe = any(
+                self.is_safe(following, depth + 1) for following in list_accepted_moves(position, self._caller)
+            )
         position.state[:] = before
         return is_safe
 
 
-def _filter_placements(legal: list[int], special: int, caller: Caller) -> list[int]:
+def _filter_placements(legal: list[int], special: int, caller: WebCaller) -> list[int]:
     """The sandbox places single rings and never swaps; the server offers more rings only where one is legal."""
     singles = [decision for decision in legal if decision < special and decision % at.PLACE_MAX == 0]
-    if caller is Caller.SANDBOX:
+    if caller is WebCaller.SANDBOX:
         return singles + [decision for decision in legal if decision >= special and decision != special + at.SWAP_SIDES]
     cells = {decision // at.PLACE_MAX for decision in singles}
     return [decision for decision in legal if decision >= special or decision // at.PLACE_MAX in cells]

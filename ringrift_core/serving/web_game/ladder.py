@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
-class Tier:
+class DifficultyTier:
     """How one difficulty plays."""
 
     temperature: float | None  # of the noise on the policy, which also varies the games of searches; None: random moves
@@ -23,15 +23,15 @@ class Tier:
 
 
 LADDER = {
-    1: Tier(None, 0, 150),
-    2: Tier(4.0, 0, 200),
-    3: Tier(1.55, 0, 1800),
-    4: Tier(1.3, 0, 2800),
-    5: Tier(0.68, 0, 4000),
-    6: Tier(0.5, 0, 5500),
-    7: Tier(0.3, 6, 7500, considered=2),
-    8: Tier(0.3, 10, 9600, considered=3),
-    9: Tier(0.3, 64, 12_600, considered=8, finds_wins=True),
-    10: Tier(0.3, 96, 16_000, considered=8, finds_wins=True, uses_champion=True),
+    1: DifficultyTier(None, 0, 150),
+    2: DifficultyTier(4.0, 0, 200),
+    3: DifficultyTier(1.55, 0, 1800),
+    4: DifficultyTier(1.3, 0, 2800),
+    5: DifficultyTier(0.68, 0, 4000),
+    6: DifficultyTier(0.5, 0, 5500),
+    7: DifficultyTier(0.3, 6, 7500, considered=2),
+    8: DifficultyTier(0.3, 10, 9600, considered=3),
+    9: DifficultyTier(0.3, 64, 12_600, considered=8, finds_wins=True),
+    10: DifficultyTier(0.3, 96, 16_000, considered=8, finds_wins=True, uses_champion=True),
 }
-EVALUATION = Tier(0.0, 16, 1000, uses_champion=True)  # the game may request one after every move
+EVALUATION_TIER = DifficultyTier(0.0, 16, 1000, uses_champion=True)  # the game may request one after every move

@@ -21,18 +21,18 @@ Difficulty = Annotated[int, Meta(ge=1, le=10)]
 BOUNDED = Meta(max_length=ITEMS_MAX)
 
 
-class Caller(StrEnum):
+class WebCaller(StrEnum):
     """The two parts of the game that request moves; they accept different ones."""
 
     SERVER = "server"  # online games
     SANDBOX = "sandbox"  # games in the browser
 
 
-class Message(Struct, rename="camel", omit_defaults=True, frozen=True):
+class WebMessage(Struct, rename="camel", omit_defaults=True, frozen=True):
     """An object of the game. Unset fields are omitted, because the game distinguishes null from absent."""
 
 
-class Point(Message, frozen=True):
+class Point(WebMessage, frozen=True):
     """A cell or a direction; only hex boards have `z`."""
 
     x: int
@@ -43,7 +43,7 @@ class Point(Message, frozen=True):
 Points = Annotated[tuple[Point, ...], BOUNDED]
 
 
-class Line(Message, frozen=True):
+class MarkerLine(WebMessage, frozen=True):
     """A run of markers."""
 
     positions: Points
@@ -52,7 +52,7 @@ class Line(Message, frozen=True):
     direction: Point | None = None
 
 
-class Region(Message, frozen=True):
+class Region(WebMessage, frozen=True):
     """A disconnected region; `controlling_player` is the colour of its border."""
 
     spaces: Points
@@ -60,7 +60,7 @@ class Region(Message, frozen=True):
     is_disconnected: bool = False
 
 
-class Elimination(Message, frozen=True):
+class Elimination(WebMessage, frozen=True):
     """The stack that loses rings."""
 
     position: Point
@@ -68,7 +68,7 @@ class Elimination(Message, frozen=True):
     total_height: int | None = None
 
 
-class PastMove(Message, frozen=True):
+class PastMove(WebMessage, frozen=True):
     """A move of the history."""
 
     type: Name
@@ -83,7 +83,7 @@ class Move(PastMove, frozen=True):
     capture_target: Point | None = None
     placement_count: int | None = None
     placed_on_stack: bool | None = None
-    formed_lines: Annotated[tuple[Line, ...], BOUNDED] | None = None
+    formed_lines: Annotated[tuple[MarkerLine, ...], BOUNDED] | None = None
     collapsed_markers: Points | None = None
     disconnected_regions: Annotated[tuple[Region, ...], BOUNDED] | None = None
     elimination_context: Name | None = None
@@ -95,19 +95,19 @@ class Move(PastMove, frozen=True):
     extraction_stacks: Annotated[tuple[Name, ...], BOUNDED] | None = None
 
 
-class Stack(Message, frozen=True):
+class Stack(WebMessage, frozen=True):
     """The owners of a stack's rings, from the top down."""
 
     rings: Annotated[tuple[Seat, ...], BOUNDED]
 
 
-class Marker(Message, frozen=True):
+class Marker(WebMessage, frozen=True):
     """A marker's owner."""
 
     player: Seat
 
 
-class BoardState(Message, frozen=True):
+class BoardState(WebMessage, frozen=True):
     """The occupied cells, by keys such as "1,-4,3"."""
 
     stacks: Annotated[dict[Name, Stack], BOUNDED]
@@ -115,7 +115,7 @@ class BoardState(Message, frozen=True):
     collapsed_spaces: Annotated[dict[Name, Seat], BOUNDED]
 
 
-class PlayerState(Message, frozen=True):
+class PlayerState(WebMessage, frozen=True):
     """The counters of a seat."""
 
     player_number: Seat
@@ -124,14 +124,14 @@ class PlayerState(Message, frozen=True):
     territory_spaces: Count
 
 
-class RulesOptions(Message, frozen=True):
+class RulesOptions(WebMessage, frozen=True):
     """The options of a game."""
 
     swap_rule_enabled: bool | None = None
     rings_per_player: int | None = None
 
 
-class GameState(Message, frozen=True):
+class GameState(WebMessage, frozen=True):
     """A position in any phase."""
 
     board_type: Name
@@ -146,7 +146,7 @@ class GameState(Message, frozen=True):
     chain_capture_position: Point | None = None
     must_move_from_stack_key: Name | None = None
     rules_options: RulesOptions | None = None
-    lps_tracking: Message | None = None  # only its presence matters
+    lps_tracking: WebMessage | None = None  # only its presence matters
 
     @property
     def key(self) -> ConfigKey:
@@ -159,19 +159,19 @@ class GameState(Message, frozen=True):
         return self.current_phase == "game_over" or self.game_status in {"completed", "finished", "abandoned"}
 
 
-class PositionRequest(Struct, frozen=True):
+class WebPositionRequest(Struct, frozen=True):
     """The body of `/ai/evaluate_position`."""
 
     game_state: GameState
 
 
-class SeatRequest(PositionRequest, frozen=True):
+class SeatScoreRequest(WebPositionRequest, frozen=True):
     """The body of `/ai/evaluate`."""
 
     player_number: Seat
 
 
-class MoveRequest(SeatRequest, frozen=True):
+class WebMoveRequest(SeatScoreRequest, frozen=True):
     """The body of `/ai/move`."""
 
     difficulty: Difficulty = 5
@@ -179,12 +179,12 @@ class MoveRequest(SeatRequest, frozen=True):
     seed: int | None = None  # the same for a whole game
 
     @property
-    def caller(self) -> Caller:
+    def caller(self) -> WebCaller:
         """The part of the game that has sent the request."""
-        return Caller.SANDBOX if self.ai_type is None and self.game_state.lps_tracking is None else Caller.SERVER
+        return WebCaller.SANDBOX if self.ai_type is None and self.game_state.lps_tracking is None else WebCaller.SERVER
 
 
-class ValidationRequest(PositionRequest, frozen=True):
+class ValidationRequest(WebPositionRequest, frozen=True):
     """The body of `/rules/evaluate_move`."""
 
     move: Move

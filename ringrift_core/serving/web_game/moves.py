@@ -11,7 +11,7 @@ from ringrift_core.game.notation import Ids, Position, format_ply
 from ringrift_core.game.rules import entries
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.state import rings_at
-from ringrift_core.serving.web_game.messages import Caller, Elimination, Line, Move, Point, Region
+from ringrift_core.serving.web_game.messages import Elimination, MarkerLine, Move, Point, Region, WebCaller
 
 NO_CELL = Point(0, 0)  # without z on hex boards too
 SQUARE_FLOOD_ORDER = ((0, 1), (1, 0), (0, -1), (-1, 0))
@@ -29,18 +29,22 @@ CELL_FREE_TYPES = {
 ELIMINATION_CONTEXTS = {"EL": "line", "ET": "territory", "ER": "recovery", "F": None}
 
 
-def encode_move(position: Position, ids: Ids, caller: Caller = Caller.SERVER) -> Move:
+def encode_move(position: Position, ids: Ids, caller: WebCaller = WebCaller.SERVER) -> Move:
     """The move of a legal ply. A recovery slide may have only its first decision; the game then chooses the payment."""
     board, seat, action = position.board, position.fields[at.PLAYER], position.board.decode(ids[0])
     match action.kind:
         case ActionKind.PLACE:
             move = Move("place_ring", seat, encode_cell(board, action.cell))
-            if caller is Caller.SANDBOX:
+            if caller is WebCaller.SANDBOX:
                 return move
             on_stack = position.fields[at.CODE + action.cell] != at.EMPTY
             return replace(move, placement_count=action.number, placed_on_stack=on_stack)
         case ActionKind.RAY:
-            return _encode_slide(position, ids) if position.leaves_ply_open(ids[0]) else _encode_ray(position, ids[0])
+            return (
+                _encode_slide(position, ids)
+                if position.leaves_ply_open(ids[0])
+                else _encode_stack_move(position, ids[0])
+            )
         case ActionKind.LINE_ALL | ActionKind.LINE_SEG:
             return _encode_line(position, ids[0])
         case ActionKind.ELIM:
@@ -56,7 +60,7 @@ def encode_cell(board: Board, cell: int) -> Point:
     return _build_point(board, *board.cells[cell])
 
 
-def encode_key(board: Board, cell: int) -> str:
+def encode_cell_key(board: Board, cell: int) -> str:
     """The key of a cell in the game's maps."""
     x, y = board.cells[cell]
     return f"{x},{y},{-x - y}" if board.shape.hexagonal else f"{x},{y}"
@@ -70,7 +74,7 @@ def _encode_cells(board: Board, cells: Iterable[int]) -> tuple[Point, ...]:
     return tuple(encode_cell(board, cell) for cell in cells)
 
 
-def _encode_ray(position: Position, decision: int) -> Move:
+def _encode_stack_move(position: Position, decision: int) -> Move:
     board, seat, target = position.board, position.fields[at.PLAYER], position.capture_target(decision)
     source, landing = _encode_cells(board, board.actions.ray_endpoints(decision))
     if target is None:
@@ -87,7 +91,7 @@ def _encode_slide(position: Position, ids: Ids) -> Move:
         position.fields[at.PLAYER],
         encode_cell(board, landing),
         encode_cell(board, source),
-        extraction_stacks=(encode_key(board, last.cell),) if last.kind is ActionKind.ELIM else (),
+        extraction_stacks=(encode_cell_key(board, last.cell),) if last.kind is ActionKind.ELIM else (),
     )
     if position.fields[at.CODE + landing] != at.EMPTY:
         return replace(move, recovery_mode="stack_strike")
@@ -106,7 +110,7 @@ def _encode_line(position: Position, decision: int) -> Move:
         x, y = x - dx, y - dy
     sign = -1 if board.shape.hexagonal and dx == 0 else 1
     points = _encode_cells(board, position.line_cells(board.index[x, y], action.number, whole=True)[::sign])
-    lines = (Line(points, seat, len(points), _build_point(board, sign * dx, sign * dy)),)
+    lines = (MarkerLine(points, seat, len(points), _build_point(board, sign * dx, sign * dy)),)
     if action.kind is ActionKind.LINE_ALL:
         return Move("process_line", seat, points[0], formed_lines=lines)
     window = _encode_cells(board, position.line_cells(action.cell, action.number, whole=False)[::sign])

@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from ringrift_core.serving.web_game.messages import GameState, Move, MoveRequest, ValidationRequest
+from ringrift_core.serving.web_game.messages import GameState, Move, ValidationRequest, WebMoveRequest
 
 
 class SearchTask(Struct, frozen=True, tag=True):
@@ -15,7 +15,7 @@ class SearchTask(Struct, frozen=True, tag=True):
 class ChooseMove(SearchTask, frozen=True):
     """Choose a move."""
 
-    request: MoveRequest
+    request: WebMoveRequest
 
 
 class EvaluatePosition(SearchTask, frozen=True):

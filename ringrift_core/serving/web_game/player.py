@@ -18,14 +18,14 @@ from ringrift_core.players.roster import NamedEvaluator
 from ringrift_core.search.winning_turn import can_find_wins, winning_decisions
 from ringrift_core.serving.searches import SearchQuery, SearchResult
 from ringrift_core.serving.web_game.candidates import HangDetector
-from ringrift_core.serving.web_game.ladder import Tier
-from ringrift_core.serving.web_game.messages import Caller
+from ringrift_core.serving.web_game.ladder import DifficultyTier
+from ringrift_core.serving.web_game.messages import WebCaller
 
 SQUARE8_CENTRE = range(2, 6)
 IMPLAUSIBLE_PENALTY = 1000.0  # in logits: such decisions are played only if all others hang the game
 
 
-class Choice(NamedTuple):
+class ChosenDecision(NamedTuple):
     """A decision, each agent's chance of winning, and the simulations that were run."""
 
     decision: int
@@ -37,31 +37,31 @@ class Choice(NamedTuple):
 class TierPlayer:
     """A tier with its net, for one request."""
 
-    tier: Tier
+    tier: DifficultyTier
     net: NamedEvaluator
     deadline: float
 
     def choose(
-        self, position: Position, accepted: list[int], caller: Caller, rng: np.random.Generator
-    ) -> Generator[SearchQuery, SearchResult | None, Choice]:
+        self, position: Position, accepted: list[int], caller: WebCaller, rng: np.random.Generator
+    ) -> Generator[SearchQuery, SearchResult | None, ChosenDecision]:
         """Choose one of the accepted decisions; one that hangs the game only if all do."""
-        if self.tier.temperature is not None and (openings := _list_openings(position, accepted)):
+        if self.tier.temperature is not None and (openings := _central_openings(position, accepted)):
             accepted = [int(rng.choice(openings))]
         if len(accepted) == 1:
-            return Choice(accepted[0], (yield from self.evaluate(position, sims=0)))
+            return ChosenDecision(accepted[0], (yield from self.evaluate(position, sims=0)))
         game = _build_game(position)
         policy = yield from self._run_net(game)
-        scores = self._score(policy, accepted, rng)
+        scores = self._noisy_logits(policy, accepted, rng)
         ranking, count = sorted(scores, key=scores.__getitem__, reverse=True), self.tier.considered
         is_safe = HangDetector(position, caller).is_safe
-        if self.tier.finds_wins and (wins := _find_wins(game)):
+        if self.tier.finds_wins and (wins := _winning_decisions(game)):
             ranking = [decision for decision in ranking if decision in wins and is_safe(decision)] or ranking
         candidates = list(islice(filter(is_safe, ranking), count)) or ranking[:count]
         if len(candidates) > 1:
             root_logits = {decision: scores[decision] for decision in candidates}
             if result := (yield SearchQuery(game, self.net, self.tier.sims, self.deadline, root_logits)):
-                return Choice(result.best, result.values, result.sims)
-        return Choice(candidates[0], policy.values)
+                return ChosenDecision(result.best, result.values, result.sims)
+        return ChosenDecision(candidates[0], policy.values)
 
     def evaluate(self, position: Position, sims: int) -> Generator[SearchQuery, SearchResult | None, list[float]]:
         """Each agent's chance of winning, at the next decision with a choice."""
@@ -77,7 +77,7 @@ class TierPlayer:
         assert result is not None, "a search without a deadline waits for its slot"
         return result
 
-    def _score(self, policy: SearchResult, accepted: list[int], rng: np.random.Generator) -> dict[int, float]:
+    def _noisy_logits(self, policy: SearchResult, accepted: list[int], rng: np.random.Generator) -> dict[int, float]:
         """Logits with Gumbel noise: the highest one of any subset is a sample of the policy on that subset."""
         scores = rng.gumbel(size=len(accepted))
         if self.tier.temperature is not None:
@@ -88,14 +88,14 @@ class TierPlayer:
         return dict(zip(accepted, scores.tolist(), strict=True))
 
 
-def _find_wins(game: Game) -> set[int]:
+def _winning_decisions(game: Game) -> set[int]:
     """The decisions that win in this turn. With more players, the web game does not award all of our wins."""
     if game.variant.players != 2 or not can_find_wins(game.config_key):
         return set()
     return set(compress(game.legal_decisions(), winning_decisions(GameBatch.of(game), np.array([0]))))
 
 
-def _list_openings(position: Position, accepted: list[int]) -> list[int]:
+def _central_openings(position: Position, accepted: list[int]) -> list[int]:
     """The tallest central placements on the empty board of square8_2p; none in any other position.
 
     There the choice of expert-v1 starts a forced race of eliminations at a corner, which it loses in turn 36, beyond

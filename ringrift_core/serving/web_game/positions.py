@@ -43,14 +43,14 @@ def build_position(state: GameState) -> Position:
     position = Position(board, initial_state(board, GameVariant(players, line_length, swap)))
     _write_board(position, state)
     _write_turn(position, state)
-    reset_rounds(position.state)
+    reset_last_standing(position.state)
     _defer_territory_win(position)
     if not position.legal_decisions():
         raise RulesError(f"seat {state.current_player} has no legal move in {state.current_phase}")
     return position
 
 
-def current_turn(state: GameState) -> list[PastMove]:
+def current_turn_moves(state: GameState) -> list[PastMove]:
     """The moves that the seat to move has made in this turn."""
     turn: list[PastMove] = []
     if state.current_phase != "ring_placement":
@@ -61,7 +61,7 @@ def current_turn(state: GameState) -> list[PastMove]:
     return turn[::-1]
 
 
-def reset_rounds(row: StateVector) -> None:
+def reset_last_standing(row: StateVector) -> None:
     """Count no rounds toward last player standing, and fill in the current round, which is an input of the nets."""
     seats = [seat for seat in range(1, row[at.SEATS] + 1) if row[at.HAND + seat] or row[at.RINGS + seat]]
     row[at.LPS_FIRST] = min(seats, default=0)
@@ -77,15 +77,15 @@ def _write_board(position: Position, state: GameState) -> None:
     seats = list(range(1, len(players) + 1))
     if [player.player_number for player in players] != seats:
         raise InvalidArgumentError(f"the players must have the numbers 1 to {len(players)}")
-    stacks = {_drop_z(key): stack.rings[::-1] for key, stack in state.board.stacks.items() if stack.rings}
+    stacks = {_drop_z_coordinate(key): stack.rings[::-1] for key, stack in state.board.stacks.items() if stack.rings}
     on_board = Counter(owner for rings in stacks.values() for owner in rings)
     off_board = [max(0, position.board.shape.rings_per_player - on_board[seat]) for seat in seats]
     hands = [min(player.rings_in_hand, max(1, limit)) for player, limit in zip(players, off_board, strict=True)]
     territory = Counter(state.board.collapsed_spaces.values())
     fields: dict[str, Any] = {
         "s": {cell: "".join(map(str, rings)) for cell, rings in stacks.items()},
-        "m": {_drop_z(key): marker.player for key, marker in state.board.markers.items()},
-        "c": {_drop_z(key): seat for key, seat in state.board.collapsed_spaces.items()},
+        "m": {_drop_z_coordinate(key): marker.player for key, marker in state.board.markers.items()},
+        "c": {_drop_z_coordinate(key): seat for key, seat in state.board.collapsed_spaces.items()},
         "h": hands,
         "e": [max(0, limit - hand) for limit, hand in zip(off_board, hands, strict=True)],
         "t": [territory[seat] for seat in seats],
@@ -99,7 +99,7 @@ def _write_board(position: Position, state: GameState) -> None:
 
 
 def _write_turn(position: Position, state: GameState) -> None:
-    row, phase, turn = position.state, position.fields[at.PHASE], current_turn(state)
+    row, phase, turn = position.state, position.fields[at.PHASE], current_turn_moves(state)
     types = {move.type for move in turn}
     last = turn[-1] if turn else PastMove("", state.current_player)
     if turn:
@@ -141,11 +141,13 @@ def _find_own_stack(position: Position, *places: Point | str | None) -> int:
     for place in places:
         if not place:
             continue
-        cell = position.board.parse_cell(_drop_z(place) if isinstance(place, str) else f"{place.x},{place.y}")
+        cell = position.board.parse_cell(
+            _drop_z_coordinate(place) if isinstance(place, str) else f"{place.x},{place.y}"
+        )
         if position.fields[at.CODE + cell] == at.STACK + position.fields[at.PLAYER]:
             return cell
     return at.NONE
 
 
-def _drop_z(key: str) -> str:
+def _drop_z_coordinate(key: str) -> str:
     return ",".join(key.split(",")[:2])

@@ -11,7 +11,13 @@ from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.players.names import EXPERT
 from ringrift_core.serving.records import ServedPlayer
 from ringrift_core.serving.web_game.ladder import LADDER
-from ringrift_core.serving.web_game.messages import ChoiceRequest, GameState, LadderQuery, MoveRequest, SeatRequest
+from ringrift_core.serving.web_game.messages import (
+    ChoiceRequest,
+    GameState,
+    LadderQuery,
+    SeatScoreRequest,
+    WebMoveRequest,
+)
 from ringrift_core.serving.web_game.orders import WebTaskResult
 
 DIGITS = 4
@@ -34,14 +40,14 @@ Response = dict[str, object]
 
 
 def build_move_response(
-    request: MoveRequest, result: WebTaskResult, champion: ServedPlayer | None, elapsed_s: float
+    request: WebMoveRequest, result: WebTaskResult, champion: ServedPlayer | None, elapsed_s: float
 ) -> Response:
     """The response of `/ai/move`; the move is null if the result is empty."""
     tier = LADDER[request.difficulty]
     uses_net = result.move is not None and tier.temperature is not None
     return {
         "move": result.move,
-        "evaluation": _compute_margin(result, request.player_number) if result.chances else 0.0,
+        "evaluation": _win_margin_percent(result, request.player_number) if result.chances else 0.0,
         "thinking_time_ms": round(1000 * elapsed_s),
         "ai_type": tier.ai_type,
         "difficulty": request.difficulty,
@@ -66,7 +72,7 @@ def build_position_response(
     }
 
 
-def build_score_response(request: SeatRequest, result: WebTaskResult) -> Response:
+def build_score_response(request: SeatScoreRequest, result: WebTaskResult) -> Response:
     """The response of `/ai/evaluate`; RulesError if the game does not have the seat."""
     breakdown = _describe_seat(request.game_state, result, request.player_number)
     return {"score": breakdown["totalEval"], "breakdown": breakdown}
@@ -123,14 +129,14 @@ def _describe_seat(state: GameState, result: WebTaskResult, seat: int) -> dict[s
     if own is None or seat > len(players):
         raise InvalidArgumentError(f"this game has no seat {seat}")
     return {
-        "totalEval": _compute_margin(result, seat),
+        "totalEval": _win_margin_percent(result, seat),
         "territoryEval": round(own.territory_spaces - fmean(player.territory_spaces for player in players), DIGITS),
         "ringEval": round(own.eliminated_rings - fmean(player.eliminated_rings for player in players), DIGITS),
         "winProbability": round(result.chances[seat - 1], DIGITS),
     }
 
 
-def _compute_margin(result: WebTaskResult, seat: int) -> float:
+def _win_margin_percent(result: WebTaskResult, seat: int) -> float:
     """The seat's chance of winning above an equal share, in percentage points."""
     return round(100 * (result.chances[seat - 1] - 1 / len(result.chances)), 2)
 

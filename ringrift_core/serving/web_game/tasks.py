@@ -10,13 +10,13 @@ from ringrift_core.players.levels import CHAMPION
 from ringrift_core.players.names import EXPERT_V1
 from ringrift_core.serving.judges import EvaluatorCache
 from ringrift_core.serving.searches import SearchQuery, SearchResult
-from ringrift_core.serving.web_game.candidates import list_accepted
-from ringrift_core.serving.web_game.ladder import EVALUATION, LADDER, Tier
+from ringrift_core.serving.web_game.candidates import list_accepted_moves
+from ringrift_core.serving.web_game.ladder import EVALUATION_TIER, LADDER, DifficultyTier
 from ringrift_core.serving.web_game.messages import GameState
 from ringrift_core.serving.web_game.moves import encode_move
 from ringrift_core.serving.web_game.orders import ChooseMove, EvaluatePosition, SearchTask, WebTask, WebTaskResult
 from ringrift_core.serving.web_game.player import TierPlayer
-from ringrift_core.serving.web_game.positions import build_position, current_turn
+from ringrift_core.serving.web_game.positions import build_position, current_turn_moves
 from ringrift_core.serving.web_game.validation import find_violation
 
 DECODER = msgspec.json.Decoder(WebTask)
@@ -41,8 +41,8 @@ def _choose_move(
     position = build_position(state)
     if request.player_number != state.current_player:
         raise RulesError(f"seat {state.current_player} is to move, not seat {request.player_number}")
-    has_claimed_region = any(move.type == "choose_territory_option" for move in current_turn(state))
-    accepted = list_accepted(position, caller, has_claimed_region=has_claimed_region)
+    has_claimed_region = any(move.type == "choose_territory_option" for move in current_turn_moves(state))
+    accepted = list_accepted_moves(position, caller, has_claimed_region=has_claimed_region)
     if not accepted:
         raise RulesError(f"the game's {caller} cannot play any of the legal recovery moves")
     rng = np.random.default_rng(None if request.seed is None else (abs(request.seed), len(state.move_history)))
@@ -58,10 +58,10 @@ def _evaluate_position(
     if state.is_over:
         winners = [state.winner] if state.winner in seats else seats
         return WebTaskResult(tuple((seat in winners) / len(winners) for seat in seats))
-    player = _build_player(EVALUATION, task, state, evaluators)
-    return WebTaskResult(tuple((yield from player.evaluate(build_position(state), EVALUATION.sims))))
+    player = _build_player(EVALUATION_TIER, task, state, evaluators)
+    return WebTaskResult(tuple((yield from player.evaluate(build_position(state), EVALUATION_TIER.sims))))
 
 
-def _build_player(tier: Tier, task: SearchTask, state: GameState, evaluators: EvaluatorCache) -> TierPlayer:
+def _build_player(tier: DifficultyTier, task: SearchTask, state: GameState, evaluators: EvaluatorCache) -> TierPlayer:
     name = EXPERT_V1 if task.champion_sha256 is None else CHAMPION
     return TierPlayer(tier, evaluators.get(state.key, name, task.champion_sha256), task.deadline)

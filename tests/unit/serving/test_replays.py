@@ -6,27 +6,29 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game import Game
 from ringrift_core.game.record import extract_plies, read_records
 from ringrift_core.serving.records import PositionRequest
-from ringrift_core.serving.replays import Replays
+from ringrift_core.serving.replays import PositionCache
 from tests.tidy import ROOT
 
 _, RECORD = next(read_records(ROOT / "tests/conformance/parity/hex8-3p.jsonl.gz"))
 
 
 def test_the_requests_of_a_game_play_each_ply_once_and_find_the_right_position(monkeypatch: pytest.MonkeyPatch):
-    replays, plies, played, play = Replays(), extract_plies(RECORD), [], Game.play
+    replays, plies, played, play = PositionCache(), extract_plies(RECORD), [], Game.play
     counts = range(0, len(plies), 3)
     expected = [Game.from_json(RECORD, plies=count).row.tolist() for count in counts]
     monkeypatch.setattr(Game, "play", lambda game, text: (played.append(text), play(game, text)))
-    assert [replays.game(PositionRequest(game="hex8_3p", plies=plies[:it])).row.tolist() for it in counts] == expected
+    assert [
+        replays.load_game(PositionRequest(game="hex8_3p", plies=plies[:it])).row.tolist() for it in counts
+    ] == expected
     assert played == plies[: counts[-1]]
     with pytest.raises(RulesError, match=r"^ply 7: "):
-        replays.game(PositionRequest(game="hex8_3p", plies=[*plies[:6], "P 9,9 1"]))
+        replays.load_game(PositionRequest(game="hex8_3p", plies=[*plies[:6], "P 9,9 1"]))
 
 
 def test_the_same_plies_of_other_games_are_kept_apart():
-    replays, plies = Replays(), ["P 0,0 2", "M 0,0>2,0", "NL", "NT"]
+    replays, plies = PositionCache(), ["P 0,0 2", "M 0,0>2,0", "NL", "NT"]
     forms = [{"game": "hex8_2p"}, {"game": "hex8_2p", "swap": False}, {"game": "hex8_3p"}, {"game": "square8_2p"}]
-    found = [replays.game(PositionRequest(**form, plies=plies)) for form in forms]
+    found = [replays.load_game(PositionRequest(**form, plies=plies)) for form in forms]
     assert [(str(it.config_key), "SW" in it.legal()) for it in found] == [
         (form["game"], len(form) == 1 and form["game"].endswith("2p")) for form in forms
     ]

@@ -19,7 +19,7 @@ from ringrift_core.play.thinker import PlayEngine, PositionSnapshot
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.search.turn_solver import can_win_this_turn
 from ringrift_core.serving import searches
-from ringrift_core.serving.__main__ import REHEARSAL, Worker
+from ringrift_core.serving.__main__ import WARM_UP_REQUEST, MoveWorker
 from ringrift_core.serving.judges import EvaluatorCache
 from ringrift_core.serving.orders import resolve_move_spec
 from ringrift_core.serving.records import MoveRequest, ServedPlayer
@@ -38,7 +38,7 @@ class Asked:
 
     def __init__(self, device: str = "cpu") -> None:
         self._ticks, self._numbers, self._out = count(), count(1), io.BytesIO()
-        self.worker = Worker(EvaluatorCache(device), self._out, self.now)
+        self.worker = MoveWorker(EvaluatorCache(device), self._out, self.now)
         self.responses: dict[int, tuple[int, dict]] = {}
 
     def now(self) -> float:
@@ -245,8 +245,8 @@ def test_bad_input_is_refused_with_its_reason_while_others_are_searched(asked: A
 
 
 def test_the_rehearsal_at_the_start_replays_and_searches(asked: Asked):
-    assert REHEARSAL.plies
-    assert asked.move(**REHEARSAL.model_dump(exclude_unset=True))["sims"] > 0
+    assert WARM_UP_REQUEST.plies
+    assert asked.move(**WARM_UP_REQUEST.model_dump(exclude_unset=True))["sims"] > 0
 
 
 @pytest.mark.parametrize("steps", [0, 5])

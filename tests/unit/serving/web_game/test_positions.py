@@ -9,10 +9,10 @@ from ringrift_core.game import Game
 from ringrift_core.game.record import extract_plies, read_records
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.state import state_to_json
-from ringrift_core.serving.web_game.candidates import list_accepted
-from ringrift_core.serving.web_game.messages import GameState, Move, MoveRequest
+from ringrift_core.serving.web_game.candidates import list_accepted_moves
+from ringrift_core.serving.web_game.messages import GameState, Move, WebMoveRequest
 from ringrift_core.serving.web_game.moves import encode_move
-from ringrift_core.serving.web_game.positions import build_position, current_turn
+from ringrift_core.serving.web_game.positions import build_position, current_turn_moves
 from ringrift_core.serving.web_game.validation import find_violation
 from tests.conformance.web_game import MOVE_RECORDS, accepted_keys, expects_null, move_key
 from tests.property import SCALE
@@ -27,10 +27,10 @@ def parse_state(web_game: WebGame, **changes) -> GameState:
 
 @pytest.mark.parametrize("record", MOVE_RECORDS, ids=lambda record: record["id"])
 def test_the_candidates_are_the_moves_that_the_caller_accepts(record: dict):
-    request = msgspec.convert(record["body"], MoveRequest)
+    request = msgspec.convert(record["body"], WebMoveRequest)
     position, caller = build_position(request.game_state), request.caller
-    has_claimed = any(move.type == "choose_territory_option" for move in current_turn(request.game_state))
-    decisions = list_accepted(position, caller, has_claimed_region=has_claimed)
+    has_claimed = any(move.type == "choose_territory_option" for move in current_turn_moves(request.game_state))
+    decisions = list_accepted_moves(position, caller, has_claimed_region=has_claimed)
     keys = {move_key(msgspec.to_builtins(encode_move(position, (decision,), caller)), caller) for decision in decisions}
     if record["kind"] in {"long_line", "territory_processing"}:  # the game lists a region once for each border colour
         assert set() < keys <= accepted_keys(record)

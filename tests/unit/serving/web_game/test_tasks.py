@@ -12,9 +12,9 @@ from ringrift_core.game.notation import Position
 from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings
 from ringrift_core.serving.judges import EvaluatorCache
-from ringrift_core.serving.web_game.candidates import HangDetector, list_accepted
+from ringrift_core.serving.web_game.candidates import HangDetector, list_accepted_moves
 from ringrift_core.serving.web_game.ladder import LADDER
-from ringrift_core.serving.web_game.messages import Caller, MoveRequest, Point
+from ringrift_core.serving.web_game.messages import Point, WebCaller, WebMoveRequest
 from ringrift_core.serving.web_game.orders import ChooseMove, WebTaskResult
 from ringrift_core.serving.web_game.player import TierPlayer
 from ringrift_core.serving.web_game.positions import build_position
@@ -30,7 +30,7 @@ def judges() -> EvaluatorCache:
 
 
 def choose(judges: EvaluatorCache, bodies: list[dict], deadline: float = 1e18) -> list[WebTaskResult]:
-    orders = [msgspec.json.encode(ChooseMove(None, deadline, msgspec.convert(body, MoveRequest))) for body in bodies]
+    orders = [msgspec.json.encode(ChooseMove(None, deadline, msgspec.convert(body, WebMoveRequest))) for body in bodies]
     results = run_concurrently([run_web_task(order, judges) for order in orders])
     return [msgspec.json.decode(result, type=WebTaskResult) for result in results]
 
@@ -46,7 +46,7 @@ def test_no_difficulty_completes_a_long_line(judges: EvaluatorCache):
 def test_a_placement_that_forces_a_long_line_is_unsafe():
     markers, walls = dict.fromkeys(["0,0", "1,0", "3,0", "4,0"], 1), {"5,0": 2}
     game = Game.from_state("square8_2p", {"m": markers, "c": walls, "h": [18, 18], "e": [0, 0], "t": [0, 1]})
-    detector = HangDetector(Position(game.board, game.row), Caller.SERVER)
+    detector = HangDetector(Position(game.board, game.row), WebCaller.SERVER)
     assert [ply for ply, ids in game.legal().items() if not detector.is_safe(ids[0])] == ["P 2,0 3"]
 
 
@@ -55,8 +55,8 @@ def test_on_hex8_with_three_players_a_run_of_three_is_ignored_and_four_hang(mark
     state = {"s": {"0,0": "1"}, "m": dict.fromkeys(markers, 1), "h": [17, 18, 18], "e": [0] * 3, "t": [0] * 3}
     web_game = WebGame(Game.from_state("hex8_3p", state))
     web_game.play("SP")
-    position = build_position(msgspec.convert(web_game.build_request(), MoveRequest).game_state)
-    assert HangDetector(position, Caller.SERVER).is_safe(*web_game.game.ids_of("M 0,0>0,1")) == is_safe
+    position = build_position(msgspec.convert(web_game.build_request(), WebMoveRequest).game_state)
+    assert HangDetector(position, WebCaller.SERVER).is_safe(*web_game.game.ids_of("M 0,0>0,1")) == is_safe
 
 
 @pytest.mark.parametrize(("cells", "is_won"), [(32, False), (33, True)])
@@ -76,13 +76,13 @@ def test_only_the_server_may_swap_and_only_once():
         web_game.play(ply)
     (swap,) = web_game.game.ids_of("SW")
 
-    def may_swap(caller: Caller) -> bool:
-        state = msgspec.convert(web_game.build_request(), MoveRequest).game_state
-        return swap in list_accepted(build_position(state), caller)
+    def may_swap(caller: WebCaller) -> bool:
+        state = msgspec.convert(web_game.build_request(), WebMoveRequest).game_state
+        return swap in list_accepted_moves(build_position(state), caller)
 
-    assert [may_swap(Caller.SERVER), may_swap(Caller.SANDBOX)] == [True, False]
+    assert [may_swap(WebCaller.SERVER), may_swap(WebCaller.SANDBOX)] == [True, False]
     web_game.play("SW")
-    assert not may_swap(Caller.SERVER)
+    assert not may_swap(WebCaller.SERVER)
 
 
 @pytest.mark.parametrize("difficulty", [1, 5, 8])
@@ -93,8 +93,8 @@ def test_a_seed_repeats_a_move_and_other_seeds_vary_it(judges: EvaluatorCache, d
     assert len(set(moves)) > 1
 
 
-@pytest.mark.parametrize(("caller", "count"), [(Caller.SERVER, 3), (Caller.SANDBOX, None)])
-def test_square8_opens_in_the_centre(judges: EvaluatorCache, caller: Caller, count: int | None):
+@pytest.mark.parametrize(("caller", "count"), [(WebCaller.SERVER, 3), (WebCaller.SANDBOX, None)])
+def test_square8_opens_in_the_centre(judges: EvaluatorCache, caller: WebCaller, count: int | None):
     (result,) = choose(judges, [WebGame(Game.start("square8_2p", swap=False)).build_request(10, caller)])
     assert {result.move.to.x, result.move.to.y} <= {2, 3, 4, 5}
     assert result.move.placement_count == count
@@ -108,7 +108,7 @@ def test_difficulty_9_finds_a_win_that_its_evaluator_does_not_expect(judges: Eva
     while game.turn == 3 and not game.over:
         position = Position(game.board, game.row)
         (choice,) = run_concurrently(
-            [player.choose(position, position.legal_decisions(), Caller.SERVER, np.random.default_rng(1))]
+            [player.choose(position, position.legal_decisions(), WebCaller.SERVER, np.random.default_rng(1))]
         )
         game.decide(choice.decision)
     assert game.outcome.winner == 1
@@ -135,7 +135,7 @@ def test_a_restricted_root_neither_reads_nor_changes_the_cache_of_other_searches
 
 
 def test_the_ladder_benchmark_resumes_from_its_results(judges: EvaluatorCache, tmp_path, monkeypatch):
-    arguments = judges, ConfigKey("square8", 2), 3, Caller.SERVER, 10, tmp_path / "results.json"
+    arguments = judges, ConfigKey("square8", 2), 3, WebCaller.SERVER, 10, tmp_path / "results.json"
     score = measure_pair(*arguments)
     assert score["won"] > 5
     monkeypatch.delattr("benchmarks.web_game_ladder.play_game")
