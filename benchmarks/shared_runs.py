@@ -23,23 +23,23 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.helper import WARMUP_STEPS
 from ringrift_core.nn.net import Net
 from ringrift_core.training.batches import Batch, BatchBuilder
-from ringrift_core.training.feed import feed
+from ringrift_core.training.feed import open_batch_feed
 from ringrift_core.training.rank import Rank
-from ringrift_core.training.round_files import ROUNDS
-from ringrift_core.training.round_weights import Change, ChangeMerger
+from ringrift_core.training.round_files import DILOCO_ROUNDS
+from ringrift_core.training.round_weights import DeltaMerger, WeightDelta
 from ringrift_core.training.stream import SampleStream
 from ringrift_core.training.trainer import Trainer, TrainerSettings
-from ringrift_core.training.window import ShardStore, commit_window
+from ringrift_core.training.window import ShardReader, build_replay_window
 
 CPU = torch.device("cpu")
 BATCH, RATE = 64, 1e-3
 OUTER_RATE, OUTER_MOMENTUM = 0.7, 0.9
 
 
-class BaselineMerger(ChangeMerger):
+class BaselineMerger(DeltaMerger):
     """DiLoCo's usual values: Nesterov SGD on the mean change, with an unchanged inner learning rate."""
 
-    def merge(self, changes: Sequence[Change]) -> torch.Tensor:
+    def merge(self, changes: Sequence[WeightDelta]) -> torch.Tensor:
         """What to add to the weights from which a round began."""
         mean = torch.stack([change.weights.float() for change in changes]).mean(0)
         self._momentum = OUTER_MOMENTUM * self._momentum + mean
@@ -59,28 +59,28 @@ def shared(
     batches: Iterator[Batch],
     steps: int,
     machines: int,
-    on_round: Callable[[list[Change]], None] = lambda _: None,
+    on_round: Callable[[list[WeightDelta]], None] = lambda _: None,
     *,
-    merger_type: type[ChangeMerger] = ChangeMerger,
+    merger_type: type[DeltaMerger] = DeltaMerger,
 ) -> Net:
     """The net of a run in which each machine makes `steps`."""
-    settings, each = TrainerSettings(steps=machines * steps, learning_rate=RATE), steps // ROUNDS
+    settings, each = TrainerSettings(steps=machines * steps, learning_rate=RATE), steps // DILOCO_ROUNDS
     first, *helpers = (Trainer(deepcopy(net).requires_grad_(), settings, CPU) for _ in range(machines))
     merger = merger_type()
-    for _ in range(ROUNDS):
-        start, rate = first.weights(), first.rate_at(first.step_number + each // 2)
+    for _ in range(DILOCO_ROUNDS):
+        start, rate = first.flat_weights(), first.learning_rate_at(first.step_number + each // 2)
         for _ in range(each):
             first.step(*next(batches))
-        changes = [Change(first.weights() - start, each)]
+        changes = [WeightDelta(first.flat_weights() - start, each)]
         for helper in helpers:
-            helper.load_weights(start.bfloat16())
+            helper.load_flat_weights(start.bfloat16())
             for _ in range(each):
                 helper.step(*next(batches), rate=rate * min(1.0, (helper.step_number + 1) / WARMUP_STEPS))
-            changes.append(Change((helper.weights() - start.bfloat16()).bfloat16(), each))
+            changes.append(WeightDelta((helper.flat_weights() - start.bfloat16()).bfloat16(), each))
         on_round(changes)
-        first.load_weights(start + merger.merge(changes))
+        first.load_flat_weights(start + merger.merge(changes))
         first.step_number += len(helpers) * each
-        first.gain = merger.gain
+        first.lr_scale = merger.lr_scale
     return first.average
 
 
@@ -92,21 +92,21 @@ def main() -> None:
     parser.add_argument("--size", default="nano")
     parser.add_argument("--before", type=int, default=1600, help="steps that the net has made at the start")
     parser.add_argument("--machines", type=int, nargs="+", default=[2, 4, 8])
-    parser.add_argument("--steps", type=int, default=800, help=f"of each machine; a multiple of {ROUNDS}")
+    parser.add_argument("--steps", type=int, default=800, help=f"of each machine; a multiple of {DILOCO_ROUNDS}")
     parser.add_argument("--seed", type=int, default=1)
     asked = parser.parse_args()
     numba.set_num_threads(1)
     torch.set_num_threads(1)
     torch.manual_seed(asked.seed)
-    key, store, steps = ConfigKey.parse(asked.game), ShardStore((asked.shards,)), asked.steps
-    stream = SampleStream(store, commit_window(store, key, datetime.now(UTC), None), BATCH, asked.seed, 0.05)
-    builder, kept = BatchBuilder(key, CPU), stream.validation()
-    held = builder.assemble(kept, np.zeros(len(kept), np.int64))
-    with feed(stream, builder, Rank(), 0, loaders=0) as batches:
+    key, store, steps = ConfigKey.parse(asked.game), ShardReader((asked.shards,)), asked.steps
+    stream = SampleStream(store, build_replay_window(store, key, datetime.now(UTC), None), BATCH, asked.seed, 0.05)
+    builder, kept = BatchBuilder(key, CPU), stream.validation_samples()
+    held = builder.build_tensors(kept, np.zeros(len(kept), np.int64))
+    with open_batch_feed(stream, builder, Rank(), 0, loaders=0) as batches:
         parent = trained(Net(key, asked.size, NET_VERSION), batches, asked.before, 2 * RATE)
 
     def show(name: str, run: Callable[[Net, Iterator[Batch]], Net]) -> None:
-        with feed(replace(stream), builder, Rank(), 0, loaders=0) as same:
+        with open_batch_feed(replace(stream), builder, Rank(), 0, loaders=0) as same:
             nets = parent, run(parent, same)
         before, after = (Trainer(it, TrainerSettings(steps=1), CPU).validation_losses(*held).total for it in nets)
         print(f"{name}: {before - after:.3f}", flush=True)

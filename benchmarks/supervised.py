@@ -27,8 +27,13 @@ from ringrift_core.nn.cpu_learner import CpuTrainingNet
 from ringrift_core.nn.net import Net
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.training.batches import BatchBuilder
-from ringrift_core.training.losses import losses_of
-from ringrift_core.training.stream import TrainingSamples, add_training_targets, draw_sample_indices, joined
+from ringrift_core.training.losses import compute_losses
+from ringrift_core.training.stream import (
+    TrainingSamples,
+    add_training_targets,
+    concatenate_samples,
+    draw_sample_indices,
+)
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 
 CPU = torch.device("cpu")
@@ -60,9 +65,9 @@ def load_samples(folder: Path) -> tuple[TrainingSamples, TrainingSamples]:
             add_training_targets(samples, TrainerSettings(steps=1).root_share),
             samples.row_of[:, 0] % HELD_OUT_EVERY == 0,
         )
-        training.append(rows.take(np.flatnonzero(~is_held)))
-        held_out.append(rows.take(np.flatnonzero(is_held)))
-    return joined(training), joined(held_out)
+        training.append(rows.select(np.flatnonzero(~is_held)))
+        held_out.append(rows.select(np.flatnonzero(is_held)))
+    return concatenate_samples(training), concatenate_samples(held_out)
 
 
 def train(key: ConfigKey, variant: Variant, rows: TrainingSamples) -> Trainer:
@@ -73,15 +78,17 @@ def train(key: ConfigKey, variant: Variant, rows: TrainingSamples) -> Trainer:
         net = upgrade_net_version(load_checkpoint(variant.parent, key).net, variant.version)
     rng, builder = np.random.default_rng(variant.seed), BatchBuilder(key, CPU, net.arch.version)
     trainer = Trainer(net, TrainerSettings(steps=SCHEDULE_STEPS, learning_rate=variant.learning_rate), CPU)
-    rows = rows.take(np.arange(len(rows))[: variant.samples])
-    trainer.step(*builder.assemble(rows.take(np.arange(2)), np.zeros(2, np.int64)), rate=0.0)  # loads the kernels
+    rows = rows.select(np.arange(len(rows))[: variant.samples])
+    trainer.step(
+        *builder.build_tensors(rows.select(np.arange(2)), np.zeros(2, np.int64)), rate=0.0
+    )  # loads the kernels
     started, draws = process_time(), draw_sample_indices(rows, rng)
     while (spent_s := process_time() - started) < variant.seconds:
         chosen, draws = np.split(
             draws if len(draws) >= variant.batch else draw_sample_indices(rows, rng), [variant.batch]
         )
-        batch = builder.assemble(rows.take(chosen), builder.symmetries(len(chosen), rng))
-        trainer.step(*batch, rate=trainer.rate_at(int(SCHEDULE_STEPS * spent_s / variant.seconds)))
+        batch = builder.build_tensors(rows.select(chosen), builder.draw_symmetries(len(chosen), rng))
+        trainer.step(*batch, rate=trainer.learning_rate_at(int(SCHEDULE_STEPS * spent_s / variant.seconds)))
     return trainer
 
 
@@ -92,8 +99,10 @@ def validate(net: Net, rows: TrainingSamples) -> dict[str, float]:
     means, peaks = [], []
     with net.win.register_forward_pre_hook(lambda _, inputs: peaks.append(inputs[0].amax(0))):
         for chosen in np.array_split(np.arange(len(rows)), -(-len(rows) // VALIDATION_BATCH)):
-            inputs, targets = builder.assemble(rows.take(chosen), np.zeros(len(chosen), np.int64))
-            losses = losses_of(forward(inputs, auxiliary=True), inputs, targets, ownership_weight=0, score_weight=0)
+            inputs, targets = builder.build_tensors(rows.select(chosen), np.zeros(len(chosen), np.int64))
+            losses = compute_losses(
+                forward(inputs, auxiliary=True), inputs, targets, ownership_weight=0, score_weight=0
+            )
             means.append((float(losses.policy), float(losses.value)))
     policy, value = np.mean(means, 0).round(4).tolist()
     return {"policy": policy, "value": value, "idle_units": float((torch.stack(peaks).amax(0) <= 0).float().mean())}

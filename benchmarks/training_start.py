@@ -20,17 +20,17 @@ from ringrift_core.selfplay.manifest import PARTS_MAX
 from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.selfplay.shard_folder import list_shard_paths
 from ringrift_core.storage import make_folder
-from ringrift_core.training.shard_choice import ShardChoice
-from ringrift_core.training.window import ShardStore, commit_window
+from ringrift_core.training.shard_choice import ShardSelector
+from ringrift_core.training.window import ShardReader, build_replay_window
 
 SAMPLES = 300 * 256  # that the training draws
 
 
 def cost(folder: Path, rows: int) -> dict[str, float]:
     """The time that it takes in this process, which must be a new one, and how many rows it reads."""
-    store, choice = ShardStore((folder,)), ShardChoice(rows, SAMPLES, seed=1)
+    store, choice = ShardReader((folder,)), ShardSelector(rows, SAMPLES, seed=1)
     began = process_time()
-    window = commit_window(store, KEY, datetime.now(UTC), None, choice)
+    window = build_replay_window(store, KEY, datetime.now(UTC), None, choice)
     return {"rows": rows, "read_rows": window.sample_count, "cpu_s": round(process_time() - began, 2)}
 
 

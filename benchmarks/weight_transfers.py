@@ -22,14 +22,14 @@ from ringrift_core.nn.growth import grow_net
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.rounding import round_to_bfloat16
 from ringrift_core.training.batches import Batch, BatchBuilder
-from ringrift_core.training.change_validator import ChangeValidator
-from ringrift_core.training.feed import feed
+from ringrift_core.training.change_validator import DeltaValidator
+from ringrift_core.training.feed import open_batch_feed
 from ringrift_core.training.rank import Rank
-from ringrift_core.training.round_files import ROUNDS
-from ringrift_core.training.round_weights import Change
+from ringrift_core.training.round_files import DILOCO_ROUNDS
+from ringrift_core.training.round_weights import WeightDelta
 from ringrift_core.training.stream import SampleStream
 from ringrift_core.training.trainer import Trainer, TrainerSettings
-from ringrift_core.training.window import ShardStore, commit_window
+from ringrift_core.training.window import ShardReader, build_replay_window
 
 HELPERS: dict[str, Callable[[torch.Tensor, torch.Tensor], torch.Tensor]] = {
     "honest": lambda honest, _: honest,
@@ -42,16 +42,16 @@ HELPERS: dict[str, Callable[[torch.Tensor, torch.Tensor], torch.Tensor]] = {
 
 def measure_validation(net: Net, batches: Iterator[Batch], steps: int, machines: int) -> None:
     """Print in which round each kind of helper would be rejected."""
-    rounds = list[list[Change]]()
-    shared(net, batches, ROUNDS * steps, machines, rounds.append)
+    rounds = list[list[WeightDelta]]()
+    shared(net, batches, DILOCO_ROUNDS * steps, machines, rounds.append)
     cosines = [torch.cosine_similarity(own.weights, it.weights.float(), 0) for own, *rest in rounds for it in rest]
     print("cosines of honest changes (min, median, max):", np.percentile(cosines, [0, 50, 100]).round(2))
     for name, falsify in HELPERS.items():
-        validators, rejected = defaultdict[int, ChangeValidator](ChangeValidator), dict[int, int]()
+        validators, rejected = defaultdict[int, DeltaValidator](DeltaValidator), dict[int, int]()
         for number, (own, *changes) in enumerate(rounds, 1):
             for helper, change in enumerate(changes):
                 try:
-                    validators[helper].validate(Change(falsify(change.weights, own.weights), steps), own)
+                    validators[helper].validate(WeightDelta(falsify(change.weights, own.weights), steps), own)
                 except StorageError:
                     rejected.setdefault(helper, number)
         print(f"{name}: {len(rejected)} of {machines - 1} rejected, in rounds {[*rejected.values()]}", flush=True)
@@ -59,11 +59,11 @@ def measure_validation(net: Net, batches: Iterator[Batch], steps: int, machines:
 
 def measure_rounding(first: Net, stream: SampleStream, runs: int, steps: int) -> None:
     """Print the held-out loss after successive runs on the same batches, with and without rounding after each."""
-    builder, samples = BatchBuilder(first.key, CPU), stream.validation()
-    held_out = builder.assemble(samples, np.zeros(len(samples), np.int64))
+    builder, samples = BatchBuilder(first.key, CPU), stream.validation_samples()
+    held_out = builder.build_tensors(samples, np.zeros(len(samples), np.int64))
     for is_rounded in (False, True):
         net = deepcopy(first)
-        with feed(replace(stream), builder, Rank(), 0, loaders=0) as batches:
+        with open_batch_feed(replace(stream), builder, Rank(), 0, loaders=0) as batches:
             for _ in range(runs):
                 net = trained(net, batches, steps)
                 if is_rounded:
@@ -86,11 +86,11 @@ def main() -> None:
     torch.manual_seed(args.seed)
     torch.set_num_threads(1)
     numba.set_num_threads(1)
-    net, store = load_checkpoint(args.net).net, ShardStore((args.shards,))
+    net, store = load_checkpoint(args.net).net, ShardReader((args.shards,))
     net = grow_net(net, args.size) if args.size else net
-    stream = SampleStream(store, commit_window(store, net.key, datetime.now(UTC), None), BATCH, args.seed, 0.05)
+    stream = SampleStream(store, build_replay_window(store, net.key, datetime.now(UTC), None), BATCH, args.seed, 0.05)
     if args.machines > 1:
-        with feed(replace(stream), BatchBuilder(net.key, CPU), Rank(), 0, loaders=0) as batches:
+        with open_batch_feed(replace(stream), BatchBuilder(net.key, CPU), Rank(), 0, loaders=0) as batches:
             measure_validation(net, batches, args.steps, args.machines)
     measure_rounding(net, stream, args.runs, args.steps)
 

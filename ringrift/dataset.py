@@ -18,9 +18,9 @@ from ringrift_core.selfplay.fault import ShardError
 from ringrift_core.selfplay.manifest import MANIFEST_SUFFIX
 from ringrift_core.selfplay.samples import Samples
 from ringrift_core.selfplay.shard import Shard
-from ringrift_core.training.shard_choice import newest_first
-from ringrift_core.training.shard_inspector import read_any
-from ringrift_core.training.survey import Survey, reason_of
+from ringrift_core.training.shard_choice import newest_first_key
+from ringrift_core.training.shard_inspector import read_first_intact_copy
+from ringrift_core.training.survey import ShardScanner, error_without_path
 
 
 def load_samples(folder: str | Path, game: str | None = None, *, max_games: int | None = None) -> Samples:
@@ -60,16 +60,16 @@ def _read_shards(folders: Sequence[Path], key: ConfigKey) -> Iterator[Shard]:
     """Lists the folders again if a shard has vanished, because a running node merges small shards into new ones."""
     visited, has_changed = set[str](), True
     while has_changed:
-        survey = Survey(folders, key)
-        survey.read_all()
+        survey = ShardScanner(folders, key)
+        survey.read_all_manifests()
         problems = dict(survey.refused)
-        for entry in sorted(survey.found, key=newest_first):
+        for entry in sorted(survey.scanned_shards, key=newest_first_key):
             if entry.sha256 not in visited:
                 visited.add(entry.sha256)
                 try:
-                    yield read_any(entry.paths)
+                    yield read_first_intact_copy(entry.paths)
                 except ShardError as error:
-                    problems[entry.paths[-1]] = reason_of(entry.paths[-1], error)
+                    problems[entry.paths[-1]] = error_without_path(entry.paths[-1], error)
         damaged = [path for path in problems if os.path.lexists(path.with_suffix(MANIFEST_SUFFIX))]
         for path in damaged:
             warnings.warn(f"skipped {path}: {problems[path]}", stacklevel=3)

@@ -8,8 +8,8 @@ from pathlib import Path
 import psutil
 import torch
 
-from ringrift_core.training.run_folder import RUN, STATE, WINDOW, saved_step
-from ringrift_core.training.train_state import read_state
+from ringrift_core.training.run_folder import RUN_FILE, STATE_FILE, WINDOW_FILE, read_saved_step
+from ringrift_core.training.train_state import read_train_state
 from tests.training_shards import train
 from tests.waiting import wait_until
 
@@ -49,19 +49,19 @@ def training_processes(folder):
 
 def await_saves(run, count=1):
     for _ in range(count):
-        step = saved_step(run)
-        wait_until(lambda step=step: saved_step(run) > step, f"a state after step {step}", poll_s=0.05)
+        step = read_saved_step(run)
+        wait_until(lambda step=step: read_saved_step(run) > step, f"a state after step {step}", poll_s=0.05)
 
 
 def record_steps(run, copy):
     """Copy a working run, and return a later state of it."""
     copy.mkdir()
     await_saves(run)
-    for name in (RUN, WINDOW, STATE):
+    for name in (RUN_FILE, WINDOW_FILE, STATE_FILE):
         shutil.copy(run / name, copy)
-    step = read_state(copy / STATE).trainer["step"]
-    wait_until(lambda: saved_step(run) > step, "the next state", poll_s=0.02)
-    return read_state(run / STATE)
+    step = read_train_state(copy / STATE_FILE).trainer["step"]
+    wait_until(lambda: read_saved_step(run) > step, "the next state", poll_s=0.02)
+    return read_train_state(run / STATE_FILE)
 
 
 def compare_with_one_process(spec, copy, later):
@@ -69,10 +69,10 @@ def compare_with_one_process(spec, copy, later):
 
     The run must save every step: training amplifies rounding errors, also within one process, to 2 % in 20 steps.
     """
-    start = read_state(copy / STATE).trainer
+    start = read_train_state(copy / STATE_FILE).trainer
     steps = later.trainer["step"] - start["step"]
     train(spec.model_copy(update={"out": copy, "group": None, "rounds": None, "registry": None}), stop_at=steps)
-    alone = read_state(copy / STATE)
+    alone = read_train_state(copy / STATE_FILE)
     error, change = (
         torch.cat([(state["net"][name] - weights).abs().flatten() for name, weights in alone.trainer["net"].items()])
         for state in (later.trainer, start)

@@ -15,7 +15,7 @@ from ringrift_core.jobs.training import run_training
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard import read_manifest, write_shard
 from ringrift_core.training.stream import SampleStream, TrainingSamples
-from ringrift_core.training.window import ShardStore, Window, commit_window
+from ringrift_core.training.window import ReplayWindow, ShardReader, build_replay_window
 from tests.played_games import played_games, shard_metadata
 
 KEY = "hex8_2p"
@@ -41,15 +41,15 @@ def count_samples(*paths: Path) -> int:
     return sum(read_manifest(path).counts.samples for path in paths)
 
 
-def window_of(*folders: Path, key: str = KEY) -> Window:
+def window_of(*folders: Path, key: str = KEY) -> ReplayWindow:
     """The window of some folders, of any age."""
-    return commit_window(ShardStore(folders), ConfigKey.parse(key), NOON, None)
+    return build_replay_window(ShardReader(folders), ConfigKey.parse(key), NOON, None)
 
 
 def stream_of(*folders: Path, key: str = KEY, **changes: Any) -> SampleStream:
     """The stream of the window of some folders."""
     given: dict[str, Any] = {"batch": 32, "seed": 5, "root_share": 0.2, **changes}
-    return SampleStream(ShardStore(folders), window_of(*folders, key=key), **given)
+    return SampleStream(ShardReader(folders), window_of(*folders, key=key), **given)
 
 
 def all_samples(*folders: Path, key: str = KEY) -> TrainingSamples:

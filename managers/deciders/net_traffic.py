@@ -12,7 +12,7 @@ from config.sections import MACHINES_MAX
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner
 from ringrift_core.nn.net_size import ROUNDED_WEIGHTS_MIN, WEIGHT_BYTES
-from ringrift_core.training.round_files import ROUNDS
+from ringrift_core.training.round_files import DILOCO_ROUNDS
 
 PLAYER_BYTES_S = 200_000  # of new nets into each player
 HELPER_BYTES_S = 100_000  # of shared runs, for each rented machine in the cluster
@@ -40,7 +40,7 @@ def net_interval_s(state: ClusterState, game: str) -> float:
 
 def helper_traffic_bytes(size_bytes: int) -> int:
     """About how many bytes a run exchanges with each helper, both directions together."""
-    return round(2 * ROUNDS * ROUNDED_SHARE * size_bytes)
+    return round(2 * DILOCO_ROUNDS * ROUNDED_SHARE * size_bytes)
 
 
 def affordable_helpers(state: ClusterState, size_bytes: int, run_s: float, runs: int) -> int:

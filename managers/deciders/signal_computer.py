@@ -7,7 +7,7 @@ from config.schema import Settings
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner, NetStatus
-from ringrift_core.training.budget import samples_here
+from ringrift_core.training.budget import spent_sample_budget
 
 STALE_H = 24.0  # age of the newest games at which selfplay seems to have stopped
 REGRESSION_ELO = 35.0  # a champion so far below its predecessor, beyond both margins, has regressed
@@ -58,7 +58,7 @@ class UnifiedSignalComputer:
         wait = self._training.wait_reason(state, game, now)
         rating = elo_with_margin(learner, learner.champion)
         current = learner.nets.get(learner.current or "")
-        samples = 0 if current is None else samples_here(current.samples_total, total.rows, self._passes)
+        samples = 0 if current is None else spent_sample_budget(current.samples_total, total.rows, self._passes)
         return TrainingSignals(
             game=game,
             elo=None if rating is None else rating[0],

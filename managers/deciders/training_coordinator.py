@@ -31,7 +31,7 @@ from managers.state.learners import Learner, NetRecord, NetStatus
 from managers.state.schema import NotFinalizedError
 from managers.state.tasks import GateOptions, RivalTask, TrainingTask
 from ringrift_core.errors import RulesError
-from ringrift_core.training.budget import steps_of_run
+from ringrift_core.training.budget import plan_training_steps
 from ringrift_core.training.window_size import WINDOW_MIN, replay_window_size
 
 TRAINING_PRIORITY = 70
@@ -171,7 +171,7 @@ class TrainingCoordinator:
         """A training run from a parent, which may grow to a size, or of a new net."""
         training, total = self._settings.training, learner.total_data
         rows = max(0, total.rows - learner.lost_rows) if parent is None else total.rows
-        steps = steps_of_run(
+        steps = plan_training_steps(
             rows_total=rows,
             window=replay_window_size(rows),
             samples_before=0 if parent is None else parent.samples_total,

@@ -35,8 +35,8 @@ from managers.state.tasks import (
 )
 from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.storage import move_atomic
-from ringrift_core.training.loss_curve import read_curve
-from ringrift_core.training.run_folder import CANDIDATE
+from ringrift_core.training.loss_curve import read_loss_curve
+from ringrift_core.training.run_folder import CANDIDATE_FILE
 
 RATINGS_MAX = int(BOUNDS["ratings"])  # of the strongest agents
 Report = Mapping[str, object]
@@ -48,7 +48,7 @@ async def build_completion(job: Job, done: Report, folder: NodeFolder) -> Comple
     """Collect what a job has left in its folder; InvariantError for a malformed report, StorageError for a lost net."""
     outcome, curve = parse_outcome(job, done), tuple[LossSample, ...]()
     if job.kind == "rival":
-        await asyncio.to_thread(move_atomic, folder.run(job.id) / CANDIDATE, folder.rival(job.game))
+        await asyncio.to_thread(move_atomic, folder.run(job.id) / CANDIDATE_FILE, folder.rival(job.game))
     elif job.kind == "training" and "candidate" in done:
         # In a contest each net has its own folder.
         curve = await asyncio.to_thread(_read_loss_samples, Path(str(done["candidate"])).parent)
@@ -63,7 +63,7 @@ def _read_loss_samples(run_folder: Path) -> LossCurve:
                 {"step": point.step, "learning_rate": point.learning_rate}
                 | {name: point.loss.get(name) for name in LOSSES}
             )
-            for point in read_curve(run_folder, RUN_SAMPLES_MAX, with_validation=False)
+            for point in read_loss_curve(run_folder, RUN_SAMPLES_MAX, with_validation=False)
         )
     except (StorageError, ValidationError) as error:
         logger.warning("the learning curves will lack the training losses in %s: %s", run_folder, error)

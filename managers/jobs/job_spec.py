@@ -34,7 +34,7 @@ from ringrift_core.jobs.spec import (
     TrainingSpec,
     TrialSpec,
 )
-from ringrift_core.training.run_folder import CANDIDATE
+from ringrift_core.training.run_folder import CANDIDATE_FILE
 
 SPOT_SHARD_S = 1.0  # between two shards of a job on an own machine that may be gone at any time
 SPOOL_S = 15.0  # between two writes of a job to its machine's spool
@@ -164,7 +164,7 @@ def _build_trial_spec(task: TrialTask, folder: NodeFolder, name: str, cores: int
         runs.append(
             _build_training_spec(run, folder, name, cores).model_copy(update={**own, "registry": None, "rounds": None})
         )
-    nets = [str(run.out / CANDIDATE) for run in runs]
+    nets = [str(run.out / CANDIDATE_FILE) for run in runs]
     named = nets or [str(folder.net(player.net)) if player.net else player.built_in for player in task.players]
     return TrialSpec(
         **task.model_dump(include={"kind", "game", "seed", "number", "trials", "blocks"}),

@@ -5,7 +5,7 @@ from managers.state.jobs import Job
 from managers.state.learners import DataCount
 from managers.state.ports import LaunchError
 from managers.state.tasks import TrainingTask
-from ringrift_core.training.shard_choice import ShardChoice
+from ringrift_core.training.shard_choice import ShardSelector
 
 FIRST_RUN_SHARE = 0.9  # of its samples, without which the first run does not start
 LATER_RUN_SHARE = 0.5  # lower, because rented machines come and go, and the next run follows soon
@@ -29,4 +29,4 @@ def count_required_samples(state: ClusterState, job: Job) -> int:
         return 0
     new_samples = min(task.rows_made, learner.total_data.rows) - learner.trained_rows - learner.lost_rows
     share = FIRST_RUN_SHARE if task.parent is None else LATER_RUN_SHARE
-    return max(0, int(share * min(new_samples, ShardChoice.of(task).samples_to_read)))
+    return max(0, int(share * min(new_samples, ShardSelector.from_run(task).samples_to_read)))

@@ -32,7 +32,7 @@ from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, get_query_param, json_response, parse_limit_param
 from ringrift_core.errors import StorageError
-from ringrift_core.training.loss_curve import read_curve
+from ringrift_core.training.loss_curve import read_loss_curve
 
 STATUSES = ("active", "ended", *(status.value for status in JobStatus))
 KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival", "trial")
@@ -138,7 +138,7 @@ def _job_detail_builder(source: NodeFacade, job: Job) -> Callable[[], JobRespons
 def _read_loss_curve(folder: NodeFolder, job: Job, work: JobActivity | None) -> LossCurveResponse:
     """The curve of a training run on this node; RequestError if its files are gone, or it has no points yet."""
     try:
-        points = read_curve(folder.run(job.id), POINTS_MAX)
+        points = read_loss_curve(folder.run(job.id), POINTS_MAX)
     except StorageError:
         if work is None:
             raise RequestError(

@@ -18,7 +18,7 @@ from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.registry.admission import AdmittedNet
 from ringrift_core.selfplay.manifest import MANIFEST_SUFFIX, STEM_DIGITS, ShardManifest
 from ringrift_core.storage import fsync_folder, make_folder, move_atomic, write_atomic
-from ringrift_core.training.run_copy import read_run_copy
+from ringrift_core.training.run_copy import read_archive_header
 
 RUN_COPY = ".zip"  # suffix
 AdmitNet = Callable[[str, ConfigKey], Awaitable[AdmittedNet]]  # NetImporter.admit
@@ -143,7 +143,7 @@ def _read_config_key(path: Path, kind: FileKind) -> str:
     """Return the configuration of a file that is neither a net nor a shard; StorageError when it is invalid."""
     match kind:
         case "run":
-            return read_run_copy(path).game
+            return read_archive_header(path).game
         case "gauntlet":
             return read_gauntlet(path).config_key
         case _:

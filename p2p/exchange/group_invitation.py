@@ -18,7 +18,7 @@ from p2p.net.node_calls import CallError
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.ddp.protocol import ENDPOINT_FILE, GroupEndpoint
 from ringrift_core.storage import make_folder, write_atomic
-from ringrift_core.training.run_folder import WINDOW
+from ringrift_core.training.run_folder import WINDOW_FILE
 
 CALL_S = 20.0
 
@@ -32,7 +32,7 @@ class GroupInvitation(PeerMessage):
 
 async def build_invitation(files: NodeFiles, run: Job, endpoint: GroupEndpoint) -> GroupInvitation:
     """Offer the window of a run on this node, which both nets of a contest share; StorageError if it has none."""
-    path = await asyncio.to_thread(lambda: next(files.node.folder.run(run.id).rglob(WINDOW), None))
+    path = await asyncio.to_thread(lambda: next(files.node.folder.run(run.id).rglob(WINDOW_FILE), None))
     if path is None:
         raise StorageError(f"{run.id} has no training window")
     return GroupInvitation(endpoint=endpoint, window=await serve_weights(files, path))
@@ -62,5 +62,5 @@ async def fetch_invitation(files: NodeFiles, job: Job, task: HelperTask) -> str:
     await asyncio.to_thread(make_folder, node.folder.run(job.id))
     content = invitation.endpoint.model_dump_json().encode()
     await asyncio.to_thread(write_atomic, node.folder.job(job.id) / ENDPOINT_FILE, content)
-    await fetch_weights(files, invitation.window, job.game, host.node, node.folder.run(job.id) / WINDOW)
+    await fetch_weights(files, invitation.window, job.game, host.node, node.folder.run(job.id) / WINDOW_FILE)
     return host.node

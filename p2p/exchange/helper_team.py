@@ -23,7 +23,7 @@ from p2p.exchange.round_transfer import READY_S, ROUND_S, WeightsRef, fetch_weig
 from ringrift_core.errors import RingriftError
 from ringrift_core.jobs.ddp.protocol import GroupEndpoint
 from ringrift_core.storage import write_atomic
-from ringrift_core.training.round_files import CHANGE, CLOSED, START, ClosedRound, read_round_header
+from ringrift_core.training.round_files import CLOSED_FILE, DELTA_FILE, START_FILE, ClosedRound, read_round_header
 
 CLIENT = "SHARED_RUNS"  # of the replicated state
 POLL_S = 0.25  # between two reads of the helper jobs
@@ -122,13 +122,13 @@ class HelperTeam:
         """Give the changes to the run; return whether it was asked for another round."""
         closed = ClosedRound(changes=changes, helpers=len(self._helpers))
         self._round_started.clear()
-        await asyncio.to_thread(write_atomic, self.folder / CLOSED, closed.model_dump_json().encode())
+        await asyncio.to_thread(write_atomic, self.folder / CLOSED_FILE, closed.model_dump_json().encode())
         return closed.helpers > 0
 
     async def _run_round(self) -> dict[str, Path]:
         """Return the files with the changes that arrive in time, by helper."""
-        start, time = await serve_weights(self._files, self.folder / START), asyncio.get_running_loop().time
-        allowed_s = (await asyncio.to_thread(read_round_header, self.folder / START)).seconds
+        start, time = await serve_weights(self._files, self.folder / START_FILE), asyncio.get_running_loop().time
+        allowed_s = (await asyncio.to_thread(read_round_header, self.folder / START_FILE)).seconds
         began, helpers, changes = time(), dict(self._helpers), dict[str, Path]()
         limit = asyncio.timeout(ROUND_S + CALL_S)
 
@@ -146,7 +146,7 @@ class HelperTeam:
         try:
             async with limit, asyncio.TaskGroup() as group:
                 for index, node in enumerate(helpers):
-                    group.create_task(collect(node, self.folder / f"{index}-{CHANGE}"))
+                    group.create_task(collect(node, self.folder / f"{index}-{DELTA_FILE}"))
         except TimeoutError:
             for node in helpers.keys() - changes.keys():
                 self._drop_helper(helpers[node], "its change did not arrive in time")

@@ -32,8 +32,8 @@ from p2p.exchange.replicas import Holders, holder_names
 from p2p.exchange.run_mover import RunRestorer
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import UnreadableError
-from ringrift_core.training.run_folder import WINDOW, window_shards
-from ringrift_core.training.shard_choice import ShardChoice
+from ringrift_core.training.run_folder import WINDOW_FILE, read_window_digests
+from ringrift_core.training.shard_choice import ShardSelector
 
 READY_S = 1800.0  # for all inputs of a job
 REFRESH_S = 5.0  # for the manifests of the other nodes
@@ -124,7 +124,7 @@ class JobInputFetcher:
 
     def _list_missing_shards(self, run: Path, game: str) -> list[str] | None:
         """Return the shards that a run reads and that are not here; None if no run has begun in this folder."""
-        named = dict.fromkeys(it for path in run.rglob(WINDOW) for it in window_shards(path.parent))
+        named = dict.fromkeys(it for path in run.rglob(WINDOW_FILE) for it in read_window_digests(path.parent))
         return [it for it in named if find_local_file(self._node.folder, it, "shard", game) is None] if named else None
 
     async def _find_shard_holders(self, game: str, job_id: str = "") -> Holders:
@@ -142,7 +142,7 @@ class JobInputFetcher:
 
     async def _fetch_training_shards(self, task: TrainingTask, locations: Holders) -> None:
         """Fetch the shards that a new training will choose and that are not here."""
-        _, errors = await self._fetch_chosen_shards(task.game, ShardChoice.of(task), locations)
+        _, errors = await self._fetch_chosen_shards(task.game, ShardSelector.from_run(task), locations)
         for error in errors:
             logger.warning("skipping a shard and continuing training: %s", error)
 
@@ -150,15 +150,17 @@ class JobInputFetcher:
         """Fetch a configuration's whole replay window; return its shards, and the errors of those that did not come."""
         locations = await self._find_shard_holders(game) if self._files.live_peers() else {}
         return await self._fetch_chosen_shards(
-            game, ShardChoice(self._node.state.learner(game).total_data.rows), locations
+            game, ShardSelector(self._node.state.learner(game).total_data.rows), locations
         )
 
     async def _fetch_chosen_shards(
-        self, game: str, choice: ShardChoice, locations: Holders
+        self, game: str, choice: ShardSelector, locations: Holders
     ) -> tuple[list[FileRef], list[str]]:
         mine = {ref.sha256: ref for ref in await self._files.purge_withdrawn_shards() if ref.game == game}
         known = {**{sha256: found[0][1] for sha256, found in locations.items()}, **mine}
-        chosen = await asyncio.to_thread(lambda: choice.choose(choice.in_order(known.values())))  # of 100,000 or more
+        chosen = await asyncio.to_thread(
+            lambda: choice.select_shards(choice.order_by_priority(known.values()))
+        )  # of 100,000 or more
         wanted = [it.sha256 for it in chosen if it.sha256 not in mine]
         return chosen, await self._fetch_shards(game, wanted, locations)
 
@@ -176,8 +178,8 @@ class JobInputFetcher:
         def exists(ref: FileRef) -> bool:  # the table notices only that a manifest is deleted
             return shard_path(self._node.folder, ref.game, ref.stem).exists()
 
-        choice = ShardChoice.of(task)
-        chosen = choice.choose(choice.in_order([ref for ref in refs if ref.game == task.game]), exists)
+        choice = ShardSelector.from_run(task)
+        chosen = choice.select_shards(choice.order_by_priority([ref for ref in refs if ref.game == task.game]), exists)
         return DataCount(games=sum(ref.games for ref in chosen), rows=sum(ref.rows for ref in chosen))
 
     async def _refresh_manifests(self, nodes: Collection[str]) -> None:

@@ -17,7 +17,7 @@ from p2p.exchange.partial_file import SUFFIX
 from p2p.exchange.retention import DEADLINE_S, GAME_RETENTION, GB, SPARE_GB, disk_shortage_bytes
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry, Stage
-from ringrift_core.training.run_folder import CANDIDATE, STATE
+from ringrift_core.training.run_folder import CANDIDATE_FILE, STATE_FILE
 
 POLL_S = 60.0
 PASS_S = 600.0
@@ -76,7 +76,7 @@ class NetRetention:
         folder, finished = self._node.folder, self._node.state.jobs.finished
         runs = (folder.run(path.name) for path in folder.jobs.glob("*") if path.name in finished)
         with suppress(FileNotFoundError):  # the job manager is removing a folder; the next pass continues
-            files = [path for run in runs for name in (STATE, CANDIDATE) for path in run.rglob(name)]
+            files = [path for run in runs for name in (STATE_FILE, CANDIDATE_FILE) for path in run.rglob(name)]
             left_bytes = ENDED_RUNS_BYTES
             for path in sorted(files, key=_modified_at, reverse=True):
                 left_bytes -= path.stat().st_size

@@ -20,7 +20,7 @@ from p2p.exchange.replicas import LiveNodes, choose_replica_nodes
 from p2p.exchange.run_store import RunCopyStore
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import remove_temporary_files
-from ringrift_core.training.run_copy import copied_bytes, read_run_copy
+from ringrift_core.training.run_copy import archive_bytes_max, read_archive_header
 
 POLL_S = 5.0
 STEP_S = 3600.0  # for all runs that wait
@@ -83,7 +83,7 @@ class RunReplicator:
         if job is None or self._assignees.get(name) != node:
             raise StorageError(f"{name} is not a training job assigned to {node}")
         path = await self._files.fetcher.fetch(ref.sha256, "run", job.game, [node], throttle=self._files.throttle)
-        if (await asyncio.to_thread(read_run_copy, path)).job != name:
+        if (await asyncio.to_thread(read_archive_header, path)).job != name:
             await asyncio.to_thread(self.store.delete, ref.sha256)
             raise StorageError(f"the copied training run does not belong to job {name}")
         await asyncio.to_thread(self.store.delete_other_copies, name, ref.sha256)
@@ -109,7 +109,7 @@ class RunReplicator:
         if job.id in self._next_at or not node.state.is_rented(node.name):
             return asyncio.get_running_loop().time() >= self._next_at.get(job.id, 0.0)
         try:
-            size_bytes = await asyncio.to_thread(copied_bytes, node.folder.run(job.id))
+            size_bytes = await asyncio.to_thread(archive_bytes_max, node.folder.run(job.id))
         except StorageError:  # a contest has no state to copy; `_replicate_run` reports real faults
             return True
         running_s = node.state.now - (job.started_at or node.state.now)

@@ -8,7 +8,7 @@ from managers.state.ports import JobMessage, LaunchError
 from managers.state.tasks import HelperTask
 from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.round_transfer import ROUND_S, WeightsRef, fetch_weights, serve_weights
-from ringrift_core.training.round_files import CHANGE, START
+from ringrift_core.training.round_files import DELTA_FILE, START_FILE
 
 
 class DilocoHelper:
@@ -31,11 +31,11 @@ class DilocoHelper:
         job, folder = helper.job, self._node.folder.job(helper.job.id)
         self._rounds[job.id] = trained = asyncio.get_running_loop().create_future()
         try:
-            await fetch_weights(self._files, start, job.game, sender, folder / START)
+            await fetch_weights(self._files, start, job.game, sender, folder / START_FILE)
             await asyncio.wait({trained, helper.task}, timeout=ROUND_S, return_when=asyncio.FIRST_COMPLETED)
             if not trained.done():
                 raise LaunchError(f"{job.id} did not finish the round")
-            return await serve_weights(self._files, folder / CHANGE)
+            return await serve_weights(self._files, folder / DELTA_FILE)
         finally:
             del self._rounds[job.id]
 

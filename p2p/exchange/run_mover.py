@@ -20,7 +20,7 @@ from p2p.exchange.refs import RunCopyRef
 from p2p.exchange.run_store import RunCopyStore
 from p2p.net.node_calls import CallError
 from ringrift_core.errors import StorageError
-from ringrift_core.training.run_folder import saved_step
+from ringrift_core.training.run_folder import read_saved_step
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.jobs.moved_training")
 REQUEST_S = 20.0  # a node that has just stopped the training makes the copy first
@@ -41,7 +41,7 @@ class RunRestorer:
 
     async def restore_newest(self, job: Job) -> None:
         """Replace the run in the folder of a training by the newest copy, if that has come further."""
-        here = await asyncio.to_thread(saved_step, self._node.folder.run(job.id))
+        here = await asyncio.to_thread(read_saved_step, self._node.folder.run(job.id))
         for ref, holders in await self._find_copies(job):
             if ref.step <= here:
                 return

@@ -13,8 +13,8 @@ from p2p.exchange.download_installer import RUN_COPY, destination_path
 from p2p.exchange.refs import RunCopyRef
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import TEMP_PREFIX, make_folder, move_atomic
-from ringrift_core.training.run_copy import RunCopy, copied_bytes, pack_run, read_run_copy
-from ringrift_core.training.run_folder import saved_step
+from ringrift_core.training.run_copy import RunArchiveHeader, archive_bytes_max, pack_run, read_archive_header
+from ringrift_core.training.run_folder import read_saved_step
 
 UNKNOWN_S = 86_400.0  # how long a copy stays whose job the state does not know: it may be an old one, as after a start
 
@@ -47,9 +47,9 @@ class RunCopyStore:
         """
         run = self._folder.run(job.id)
         with self._lock:
-            held, step = self.find_copy(job.id), saved_step(run)
-            if step > (0 if held is None else held.step) and copied_bytes(run) <= SIZE_MAX:
-                self._pack_copy(run, RunCopy(job=job.id, game=job.game, step=step))
+            held, step = self.find_copy(job.id), read_saved_step(run)
+            if step > (0 if held is None else held.step) and archive_bytes_max(run) <= SIZE_MAX:
+                self._pack_copy(run, RunArchiveHeader(job=job.id, game=job.game, step=step))
                 return self.find_copy(job.id)
             return held
 
@@ -73,7 +73,7 @@ class RunCopyStore:
                 if header.job in state.jobs.finished or (header.job not in state.jobs.active and is_old):
                     path.unlink(missing_ok=True)
 
-    def _pack_copy(self, run: Path, header: RunCopy) -> None:
+    def _pack_copy(self, run: Path, header: RunArchiveHeader) -> None:
         """Make a copy of a run, in the place of older ones."""
         make_folder(self._folder.run_copies)
         staged = self._folder.run_copies / f"{TEMP_PREFIX}{header.job}"
@@ -88,9 +88,9 @@ class RunCopyStore:
             staged.unlink(missing_ok=True)
         self.delete_other_copies(header.job, sha256)
 
-    def _list_copies(self) -> Iterator[tuple[Path, RunCopy]]:
+    def _list_copies(self) -> Iterator[tuple[Path, RunArchiveHeader]]:
         for path in self._folder.run_copies.glob(f"*{RUN_COPY}"):
             try:
-                yield path, read_run_copy(path)
+                yield path, read_archive_header(path)
             except StorageError:  # the disk has damaged it
                 continue

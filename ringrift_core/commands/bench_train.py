@@ -30,13 +30,19 @@ from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn.instructions import detect_cpu_instruction_sets
 from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.nn.tuning import choose_device
-from ringrift_core.training.batches import BatchBuilder, Targets
-from ringrift_core.training.losses import losses_of
-from ringrift_core.training.run_folder import TUNED
+from ringrift_core.training.batches import BatchBuilder, TrainingTargets
+from ringrift_core.training.losses import compute_losses
+from ringrift_core.training.run_folder import TUNED_FILE
 from ringrift_core.training.stream import SampleStream
 from ringrift_core.training.trainer import Trainer
-from ringrift_core.training.tuning import SETTINGS, StepTimer, TuningChoices, fastest_steps, sample_of
-from ringrift_core.training.window import ShardStore, commit_window
+from ringrift_core.training.tuning import (
+    SETTINGS,
+    StepTimer,
+    TuningOptions,
+    make_benchmark_batches,
+    tune_training_settings,
+)
+from ringrift_core.training.window import ShardReader, build_replay_window
 from ringrift_core.typed_text import normalize_keyword
 
 GAMES = 400  # played if no shards are given
@@ -61,11 +67,11 @@ class BatchFeed:
     stream: SampleStream
     assembler: BatchBuilder
 
-    def batches(self) -> Iterator[tuple[NetInputs, Targets]]:
+    def batches(self) -> Iterator[tuple[NetInputs, TrainingTargets]]:
         """Yield batches without end."""
         rng = np.random.default_rng(1)
         for samples in self.stream.batches():
-            yield self.assembler.assemble(samples, self.assembler.symmetries(len(samples), rng))
+            yield self.assembler.build_tensors(samples, self.assembler.draw_symmetries(len(samples), rng))
 
 
 def bench_train(
@@ -80,8 +86,8 @@ def bench_train(
             folder = Path(made)
             spec = SelfplaySpec(game=game, model="heuristic", out=folder, seed=1, games=GAMES, sims=0)
             run_selfplay(spec, lambda _report: None, lambda: False)
-        store = ShardStore((folder,))
-        window = commit_window(store, key, datetime.now(UTC), None)
+        store = ShardReader((folder,))
+        window = build_replay_window(store, key, datetime.now(UTC), None)
         stream, device = SampleStream(store, window, batch, seed=1, root_share=0.2), choose_device("auto")
         feed = BatchFeed(stream, BatchBuilder(key, device))
         results = [
@@ -98,8 +104,8 @@ def bench_run_settings(net: Net, device: torch.device, feed: BatchFeed, runs: in
     cores, batch = usable_cores(), feed.stream.batch
     preloaded = list(itertools.islice(feed.batches(), PRELOADED_BATCHES))
     with tempfile.TemporaryDirectory(prefix="ringrift-") as folder:
-        steps = StepTimer(net, device, batch, sample_of(feed.stream, feed.assembler))
-        choice = fastest_steps(steps, TuningChoices("auto", cores), Path(folder) / TUNED)
+        steps = StepTimer(net, device, batch, make_benchmark_batches(feed.stream, feed.assembler))
+        choice = tune_training_settings(steps, TuningOptions("auto", cores), Path(folder) / TUNED_FILE)
     speeds = measure_run_settings(net, device, preloaded, cores, runs)
     torch.set_num_threads(1)
     return tuning_report(speeds, choice)
@@ -130,12 +136,12 @@ class BareTrainingLoop:
         self._net = net.train()
         self._optimiser = torch.optim.AdamW(net.parameters(), lr=SETTINGS.learning_rate)
 
-    def samples_per_s(self, batches: list[tuple[NetInputs, Targets]], steps: int, batch: int) -> float:
+    def samples_per_s(self, batches: list[tuple[NetInputs, TrainingTargets]], steps: int, batch: int) -> float:
         """Samples per second over some steps."""
         started = perf_counter()
         for inputs, targets in itertools.islice(itertools.cycle(batches), steps):
             outputs = self._net(inputs, auxiliary=True)
-            losses = losses_of(outputs, inputs, targets, ownership_weight=0.3, score_weight=0.3)
+            losses = compute_losses(outputs, inputs, targets, ownership_weight=0.3, score_weight=0.3)
             self._optimiser.zero_grad()
             losses.total.backward()  # type: ignore[no-untyped-call]
             self._optimiser.step()

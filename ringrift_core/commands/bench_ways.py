@@ -14,13 +14,13 @@ import torch
 
 from ringrift_core.nn.fastest import GPU_PRECISIONS, PRECISIONS, SLOWDOWN_MAX, RunSettings
 from ringrift_core.nn.net import Net, NetInputs
-from ringrift_core.training.batches import Targets
+from ringrift_core.training.batches import TrainingTargets
 from ringrift_core.training.trainer import Trainer
 from ringrift_core.training.tuning import SETTINGS
 
 TURN_S = 1.0
 
-Batches = list[tuple[NetInputs, Targets]]
+Batches = list[tuple[NetInputs, TrainingTargets]]
 
 
 @dataclass(frozen=True, slots=True)

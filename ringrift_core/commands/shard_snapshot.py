@@ -8,7 +8,7 @@ from pathlib import Path
 from ringrift_core.selfplay.manifest import MANIFEST_SUFFIX
 from ringrift_core.selfplay.shard_folder import list_shard_paths
 from ringrift_core.storage import copy_atomic, make_folder
-from ringrift_core.training.run_folder import CANDIDATE, WINDOW
+from ringrift_core.training.run_folder import CANDIDATE_FILE, WINDOW_FILE
 
 SNAPSHOT = "shard-snapshot"  # in the run's folder
 
@@ -19,7 +19,7 @@ def snapshot_shards(folders: Sequence[Path], run: Path, notify: Callable[[str], 
     snapshot = run / SNAPSHOT
     make_folder(snapshot)
     try:
-        if (run / WINDOW).exists():
+        if (run / WINDOW_FILE).exists():
             yield (snapshot, *folders)
             return
         if any(folder.stat().st_dev != snapshot.stat().st_dev for folder in folders):
@@ -30,7 +30,7 @@ def snapshot_shards(folders: Sequence[Path], run: Path, notify: Callable[[str], 
                     _link_or_copy(arrays.with_suffix(MANIFEST_SUFFIX), snapshot)
         yield (snapshot,)
     finally:
-        if (run / CANDIDATE).exists() or not (run / WINDOW).exists():
+        if (run / CANDIDATE_FILE).exists() or not (run / WINDOW_FILE).exists():
             shutil.rmtree(snapshot)
 
 

@@ -15,7 +15,7 @@ from ringrift_core.commands.progress import progress_display
 from ringrift_core.commands.workers import JOB_ARGUMENTS, SIGNAL_EXIT_BASE, WorkerProcesses
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.jobs.spec import TrainingSpec, format_validation_error
-from ringrift_core.training.run_folder import RUN, begun_settings
+from ringrift_core.training.run_folder import RUN_FILE, read_run_settings
 
 SEED_BITS = 48
 THREADS_MAX = 256  # of a spec
@@ -31,7 +31,7 @@ SPEC_FIELDS = {  # by the name of the setting in the section `training`
 
 def run_train_command(options: dict[str, Any], *, seed: int | None, processes: int, as_json: bool) -> int:
     """Run the command; returns its exit code."""
-    previous = begun_settings(options["out"] / RUN)
+    previous = read_run_settings(options["out"] / RUN_FILE)
     if seed is None:
         seed = previous.get("seed", secrets.randbits(SEED_BITS))
     options |= {"data": shard_folders(options["data"], str(options["game"]))}

@@ -22,7 +22,7 @@ from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.players.roster import load_evaluator
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import copy_atomic, exists, is_read_error, make_folder
-from ringrift_core.training.run_folder import RUN, WINDOW
+from ringrift_core.training.run_folder import RUN_FILE, WINDOW_FILE
 from ringrift_core.training.window import read_window
 
 MATCH_GAMES_MAX = 400  # at most
@@ -33,15 +33,15 @@ def run_contest(spec: TrainingSpec, rival: RivalSpec, emit: EmitReport, stopped:
     """Run the job to its end or until `stopped()`; the reports are those of a training run, and one of the match."""
     reports = [ContestReportRelay(emit, number) for number in range(2)]
     with join_process_group(spec) as rank:
-        if rank.writes:  # the other ranks wait for it in the first run
+        if rank.is_main:  # the other ranks wait for it in the first run
             with suppress(JobStopped):  # that run then stops all ranks together
                 _drop_rival_if_weaker(spec, rival, emit, _lease_renewing_callback(stopped))
         train_on_rank(contestant_spec(spec, is_larger=False), rank, reports[0], stopped)
         if reports[0].stopped:
             return
-        window = read_window(spec.out / SMALLER / WINDOW)  # selfplay goes on, so a new one would have newer games
+        window = read_window(spec.out / SMALLER / WINDOW_FILE)  # selfplay goes on, so a new one would have newer games
         train_on_rank(contestant_spec(spec, is_larger=True), rank, reports[1], stopped, window)
-    if reports[1].stopped or not rank.writes:
+    if reports[1].stopped or not rank.is_main:
         return
     try:
         is_better = _does_larger_net_win(spec, reports, emit, _lease_renewing_callback(stopped))
@@ -72,7 +72,7 @@ def _lease_renewing_callback(stopped: Callable[[], bool]) -> Callable[[], None]:
 
 def _drop_rival_if_weaker(spec: TrainingSpec, rival: RivalSpec, emit: EmitReport, beat: Callable[[], None]) -> None:
     """Delete the kept net if the parent, which has had all runs since the last contest, is the better start."""
-    if spec.parent is None or (spec.out / LARGER / RUN).exists() or not is_net_of_size(rival.kept, rival.size):
+    if spec.parent is None or (spec.out / LARGER / RUN_FILE).exists() or not is_net_of_size(rival.kept, rival.size):
         return
     key = ConfigKey.parse(spec.game)
     saved, parent = (load_evaluator(str(path), key, device=spec.device) for path in (rival.kept, spec.parent))

@@ -11,9 +11,9 @@ from ringrift_core.jobs.ranks import broadcast_tensor, join_process_group
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.jobs.training import TrainingSession
 from ringrift_core.training.batches import Batch
-from ringrift_core.training.round_files import CHANGE, START, RoundHeader
+from ringrift_core.training.round_files import DELTA_FILE, START_FILE, RoundHeader
 from ringrift_core.training.round_weights import read_weights, write_weights
-from ringrift_core.training.run_folder import WINDOW
+from ringrift_core.training.run_folder import WINDOW_FILE
 from ringrift_core.training.trainer import Trainer
 from ringrift_core.training.window import read_window
 
@@ -24,7 +24,7 @@ WARMUP_STEPS = 10  # a helper joins with a new optimiser, whose first steps are 
 def run_ddp_rank(spec: TrainingSpec, emit: EmitReport, stopped: Callable[[], bool]) -> None:
     """Train with the group; outside one, make a trial step, which also tunes this machine and compiles its kernels."""
     with join_process_group(spec) as rank:
-        run = TrainingSession(spec, rank, emit, read_window(spec.out / WINDOW))
+        run = TrainingSession(spec, rank, emit, read_window(spec.out / WINDOW_FILE))
         run.prepare()
         if rank.local is not None:
             run.train_to_end(stopped)
@@ -35,7 +35,7 @@ def run_ddp_rank(spec: TrainingSpec, emit: EmitReport, stopped: Callable[[], boo
 
 
 def run_diloco_helper(spec: TrainingSpec, folder: Path, emit: EmitReport, stopped: Callable[[], bool]) -> None:
-    """DiLoCo: write a CHANGE for each START in the folder; reports `ready` whenever it waits for the next one."""
+    """DiLoCo: write a DELTA_FILE for each START_FILE in the folder; reports `ready` whenever it waits for the next one."""
     with join_process_group(spec) as rank:
         run = TrainingSession(spec, rank, emit)
         run.prepare()
@@ -44,14 +44,14 @@ def run_diloco_helper(spec: TrainingSpec, folder: Path, emit: EmitReport, stoppe
             run.trainer.step(*next(batches), rate=0.0)  # the first step is slow, and would hold up a round
             run.report("device", device=run.trainer.computed_on)
             run.report("ready")
-            while _wait_for_file(folder / START, stopped):
-                header, start = read_weights(folder / START, count)
-                run.trainer.load_weights(start)
+            while _wait_for_file(folder / START_FILE, stopped):
+                header, start = read_weights(folder / START_FILE, count)
+                run.trainer.load_flat_weights(start)
                 steps = _train_round(run.trainer, batches, header, stopped)
-                if rank.writes:
-                    (folder / START).unlink()
+                if rank.is_main:
+                    (folder / START_FILE).unlink()
                     made = header.model_copy(update={"steps": steps})
-                    write_weights(folder / CHANGE, made, run.trainer.weights() - start)
+                    write_weights(folder / DELTA_FILE, made, run.trainer.flat_weights() - start)
                 run.report("ready")
         run.report("stopped")
 

@@ -30,12 +30,12 @@ def join_process_group(spec: TrainingSpec) -> Iterator[Rank]:
     if on_gpu:
         select_rank_gpu(dist.get_node_local_rank(), torch.cuda.device_count())
     local = Rank(dist.get_node_local_rank(), int(environment["LOCAL_WORLD_SIZE"]))
-    spans_machines = spec.group is not None and local.of < int(environment["WORLD_SIZE"])
+    spans_machines = spec.group is not None and local.world_size < int(environment["WORLD_SIZE"])
     try:
         dist.init_process_group("cpu:gloo,cuda:nccl" if on_gpu else "gloo")  # `StopAllReduce` counts on CPUs
         rank = Rank(dist.get_rank(), dist.get_world_size(), local if spans_machines else None)
-        if spec.batch % rank.of and spec.group is None:
-            raise InvalidArgumentError(f"a batch of {spec.batch} cannot be divided among {rank.of} processes")
+        if spec.batch % rank.world_size and spec.group is None:
+            raise InvalidArgumentError(f"a batch of {spec.batch} cannot be divided among {rank.world_size} processes")
         yield rank
     except RuntimeError as error:
         if spans_machines and is_connection_error(error):
@@ -57,14 +57,14 @@ def is_connection_error(error: RuntimeError) -> bool:
 
 def broadcast_file(path: Path, rank: Rank) -> None:
     """Give all machines the content that a file has on the first one, or remove it there; all ranks must call this."""
-    content = bytearray(read_bounded(path, STATE_BYTES_MAX) if rank.writes and path.exists() else b"")
+    content = bytearray(read_bounded(path, STATE_BYTES_MAX) if rank.is_main and path.exists() else b"")
     size = int(broadcast_tensor(torch.tensor(len(content))))
     if not 0 <= size <= STATE_BYTES_MAX:
         raise TrainingError(f"the first rank announced an invalid size for {path.name}: {size} bytes")
     if size:
         content = content or bytearray(size)
         broadcast_tensor(torch.frombuffer(content, dtype=torch.uint8))
-    if rank.on_machine.writes and not rank.writes:
+    if rank.local_rank.is_main and not rank.is_main:
         path.unlink(missing_ok=True)
         if size:
             write_atomic(path, bytes(content))
@@ -103,7 +103,7 @@ class StopAllReduce:
     """
 
     def __init__(self, rank: Rank) -> None:
-        self._alone = rank.of == 1
+        self._alone = rank.world_size == 1
         self._vote: tuple[dist.Work, torch.Tensor] | None = None  # of the last step
 
     def __call__(self, stop: bool) -> bool:  # noqa: FBT001 - this rank's own answer

@@ -16,10 +16,17 @@ import torch
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.ranks import broadcast_tensor
 from ringrift_core.storage import make_folder, read_bounded
-from ringrift_core.training.change_validator import ChangeValidator
+from ringrift_core.training.change_validator import DeltaValidator
 from ringrift_core.training.rank import Rank
-from ringrift_core.training.round_files import CLOSED, CLOSED_BYTES_MAX, ROUNDS, START, ClosedRound, RoundHeader
-from ringrift_core.training.round_weights import Change, ChangeMerger, read_weights, write_weights
+from ringrift_core.training.round_files import (
+    CLOSED_BYTES_MAX,
+    CLOSED_FILE,
+    DILOCO_ROUNDS,
+    START_FILE,
+    ClosedRound,
+    RoundHeader,
+)
+from ringrift_core.training.round_weights import DeltaMerger, WeightDelta, read_weights, write_weights
 from ringrift_core.training.trainer import Trainer
 
 ROUND_STEPS_MIN = 12  # of a round; with five, the loss rises instead of falling
@@ -35,8 +42,8 @@ class DilocoCoordinator:
         """`report` takes the name of an event and its values."""
         self._folder = folder / trainer.net.arch.name  # a contest trains two sizes
         self._trainer, self._rank, self._report = trainer, rank, report
-        self._merger = ChangeMerger()
-        self._validators = defaultdict[str, ChangeValidator](ChangeValidator)  # by helper
+        self._merger = DeltaMerger()
+        self._validators = defaultdict[str, DeltaValidator](DeltaValidator)  # by helper
         self._open_round: RoundHeader | None = None
         self._start = torch.zeros(0)  # the weights from which the open round began
         self._steps_made, self._timed_from = 0, 0.0
@@ -46,11 +53,13 @@ class DilocoCoordinator:
         self._steps_made += 1
         if self._steps_made == 1:  # the first step is slow, and is not timed
             self._timed_from = monotonic()
-        elif self._steps_made == TIMED_STEPS and self._rank.writes:
+        elif self._steps_made == TIMED_STEPS and self._rank.is_main:
             shutil.rmtree(self._folder, ignore_errors=True)  # of an earlier attempt
             make_folder(self._folder)
             self._report("pace", size=self._folder.name, alone_s=round(self._steps_left * self._step_s, 1))
-        elif self._steps_made > TIMED_STEPS and broadcast_tensor(torch.tensor(int((self._folder / CLOSED).exists()))):
+        elif self._steps_made > TIMED_STEPS and broadcast_tensor(
+            torch.tensor(int((self._folder / CLOSED_FILE).exists()))
+        ):
             self._merge_and_advance()
 
     @property
@@ -62,28 +71,28 @@ class DilocoCoordinator:
         return (monotonic() - self._timed_from) / (self._steps_made - 1)
 
     def _merge_and_advance(self) -> None:
-        weights, steps, helpers = self._trainer.weights(), 0, 0
-        if self._rank.writes:
-            taken = (self._folder / CLOSED).replace(
+        weights, steps, helpers = self._trainer.flat_weights(), 0, 0
+        if self._rank.is_main:
+            taken = (self._folder / CLOSED_FILE).replace(
                 self._folder / CLAIMED_FILE
             )  # the node may write the next one at any time
             closed = ClosedRound.model_validate_json(read_bounded(taken, CLOSED_BYTES_MAX))
             helpers = closed.helpers
             if self._open_round is not None:
-                own = Change(weights - self._start, self._trainer.step_number - self._open_round.step)
+                own = WeightDelta(weights - self._start, self._trainer.step_number - self._open_round.step)
                 deltas = [*self._read_valid_deltas(closed, self._open_round, own)]
                 weights, steps = self._start + self._merger.merge([own, *deltas]), sum(it.steps for it in deltas)
         if steps := int(broadcast_tensor(torch.tensor(steps))):
-            self._trainer.load_weights(broadcast_tensor(weights))
+            self._trainer.load_flat_weights(broadcast_tensor(weights))
             self._trainer.step_number += min(steps, self._steps_left)
-        self._open_round, self._trainer.gain = (
+        self._open_round, self._trainer.lr_scale = (
             None,
-            float(broadcast_tensor(torch.tensor(self._merger.gain if helpers else 1.0))),
+            float(broadcast_tensor(torch.tensor(self._merger.lr_scale if helpers else 1.0))),
         )
         if helpers and self._steps_left:
             self._start_round(weights, helpers + 1)
 
-    def _read_valid_deltas(self, closed: ClosedRound, expected: RoundHeader, own: Change) -> Iterator[Change]:
+    def _read_valid_deltas(self, closed: ClosedRound, expected: RoundHeader, own: WeightDelta) -> Iterator[WeightDelta]:
         """The changes that can be used; reports each helper."""
         for helper, path in closed.changes.items():
             try:
@@ -99,18 +108,21 @@ class DilocoCoordinator:
     def _start_round(self, weights: torch.Tensor, machines: int) -> None:
         step = self._trainer.step_number
         steps = ceil(
-            min(self._steps_left / machines, max(ROUND_STEPS_MIN, self._trainer.settings.steps / ROUNDS / machines))
+            min(
+                self._steps_left / machines,
+                max(ROUND_STEPS_MIN, self._trainer.settings.steps / DILOCO_ROUNDS / machines),
+            )
         )
-        seconds, rate = HELPER_SLOWDOWN_MAX * steps * self._step_s, self._trainer.rate_at(step + steps // 2)
+        seconds, rate = HELPER_SLOWDOWN_MAX * steps * self._step_s, self._trainer.learning_rate_at(step + steps // 2)
         self._open_round = RoundHeader(step=step, steps=steps, seconds=seconds, learning_rate=rate)
         self._start = weights
-        write_weights(self._folder / START, self._open_round, weights)
+        write_weights(self._folder / START_FILE, self._open_round, weights)
         self._report("round", machines=machines)
 
 
-def _read_helper_delta(path: Path, expected: RoundHeader, own: Change) -> Change:
+def _read_helper_delta(path: Path, expected: RoundHeader, own: WeightDelta) -> WeightDelta:
     """Read a helper's change; StorageError unless it belongs to this round and net."""
     header, weights = read_weights(path, len(own.weights))
     if header.step != expected.step or header.steps > expected.steps:
         raise StorageError("the change belongs to a different round")
-    return Change(weights, header.steps)
+    return WeightDelta(weights, header.steps)

@@ -41,30 +41,36 @@ from ringrift_core.nn.rounding import round_to_bfloat16
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, remove_temporary_files, write_atomic
 from ringrift_core.training.batches import Batch, BatchBuilder
-from ringrift_core.training.budget import samples_here, steps_of_run
-from ringrift_core.training.feed import feed, loaders_for
-from ringrift_core.training.journal import Journal
+from ringrift_core.training.budget import plan_training_steps, spent_sample_budget
+from ringrift_core.training.feed import choose_loader_count, open_batch_feed
+from ringrift_core.training.journal import MetricsWriter
 from ringrift_core.training.losses import Losses
 from ringrift_core.training.rank import Rank
 from ringrift_core.training.run_folder import (
-    CANDIDATE,
+    CANDIDATE_FILE,
     CHANGEABLE_FIELDS,
-    RUN,
     RUN_BYTES_MAX,
-    STATE,
-    TUNED,
-    WINDOW,
+    RUN_FILE,
+    STATE_FILE,
+    TUNED_FILE,
+    WINDOW_FILE,
     default_net_version,
-    fixed_settings,
-    locked,
-    note_saved,
+    lock_run_folder,
+    parse_fixed_settings,
+    write_saved_step,
 )
-from ringrift_core.training.shard_choice import ShardChoice
+from ringrift_core.training.shard_choice import ShardSelector
 from ringrift_core.training.stream import SampleStream
-from ringrift_core.training.train_state import TrainState, read_state, write_state
+from ringrift_core.training.train_state import TrainState, read_train_state, write_train_state
 from ringrift_core.training.trainer import Trainer, TrainerSettings
-from ringrift_core.training.tuning import StepTimer, ThreadTuner, TuningChoices, fastest_steps, sample_of
-from ringrift_core.training.window import Past, ShardStore, Window, commit_window, read_window
+from ringrift_core.training.tuning import (
+    StepTimer,
+    ThreadTuner,
+    TuningOptions,
+    make_benchmark_batches,
+    tune_training_settings,
+)
+from ringrift_core.training.window import DataTotals, ReplayWindow, ShardReader, build_replay_window, read_window
 
 LOG_EVERY = 50  # steps
 VALIDATION_BATCH = 1024
@@ -79,11 +85,11 @@ def run_training(spec: TrainingSpec, emit: EmitReport, stopped: Callable[[], boo
 
 
 def train_on_rank(
-    spec: TrainingSpec, rank: Rank, emit: EmitReport, stopped: Callable[[], bool], given: Window | None = None
+    spec: TrainingSpec, rank: Rank, emit: EmitReport, stopped: Callable[[], bool], given: ReplayWindow | None = None
 ) -> None:
     """Do this rank's part of a run; if a window is `given`, a new run learns from it instead of the newest games."""
     run = TrainingSession(spec, rank, emit, given)
-    with locked(spec.out) if rank.writes else nullcontext():
+    with lock_run_folder(spec.out) if rank.is_main else nullcontext():
         run.prepare()
         run.train_to_end(stopped)
 
@@ -91,11 +97,11 @@ def train_on_rank(
 class TrainingSession:
     """One training run; the constructor commits its window, or reads the one committed before."""
 
-    def __init__(self, spec: TrainingSpec, rank: Rank, emit: EmitReport, given: Window | None = None) -> None:
+    def __init__(self, spec: TrainingSpec, rank: Rank, emit: EmitReport, given: ReplayWindow | None = None) -> None:
         self._spec, self._rank, self._emit = spec, rank, emit
         self._key = ConfigKey.parse(spec.game)
         self._device = rank_device(spec)
-        self._store = ShardStore(spec.data)
+        self._store = ShardReader(spec.data)
         self._parent = None if spec.parent is None else load_checkpoint(spec.parent, self._key)
         self._net = self._build_initial_net()
         self._window = self._load_or_create_window(given)
@@ -108,9 +114,9 @@ class TrainingSession:
         settings = TrainerSettings(steps=self._steps, ema=spec.ema, **spec.hyperparameters)
         self._stream = self._make_stream(self._window)
         self._builder = BatchBuilder(self._key, self._device, self._net.arch.version)
-        self._cores = max(1, spec.threads // rank.on_machine.of)
+        self._cores = max(1, spec.threads // rank.local_rank.world_size)
         tuned = self._autotune()
-        alone_on_cores = rank.of == 1 and self._device.type == "cpu"
+        alone_on_cores = rank.world_size == 1 and self._device.type == "cpu"
         self._threads = ThreadTuner(tuned.threads, self._cores if alone_on_cores else 1)
         self.trainer = Trainer(
             self._net,
@@ -118,12 +124,12 @@ class TrainingSession:
             self._device,
             bf16=tuned.precision == "bf16",
             fp16=tuned.precision == "fp16",
-            distributed=rank.of > 1,
+            distributed=rank.world_size > 1,
             loss_weight=rank.loss_weight(spec.batch),
         )
         if rank.local is not None:
-            broadcast_file(spec.out / STATE, rank)
-        if exists(spec.out / STATE):
+            broadcast_file(spec.out / STATE_FILE, rank)
+        if exists(spec.out / STATE_FILE):
             self._load_state()
 
     def check_resumable(self) -> None:
@@ -133,30 +139,30 @@ class TrainingSession:
         self._stream = self._make_stream(self._window)
         self.trainer = Trainer(self._net, TrainerSettings(steps=self._steps), self._device)
         self._load_state()
-        if self.trainer.step_number > self._steps or not self.trainer.is_finite():
-            raise StorageError(f"{self._spec.out / STATE}: not a resumable training state")
+        if self.trainer.step_number > self._steps or not self.trainer.has_finite_weights():
+            raise StorageError(f"{self._spec.out / STATE_FILE}: not a resumable training state")
 
     def _autotune(self) -> RunSettings:
         """The fastest precision and number of threads here; one rank per machine measures while the others wait."""
-        spec, rank = self._spec, self._rank.on_machine
-        if not rank.writes:
+        spec, rank = self._spec, self._rank.local_rank
+        if not rank.is_main:
             self._barrier()
-        sample = sample_of(self._make_stream(self._window), self._builder)
-        steps = StepTimer(self._net, self._device, spec.batch // rank.of, sample, pause_other_gpu_jobs)
+        sample = make_benchmark_batches(self._make_stream(self._window), self._builder)
+        steps = StepTimer(self._net, self._device, spec.batch // rank.world_size, sample, pause_other_gpu_jobs)
         threads = self._cores if self._device.type == "cpu" else 1  # with a GPU, cores are for loaders
-        tuned = fastest_steps(steps, TuningChoices(spec.precision, threads), spec.out / TUNED)
-        if rank.writes:
+        tuned = tune_training_settings(steps, TuningOptions(spec.precision, threads), spec.out / TUNED_FILE)
+        if rank.is_main:
             self._barrier()
         return tuned
 
     def train_to_end(self, stopped: Callable[[], bool]) -> None:
         """Make the remaining steps, then write the candidate."""
         out = self._spec.out
-        if self.trainer.step_number >= self._steps and (out / CANDIDATE).exists():
-            made = load_checkpoint(out / CANDIDATE, self._key)
+        if self.trainer.step_number >= self._steps and (out / CANDIDATE_FILE).exists():
+            made = load_checkpoint(out / CANDIDATE_FILE, self._key)
             self._publish_candidate(made.head, made.net.arch.name, made.sha256)
             return
-        journal = Journal(out, self.trainer.step_number) if self._rank.writes else None
+        journal = MetricsWriter(out, self.trainer.step_number) if self._rank.is_main else None
         try:
             with self.open_batches() as batches:
                 done = self._run_steps(batches, journal, stopped)
@@ -169,13 +175,15 @@ class TrainingSession:
     @contextmanager
     def open_batches(self) -> Iterator[Iterator[Batch]]:
         """This rank's batches from the stream's cursor on; other jobs yield the GPU while batches are being taken."""
-        loaders = loaders_for(self._device, self._cores)
+        loaders = choose_loader_count(self._device, self._cores)
         lease = GpuPriorityLease()
-        with feed(self._stream, self._builder, self._rank, self.trainer.step_number, loaders) as batches:
-            yield lease.renew_per_batch(batches, shared=self._rank.of == 1)  # a rank's speed depends on other GPUs too
+        with open_batch_feed(self._stream, self._builder, self._rank, self.trainer.step_number, loaders) as batches:
+            yield lease.renew_per_batch(
+                batches, shared=self._rank.world_size == 1
+            )  # a rank's speed depends on other GPUs too
             lease.release()
 
-    def _run_steps(self, batches: Iterator[Batch], journal: Journal | None, stopped: Callable[[], bool]) -> bool:
+    def _run_steps(self, batches: Iterator[Batch], journal: MetricsWriter | None, stopped: Callable[[], bool]) -> bool:
         """Make steps; True when all are made, False when the run was stopped before."""
         trainer, vote = self.trainer, StopAllReduce(self._rank)
         reported, since = monotonic(), trainer.step_number
@@ -220,8 +228,8 @@ class TrainingSession:
         vote.wait_for_result()
         return True
 
-    def _save_candidate(self, journal: Journal | None) -> None:
-        if not self._rank.writes:
+    def _save_candidate(self, journal: MetricsWriter | None) -> None:
+        if not self._rank.is_main:
             return
         if count_parameters(self._spec.game, self._net.arch.name) >= ROUNDED_WEIGHTS_MIN:
             round_to_bfloat16(self.trainer.average)
@@ -230,7 +238,7 @@ class TrainingSession:
         assert journal is not None
         if validation:
             journal.write(self._steps, "validation", validation)
-        path = self._spec.out / CANDIDATE
+        path = self._spec.out / CANDIDATE_FILE
         metadata = self._candidate_metadata(validation)
         self._publish_candidate(
             metadata, self.trainer.average.arch.name, save_checkpoint(path, self.trainer.average, metadata)
@@ -238,9 +246,9 @@ class TrainingSession:
 
     def _publish_candidate(self, metadata: CheckpointMetadata, arch: str, sha256: str) -> None:
         """Register the finished candidate if the spec names a registry, then report it."""
-        if not self._rank.writes:
+        if not self._rank.is_main:
             return
-        path = self._spec.out / CANDIDATE
+        path = self._spec.out / CANDIDATE_FILE
         if self._spec.registry is not None:
             ModelRegistry(self._spec.registry).register(path, datetime.now(UTC))
         self.report(
@@ -258,13 +266,15 @@ class TrainingSession:
 
     def _validation_losses(self) -> dict[str, float]:
         """The losses of the averaged weights on games that are never trained on, without symmetries."""
-        samples = self._stream.validation()
+        samples = self._stream.validation_samples()
         if not len(samples):
             return {}
         identity = np.zeros(len(samples), np.int64)
         means = dict.fromkeys((field.name for field in fields(Losses)), 0.0)
         for which in np.array_split(np.arange(len(samples)), -(-len(samples) // VALIDATION_BATCH)):
-            losses = self.trainer.validation_losses(*self._builder.assemble(samples.take(which), identity[which]))
+            losses = self.trainer.validation_losses(
+                *self._builder.build_tensors(samples.select(which), identity[which])
+            )
             for name, value in losses_to_dict(losses).items():
                 means[name] += float(value) * len(which) / len(samples)
         return means
@@ -272,18 +282,18 @@ class TrainingSession:
     def _mean_losses(self, pending: list[Losses]) -> dict[str, float]:
         """The mean losses of some steps over all ranks; TrainingError, before any saving, when one is not finite."""
         sums = torch.stack([torch.stack(tuple(losses_to_dict(losses).values())) for losses in pending]).mean(0)
-        if self._rank.of > 1:
+        if self._rank.world_size > 1:
             dist.all_reduce(sums)
-            sums /= self._rank.of
+            sums /= self._rank.world_size
         means = dict(zip(losses_to_dict(pending[0]), sums.tolist(), strict=True))
         self._raise_if_diverged(means)
         return means
 
     def _raise_if_diverged(self, losses: dict[str, float]) -> None:
         """TrainingError when a loss or a weight is not finite."""
-        if all(map(isfinite, losses.values())) and self.trainer.is_finite():
+        if all(map(isfinite, losses.values())) and self.trainer.has_finite_weights():
             return
-        saved = "the last good state is saved" if (self._spec.out / STATE).exists() else "no state was saved"
+        saved = "the last good state is saved" if (self._spec.out / STATE_FILE).exists() else "no state was saved"
         advice = "start again with a lower learning rate, and check the training data (`ringrift shards check`)"
         if self._spec.parent is not None:
             try:  # training has changed the weights in memory
@@ -294,14 +304,16 @@ class TrainingSession:
 
     # ---- files ----
 
-    def _load_or_create_window(self, given: Window | None) -> Window:
+    def _load_or_create_window(self, given: ReplayWindow | None) -> ReplayWindow:
         """The window in the run's folder, or a new one, which is written only if it has enough rows to train on."""
-        path = self._spec.out / WINDOW
-        if self._rank.writes and not exists(self._spec.out / RUN):
-            hours, choice = self._spec.max_age_hours, ShardChoice.of(self._spec)
+        path = self._spec.out / WINDOW_FILE
+        if self._rank.is_main and not exists(self._spec.out / RUN_FILE):
+            hours, choice = self._spec.max_age_hours, ShardSelector.from_run(self._spec)
             age_max = timedelta(hours=hours) if hours > 0 else None
             past, cores = parent_data_totals(self._parent), self._spec.threads
-            window = given or commit_window(self._store, self._key, datetime.now(UTC), age_max, choice, past, cores)
+            window = given or build_replay_window(
+                self._store, self._key, datetime.now(UTC), age_max, choice, past, cores
+            )
             self._plan_steps(window)
             next(self._make_stream(window).batches())
             make_folder(self._spec.out)
@@ -323,9 +335,9 @@ class TrainingSession:
         )
         return window
 
-    def _plan_steps(self, window: Window) -> int:
+    def _plan_steps(self, window: ReplayWindow) -> int:
         """How many steps the run makes; RulesError when the rows do not allow them."""
-        return steps_of_run(
+        return plan_training_steps(
             rows_total=self._samples_generated(window),
             window=window.sample_count,
             samples_before=samples_trained(self._parent),
@@ -334,11 +346,11 @@ class TrainingSession:
             wanted=self._spec.steps,
         )
 
-    def _samples_generated(self, window: Window) -> int:
+    def _samples_generated(self, window: ReplayWindow) -> int:
         """How many rows were ever made, deleted ones included."""
         return max(self._spec.rows_made, window.rows_total)
 
-    def _make_stream(self, window: Window) -> SampleStream:
+    def _make_stream(self, window: ReplayWindow) -> SampleStream:
         return SampleStream(self._store, window, self._spec.batch, self._spec.seed, self._spec.root_share)
 
     def _claim_run_folder(self) -> str:
@@ -352,36 +364,36 @@ class TrainingSession:
             "parent": None if self._parent is None else self._parent.sha256,
             "window": self._window.sha256,
         }
-        path = self._spec.out / RUN
+        path = self._spec.out / RUN_FILE
         content = (json.dumps(fields, indent=1) + "\n").encode()
-        if self._rank.writes and not path.exists():
+        if self._rank.is_main and not path.exists():
             write_atomic(path, content)
             fsync_folder(path.parent)
         self._barrier()
         begun = read_bounded(path, RUN_BYTES_MAX)
-        if fixed_settings(begun) != fixed_settings(content):
+        if parse_fixed_settings(begun) != parse_fixed_settings(content):
             raise StorageError(
                 f"{path}: the run in this folder has different settings, a different parent or a different data "
                 "window; continue with the command that started it, or choose another folder"
             )
-        if self._rank.writes:
+        if self._rank.is_main:
             remove_temporary_files(path.parent)
         return hashlib.sha256(begun).hexdigest()
 
     def _save_state(self) -> None:
-        if self._rank.writes:
-            state = TrainState(self._identity, self._stream.cursor, self.trainer.state())
-            write_state(self._spec.out / STATE, state)
-            note_saved(self._spec.out, self.trainer.step_number)
+        if self._rank.is_main:
+            state = TrainState(self._identity, self._stream.cursor, self.trainer.state_dict())
+            write_train_state(self._spec.out / STATE_FILE, state)
+            write_saved_step(self._spec.out, self.trainer.step_number)
             self.report("saved")
 
     def _load_state(self) -> None:
-        path = self._spec.out / STATE
-        state = read_state(path)
-        if self._rank.writes and state.run != self._identity:
+        path = self._spec.out / STATE_FILE
+        state = read_train_state(path)
+        if self._rank.is_main and state.run != self._identity:
             raise StorageError(f"{path} belongs to another run; choose another folder")
         try:
-            self.trainer.resume(state.trainer)
+            self.trainer.load_state_dict(state.trainer)
         except (LookupError, RuntimeError, ValueError, TypeError, AttributeError) as error:
             reason = str(error).splitlines()[0] if str(error) else type(error).__name__
             raise StorageError(
@@ -405,7 +417,7 @@ class TrainingSession:
         """The candidate's metadata: its parent, data and training settings."""
         spec, window, parent = self._spec, self._window, self._parent
         samples = self._steps * spec.batch
-        before = samples_here(samples_trained(parent), self._samples_generated(window), spec.passes)
+        before = spent_sample_budget(samples_trained(parent), self._samples_generated(window), spec.passes)
         return CheckpointMetadata(
             version=1 if parent is None else parent.head.version + 1,
             trained_at=datetime.now(UTC).isoformat(timespec="seconds"),
@@ -414,7 +426,7 @@ class TrainingSession:
                 "window": window.sha256,
                 "shards": len(window.shards),
                 "rows": window.sample_count,
-                "games": window.games,
+                "games": window.game_count,
                 "rows_total": window.rows_total,
                 "games_total": window.games_total,
                 "evaluations": window.evaluations_total,
@@ -431,12 +443,12 @@ class TrainingSession:
 
     def _barrier(self) -> None:
         """Wait until every rank has reached this call."""
-        if self._rank.of > 1:
+        if self._rank.world_size > 1:
             dist.barrier()
 
     def report(self, event: str, **values: object) -> None:
         """Emit a report with the step of the run, on the first rank of each machine only."""
-        if self._rank.on_machine.writes:
+        if self._rank.local_rank.is_main:
             position = {} if event == "window" else {"step": self.trainer.step_number, "steps": self._steps}
             self._emit({"event": event, **position, **values})
 
@@ -446,10 +458,10 @@ def samples_trained(parent: Checkpoint | None) -> int:
     return 0 if parent is None else get_count_field(parent.head.train, "samples_total")
 
 
-def parent_data_totals(parent: Checkpoint | None) -> Past:
+def parent_data_totals(parent: Checkpoint | None) -> DataTotals:
     """What had been made when a net was trained."""
     data = {} if parent is None else parent.head.data
-    return Past(get_count_field(data, "rows_total"), get_count_field(data, "evaluations"))
+    return DataTotals(get_count_field(data, "rows_total"), get_count_field(data, "evaluations"))
 
 
 def get_count_field(fields: Mapping[str, object], name: str) -> int:

@@ -19,7 +19,7 @@ from ringrift_core.jobs.gpu_priority import GpuPriorityLease
 from ringrift_core.jobs.job_control import EmitReport, JobStopped, make_stop_check
 from ringrift_core.jobs.spec import TrialSpec
 from ringrift_core.players.roster import build_player_and_evaluator
-from ringrift_core.training.run_folder import WINDOW
+from ringrift_core.training.run_folder import WINDOW_FILE
 from ringrift_core.training.window import read_window
 
 CHUNK_BLOCKS = 256  # between two progress reports; enough to fill the batches of a GPU
@@ -75,7 +75,7 @@ def _train_arms(spec: TrialSpec, emit: EmitReport, stopped: Callable[[], bool]) 
             if not arm:
                 raise TrainingError(f"the base cannot be trained: {error}") from error
             diverged.append(arm)
-        window = window or read_window(run.out / WINDOW)
+        window = window or read_window(run.out / WINDOW_FILE)
     return diverged
 
 

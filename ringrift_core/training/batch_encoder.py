@@ -21,7 +21,7 @@ from ringrift_core.training.stream import TrainingSamples, philox_key
 
 SYMMETRIES = 1 << 63  # generator counters with this bit draw symmetries; those of the stream lie below
 
-Arrays = Mapping[str, npt.NDArray[Any]]
+BatchArrays = Mapping[str, npt.NDArray[Any]]
 
 
 class BatchEncoder:
@@ -36,17 +36,19 @@ class BatchEncoder:
         )
         self._encoder = PositionEncoder(start.board, net_version)
 
-    def symmetries(self, count: int, rng: np.random.Generator) -> IntArray:
+    def draw_symmetries(self, count: int, rng: np.random.Generator) -> IntArray:
         """One symmetry of the board for each row, [rows]."""
         drawn: IntArray = self._symmetries[rng.integers(len(self._symmetries), size=count)]
         return drawn
 
-    def symmetries_of_step(self, count: int, seed: int, step: int) -> IntArray:
+    def draw_step_symmetries(self, count: int, seed: int, step: int) -> IntArray:
         """The symmetries of a run's whole batch at a step, [rows]: a resumed run draws the same ones."""
-        return self.symmetries(count, np.random.Generator(np.random.Philox(key=philox_key(seed, SYMMETRIES | step))))
+        return self.draw_symmetries(
+            count, np.random.Generator(np.random.Philox(key=philox_key(seed, SYMMETRIES | step)))
+        )
 
-    def encode(self, rows: TrainingSamples, symmetries: IntArray) -> Arrays:
-        """Map the rows by their symmetries; returns the fields of `NetInputs` and `Targets` as arrays."""
+    def encode(self, rows: TrainingSamples, symmetries: IntArray) -> BatchArrays:
+        """Map the rows by their symmetries; returns the fields of `NetInputs` and `TrainingTargets` as arrays."""
         batch = GameBatch(self._board, self._variant, rows.states)
         images = batch.mapped(symmetries).states.copy()  # kernels accept writable arrays only
         legal = RaggedIds(batch.map_ids(symmetries, rows.legal), rows.legal.offsets)
@@ -63,7 +65,7 @@ class BatchEncoder:
         }
 
 
-def sample_offsets(arrays: Arrays) -> IntArray:
+def sample_offsets(arrays: BatchArrays) -> IntArray:
     """Where each row of a batch begins among its legal ids, rays and members, and where they end, [3, rows + 1].
 
     A batch can be split with it without reading anything back from the device.

@@ -10,12 +10,14 @@ from itertools import pairwise
 from ringrift_core.game.batch import IntArray
 from ringrift_core.nn.net import NetInputs
 from ringrift_core.training.batch_encoder import sample_offsets
-from ringrift_core.training.batches import Targets
+from ringrift_core.training.batches import TrainingTargets
 
-Part = tuple[NetInputs, Targets, float]  # the number is its share of the rows
+MicroBatch = tuple[NetInputs, TrainingTargets, float]  # the number is its share of the rows
 
 
-def parts_of(inputs: NetInputs, targets: Targets, count: int, starts: IntArray | None = None) -> Iterator[Part]:
+def split_micro_batches(
+    inputs: NetInputs, targets: TrainingTargets, count: int, starts: IntArray | None = None
+) -> Iterator[MicroBatch]:
     """The batch in `count` parts of about the same number of rows; a single part is the batch itself.
 
     `starts` are the batch's `sample_offsets`. Without them they are read from the device, which waits for it.
@@ -39,4 +41,4 @@ def parts_of(inputs: NetInputs, targets: Targets, count: int, starts: IntArray |
             member_cell=inputs.member_cell[members],
         )
         rest = (it[first:last] for it in (targets.value, targets.ownership, targets.score, targets.finish))
-        yield part, Targets(targets.policy[legal], *rest), (last - first) / size
+        yield part, TrainingTargets(targets.policy[legal], *rest), (last - first) / size

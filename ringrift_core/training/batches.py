@@ -10,13 +10,13 @@ from config.net_sizes import NET_VERSION
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import NetInputs
-from ringrift_core.training.batch_encoder import Arrays, BatchEncoder
-from ringrift_core.training.block_layout import BlockLayout
+from ringrift_core.training.batch_encoder import BatchArrays, BatchEncoder
+from ringrift_core.training.block_layout import BufferLayout
 from ringrift_core.training.stream import TrainingSamples
 
 
 @dataclass(frozen=True, slots=True)
-class Targets:
+class TrainingTargets:
     """Training targets for B positions; seats are relative to the player to move."""
 
     policy: Tensor  # float32 [legal] over the legal decisions of all positions
@@ -26,7 +26,7 @@ class Targets:
     finish: Tensor  # float32 [B, players, FINISH_ROUNDS] 1 if the seat wins that soon
 
 
-Batch = tuple[NetInputs, Targets, IntArray]  # the last one: `sample_offsets`, in this process's memory
+Batch = tuple[NetInputs, TrainingTargets, IntArray]  # the last one: `sample_offsets`, in this process's memory
 
 
 class BatchBuilder(BatchEncoder):
@@ -36,25 +36,25 @@ class BatchBuilder(BatchEncoder):
         super().__init__(key, net_version)
         self._device = device
 
-    def assemble(self, samples: TrainingSamples, symmetries: IntArray) -> tuple[NetInputs, Targets]:
+    def build_tensors(self, samples: TrainingSamples, symmetries: IntArray) -> tuple[NetInputs, TrainingTargets]:
         """Map the rows by their symmetries and return them as tensors on the device."""
         return self.to_device(self.encode(samples, symmetries))
 
-    def to_device(self, arrays: Arrays) -> tuple[NetInputs, Targets]:
+    def to_device(self, arrays: BatchArrays) -> tuple[NetInputs, TrainingTargets]:
         """The arrays of a batch as tensors on the device."""
         if self._device.type == "cpu":
-            return as_batch({name: torch.from_numpy(array) for name, array in arrays.items()})
-        layout = BlockLayout.of(arrays)
-        block = self.new_block(layout)
-        for name, view in layout.views(block.numpy()).items():
+            return split_inputs_targets({name: torch.from_numpy(array) for name, array in arrays.items()})
+        layout = BufferLayout.from_arrays(arrays)
+        block = self.allocate_buffer(layout)
+        for name, view in layout.array_views(block.numpy()).items():
             view[...] = arrays[name]
-        return self.sent(block, layout)
+        return self.copy_to_device(block, layout)
 
-    def new_block(self, layout: BlockLayout) -> Tensor:
+    def allocate_buffer(self, layout: BufferLayout) -> Tensor:
         """Memory for a block of arrays, pinned if the device is a GPU."""
         return torch.empty(layout.size_bytes, dtype=torch.uint8, pin_memory=self._device.type == "cuda")
 
-    def sent(self, block: Tensor, layout: BlockLayout) -> tuple[NetInputs, Targets]:
+    def copy_to_device(self, block: Tensor, layout: BufferLayout) -> tuple[NetInputs, TrainingTargets]:
         """A filled block as tensors on the device, by one copy whose end is not waited for.
 
         The copy is on the stream that computes, so the kernels of a step follow it. PyTorch reuses pinned memory only
@@ -65,10 +65,10 @@ class BatchBuilder(BatchEncoder):
         for name, span in layout.spans.items():
             kind = torch.from_numpy(np.empty(0, span.dtype)).dtype
             tensors[name] = there[span.first : span.end].view(kind).view(span.shape)
-        return as_batch(tensors)
+        return split_inputs_targets(tensors)
 
 
-def as_batch(tensors: dict[str, Tensor]) -> tuple[NetInputs, Targets]:
+def split_inputs_targets(tensors: dict[str, Tensor]) -> tuple[NetInputs, TrainingTargets]:
     """Tensors by name as inputs and targets."""
-    inputs, targets = ({it.name: tensors[it.name] for it in fields(kind)} for kind in (NetInputs, Targets))
-    return NetInputs(**inputs), Targets(**targets)
+    inputs, targets = ({it.name: tensors[it.name] for it in fields(kind)} for kind in (NetInputs, TrainingTargets))
+    return NetInputs(**inputs), TrainingTargets(**targets)

@@ -1,4 +1,4 @@
-"""BlockLayout: where the arrays of a batch lie in one block of bytes, so that a single copy moves all of them."""
+"""BufferLayout: where the arrays of a batch lie in one block of bytes, so that a single copy moves all of them."""
 
 import json
 from collections.abc import Mapping
@@ -28,13 +28,13 @@ class ArraySpan:
 
 
 @dataclass(frozen=True)
-class BlockLayout:
+class BufferLayout:
     """The places of all arrays, by name, one after the other."""
 
     spans: Mapping[str, ArraySpan]
 
     @classmethod
-    def of(cls, arrays: Mapping[str, npt.NDArray[Any]]) -> Self:
+    def from_arrays(cls, arrays: Mapping[str, npt.NDArray[Any]]) -> Self:
         """A layout with room for these arrays."""
         return cls.from_shapes({name: (it.dtype.str, it.shape) for name, it in arrays.items()})
 
@@ -52,7 +52,7 @@ class BlockLayout:
         """The size of the block."""
         return max((it.end for it in self.spans.values()), default=0)
 
-    def views(self, block: npt.NDArray[np.uint8]) -> dict[str, npt.NDArray[Any]]:
+    def array_views(self, block: npt.NDArray[np.uint8]) -> dict[str, npt.NDArray[Any]]:
         """The arrays in a block, sharing its memory."""
         return {name: block[it.first : it.end].view(it.dtype).reshape(it.shape) for name, it in self.spans.items()}
 
@@ -61,6 +61,6 @@ class BlockLayout:
         return json.dumps({name: (it.dtype, it.shape) for name, it in self.spans.items()}).encode()
 
     @classmethod
-    def parse(cls, content: bytes) -> Self:
+    def from_json(cls, content: bytes) -> Self:
         """Read the JSON form, which another process of the same run has written."""
         return cls.from_shapes(json.loads(content))

@@ -7,10 +7,10 @@ bucket).
 from ringrift_core.errors import PreconditionError
 
 PASSES_MAX = 4.0
-PASSES_OF_A_RUN = 2.0  # over the window, when no number of steps is given
+DEFAULT_PASSES = 2.0  # over the window, when no number of steps is given
 
 
-def samples_here(samples: int, rows_total: int, passes: float) -> int:
+def spent_sample_budget(samples: int, rows_total: int, passes: float) -> int:
     """How many of the samples that a net and its ancestors have seen count against the rows here.
 
     None, if there were never enough rows for them: then the net comes from elsewhere and begins with these rows.
@@ -18,13 +18,15 @@ def samples_here(samples: int, rows_total: int, passes: float) -> int:
     return samples if samples <= max(passes, PASSES_MAX) * rows_total else 0
 
 
-def steps_of_run(*, rows_total: int, window: int, samples_before: int, batch: int, passes: float, wanted: int) -> int:
+def plan_training_steps(
+    *, rows_total: int, window: int, samples_before: int, batch: int, passes: float, wanted: int
+) -> int:
     """The number of steps of a run: `wanted`, or when that is 0 as many as two passes over the window need.
 
     RulesError when the rows allow fewer steps than wanted, or none. `rows_total` rows have ever been made, `window` of
     them are in the window; the net's ancestors were trained on `samples_before` samples.
     """
-    samples_before = samples_here(samples_before, rows_total, passes)
+    samples_before = spent_sample_budget(samples_before, rows_total, passes)
     allowed = int((passes * rows_total - samples_before) // batch)
     if allowed < max(1, wanted):
         raise PreconditionError(
@@ -32,4 +34,4 @@ def steps_of_run(*, rows_total: int, window: int, samples_before: int, batch: in
             f"ancestors have already seen {samples_before} samples (limit: {passes:g} passes per row); play new "
             "games first, or raise --passes"
         )
-    return wanted or min(allowed, max(1, int(PASSES_OF_A_RUN * window // batch)))
+    return wanted or min(allowed, max(1, int(DEFAULT_PASSES * window // batch)))

@@ -1,4 +1,4 @@
-"""ChangeValidator: compares a helper's changes with those that the run has made from the same weights.
+"""DeltaValidator: compares a helper's changes with those that the run has made from the same weights.
 
 Honest changes of a trained net are mostly gradient noise: their cosine is only about 0.1 (docs/design/net-traffic.md).
 So one round reveals only gross faults, and the direction is also followed from round to round.
@@ -7,7 +7,7 @@ So one round reveals only gross faults, and the direction is also followed from 
 from math import sqrt
 
 from ringrift_core.errors import StorageError
-from ringrift_core.training.round_weights import Change
+from ringrift_core.training.round_weights import WeightDelta
 
 LENGTH_MIN, LENGTH_MAX = 0.01, 4.0  # of a helper's change, as multiples of the run's own
 OPPOSITION_MAX = 0.3  # limit of the cumulative sum (CUSUM) of negative cosines
@@ -15,16 +15,16 @@ NOISE_SIGMAS = 3.0  # the cosine with white noise has a standard deviation of 1 
 NOISE_ROUNDS = 4  # in a row
 
 
-class ChangeValidator:
+class DeltaValidator:
     """Follows one helper through one run."""
 
     def __init__(self) -> None:
         self._opposition = 0.0
         self._uncorrelated_rounds = 0
 
-    def validate(self, change: Change, own: Change) -> None:
+    def validate(self, delta: WeightDelta, own: WeightDelta) -> None:
         """StorageError if a change is not plausible as the result of training."""
-        weights, step_ratio = change.weights.float(), change.steps / own.steps
+        weights, step_ratio = delta.weights.float(), delta.steps / own.steps
         length, own_length = float(weights.norm()), float(own.weights.norm())
         expected_max = max(1.0, step_ratio) * own_length
         if length > LENGTH_MAX * expected_max:

@@ -9,19 +9,19 @@ from torch.utils.tensorboard import SummaryWriter
 
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, read_bounded, write_atomic
-from ringrift_core.training.run_folder import JOURNAL, JOURNAL_BYTES_MAX
+from ringrift_core.training.run_folder import METRICS_BYTES_MAX, METRICS_FILE
 
 
-class Journal:
+class MetricsWriter:
     """The journal in a run's folder; a resumed run continues it from the last saved state."""
 
     def __init__(self, folder: Path, step: int) -> None:
         """Remove the lines after `step`, because a resumed run makes these steps again."""
-        self._path = folder / JOURNAL
+        self._path = folder / METRICS_FILE
         if exists(self._path):
-            write_atomic(self._path, b"".join(lines_up_to_step(read_bounded(self._path, JOURNAL_BYTES_MAX), step)))
+            write_atomic(self._path, b"".join(lines_up_to_step(read_bounded(self._path, METRICS_BYTES_MAX), step)))
         with self._as_storage_errors():
-            self._board = SummaryWriter(str(folder / "tensorboard"), purge_step=step + 1)
+            self._tensorboard = SummaryWriter(str(folder / "tensorboard"), purge_step=step + 1)
 
     def write(self, step: int, kind: str, values: Mapping[str, float], at: float | None = None) -> None:
         """Add a line; `kind` is the data that the values were measured on, such as train or validation.
@@ -35,13 +35,13 @@ class Journal:
             with self._path.open("a", encoding="utf-8") as file:
                 file.write(line + "\n")
             for name, value in values.items():
-                self._board.add_scalar(f"{kind}/{name}", value, step)
-            self._board.flush()
+                self._tensorboard.add_scalar(f"{kind}/{name}", value, step)
+            self._tensorboard.flush()
 
     def close(self) -> None:
         """Close the files."""
         with self._as_storage_errors():
-            self._board.close()
+            self._tensorboard.close()
 
     @contextmanager
     def _as_storage_errors(self) -> Iterator[None]:

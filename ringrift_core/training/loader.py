@@ -19,14 +19,14 @@ from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.parent import exit_with_parent
 from ringrift_core.training.batch_encoder import BatchEncoder, sample_offsets
-from ringrift_core.training.batch_file import BatchFile
+from ringrift_core.training.batch_file import SharedBatchBuffer
 from ringrift_core.training.loader_order import LoaderSpec
-from ringrift_core.training.stream import Cursor
+from ringrift_core.training.stream import StreamCursor
 
-AHEAD_BYTES = 32 << 20  # of batches that wait; replaying takes most of the time, so more would hardly help
-AHEAD_LEAST = 2  # batches
+PREFETCH_BYTES = 32 << 20  # of batches that wait; replaying takes most of the time, so more would hardly help
+PREFETCH_MIN = 2  # batches
 NUMBER_BYTES = 8  # of a message: a slot, a step, or one of the next two
-END, BARREN = -1, -2  # a block has no more batches; it never had one
+END, EMPTY_BLOCK = -1, -2  # a block has no more batches; it never had one
 READ_BYTES = 4096
 
 
@@ -34,44 +34,44 @@ class TrainingEnded(Exception):  # noqa: N818 - nothing is wrong
     """The process that trains, or the loader before this one, has ended."""
 
 
-class Loader:
+class BatchLoader:
     """Prepares every n-th block of a stream."""
 
-    def __init__(self, spec: LoaderSpec, file: BatchFile, ring: tuple[int, int], reports: int) -> None:
+    def __init__(self, spec: LoaderSpec, file: SharedBatchBuffer, ring: tuple[int, int], reports: int) -> None:
         """`ring`: where steps come from and go to; `reports`: where messages go to."""
         self._spec, self._file, self._ring, self._reports = spec, file, ring, reports
-        self._stream = spec.stream()
+        self._stream = spec.open_stream()
         self._encoder = BatchEncoder(ConfigKey.parse(spec.window.config_key), spec.net_version)
         self._sent = self._taken = 0  # batches
-        self._slots = AHEAD_LEAST
+        self._slots = PREFETCH_MIN
 
     def run(self) -> None:
         """Prepare blocks until the training ends."""
         at, number = self._spec.cursor, 0
         while True:
             if number % self._spec.loaders == self._spec.loader:
-                self._prepare(at)
-            at, number = self._stream.after(at), number + 1
+                self._prepare_block(at)
+            at, number = self._stream.next_block_cursor(at), number + 1
 
-    def _prepare(self, at: Cursor) -> None:
+    def _prepare_block(self, at: StreamCursor) -> None:
         """Prepare the batches of a block from a cursor on."""
-        spec, block = self._spec, self._stream.block(at)
-        first = receive(self._ring[0])
+        spec, block = self._spec, self._stream.load_block(at)
+        first = receive_int(self._ring[0])
         with suppress(BrokenPipeError):  # a dead loader is noticed by the training, after it has used up this block
-            send(self._ring[1], first + max(0, len(block) - at.batch))
+            send_int(self._ring[1], first + max(0, len(block) - at.batch))
         mine = slice(spec.rank, None, spec.ranks)
         for number in range(at.batch, len(block)):
-            symmetries = self._encoder.symmetries_of_step(spec.batch, spec.seed, first + number - at.batch)
-            arrays = self._encoder.encode(block.take(number, mine), symmetries[mine])
-            slot = self._free_slot()
+            symmetries = self._encoder.draw_step_symmetries(spec.batch, spec.seed, first + number - at.batch)
+            arrays = self._encoder.encode(block.get_batch(number, mine), symmetries[mine])
+            slot = self._wait_for_free_slot()
             size = self._file.write(slot, {**arrays, "starts": sample_offsets(arrays)})
             if self._sent == 0:
-                self._slots = max(AHEAD_LEAST, AHEAD_BYTES // size)
+                self._slots = max(PREFETCH_MIN, PREFETCH_BYTES // size)
             self._sent += 1
-            send(self._reports, slot)
-        send(self._reports, END if len(block) else BARREN)
+            send_int(self._reports, slot)
+        send_int(self._reports, END if len(block) else EMPTY_BLOCK)
 
-    def _free_slot(self) -> int:
+    def _wait_for_free_slot(self) -> int:
         """The next slot, once the batch in it was taken."""
         while self._sent - self._taken >= self._slots:
             taken = os.read(sys.stdin.fileno(), READ_BYTES)
@@ -81,12 +81,12 @@ class Loader:
         return self._sent % self._slots
 
 
-def send(pipe: int, number: int) -> None:
+def send_int(pipe: int, number: int) -> None:
     """Write a number to a pipe; BrokenPipeError when nobody can read it."""
     os.write(pipe, number.to_bytes(NUMBER_BYTES, "little", signed=True))
 
 
-def receive(pipe: int) -> int:
+def receive_int(pipe: int) -> int:
     """Read a number from a pipe; TrainingEnded when no writer is left."""
     content = os.read(pipe, NUMBER_BYTES)
     if not content:
@@ -104,7 +104,7 @@ def main() -> int:
     spec = LoaderSpec.model_validate_json(os.pread(file, os.fstat(file).st_size, 0))
     os.ftruncate(file, 0)
     try:
-        Loader(spec, BatchFile(file), (ring[0], ring[1]), reports).run()
+        BatchLoader(spec, SharedBatchBuffer(file), (ring[0], ring[1]), reports).run()
     except RingriftError as error:
         print(f"error: {error}", file=sys.stderr)  # noqa: T201
         return 2

@@ -4,8 +4,8 @@ from pathlib import Path
 
 from pydantic import BaseModel, ConfigDict
 
-from ringrift_core.training.stream import Cursor, SampleStream
-from ringrift_core.training.window import ShardStore, Window
+from ringrift_core.training.stream import SampleStream, StreamCursor
+from ringrift_core.training.window import ReplayWindow, ShardReader
 
 
 class LoaderSpec(BaseModel):
@@ -14,17 +14,17 @@ class LoaderSpec(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid")
 
     folders: tuple[Path, ...]  # of shards
-    window: Window
+    window: ReplayWindow
     batch: int
     seed: int
     root_share: float
     net_version: int
-    cursor: Cursor
+    cursor: StreamCursor
     rank: int  # the process that trains takes every `ranks`-th row of a batch, from this one on
     ranks: int
     loader: int
     loaders: int
 
-    def stream(self) -> SampleStream:
+    def open_stream(self) -> SampleStream:
         """The stream from the cursor on."""
-        return SampleStream(ShardStore(self.folders), self.window, self.batch, self.seed, self.root_share, self.cursor)
+        return SampleStream(ShardReader(self.folders), self.window, self.batch, self.seed, self.root_share, self.cursor)

@@ -16,15 +16,15 @@ from types import TracebackType
 from typing import Self
 
 from ringrift_core.errors import RingriftError, StorageError, TrainingError
-from ringrift_core.training.batch_file import BatchFile
+from ringrift_core.training.batch_file import SharedBatchBuffer
 from ringrift_core.training.batches import Batch, BatchBuilder
-from ringrift_core.training.loader import BARREN, TrainingEnded, receive, send
+from ringrift_core.training.loader import EMPTY_BLOCK, TrainingEnded, receive_int, send_int
 from ringrift_core.training.loader_order import LoaderSpec
 from ringrift_core.training.memory_file import create_memory_file
 from ringrift_core.training.rank import Rank
 from ringrift_core.training.stream import SampleStream
 
-PROGRAM = ("-m", "ringrift_core.training.loader")
+LOADER_COMMAND = ("-m", "ringrift_core.training.loader")
 SILENT_S = 600.0  # a loader that sends nothing for this long while it is waited for counts as stuck
 END_S = 10.0  # for a loader that has closed its pipe to end
 ERROR_BYTES_MAX = 1 << 16
@@ -43,11 +43,11 @@ class LoaderPool:
         """Start the processes."""
         ring = [os.pipe() for _ in range(self._count)]
         try:
-            send(ring[0][1], self._step)
+            send_int(ring[0][1], self._step)
             for number in range(self._count):
                 pipes = ring[number][0], ring[(number + 1) % self._count][1]
                 loader = LoaderProcess(self._build_loader_spec(number), pipes)
-                self._running.callback(loader.end)
+                self._running.callback(loader.kill)
                 self._loaders.append(loader)
         except BaseException:
             self._running.close()
@@ -65,16 +65,16 @@ class LoaderPool:
 
     def batches(self) -> Iterator[Batch]:
         """Yield the batches of `SampleStream.batches`, moving the cursor of the stream in the same way."""
-        stream, turn, barren = self._stream, 0, 0
-        while barren < stream.blocks:
+        stream, turn, empty = self._stream, 0, 0
+        while empty < stream.blocks:
             loader, start = self._loaders[turn % self._count], stream.cursor
             number = start.batch
-            while (slot := loader.next_slot()) >= 0:
+            while (slot := loader.wait_for_batch()) >= 0:
                 number += 1
                 stream.cursor = replace(start, batch=number)
-                yield loader.take(slot, self._builder)
-            barren = barren + 1 if slot == BARREN else 0
-            stream.cursor = stream.after(start)
+                yield loader.read_batch(slot, self._builder)
+            empty = empty + 1 if slot == EMPTY_BLOCK else 0
+            stream.cursor = stream.next_block_cursor(start)
             turn += 1
         raise stream.too_few_samples_error()
 
@@ -89,7 +89,7 @@ class LoaderPool:
             net_version=self._builder.net_version,
             cursor=stream.cursor,
             rank=rank.number,
-            ranks=rank.of,
+            ranks=rank.world_size,
             loader=number,
             loaders=self._count,
         )
@@ -107,7 +107,7 @@ class LoaderProcess:
                 file.write(spec.model_dump_json().encode())
             descriptors = (self._descriptor, *ring)
             self._process = subprocess.Popen(  # noqa: S603 - our own module
-                [sys.executable, "-P", *PROGRAM, *map(str, descriptors)],
+                [sys.executable, "-P", *LOADER_COMMAND, *map(str, descriptors)],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=self._errors,
@@ -121,10 +121,10 @@ class LoaderProcess:
             raise
         assert self._process.stdin is not None and self._process.stdout is not None  # noqa: PT018
         self._acks, self._slots = self._process.stdin, self._process.stdout
-        self._file = BatchFile(self._descriptor)
+        self._file = SharedBatchBuffer(self._descriptor)
 
-    def next_slot(self) -> int:
-        """Wait for the next batch and return its slot, or END or BARREN; an error that names the cause if it died."""
+    def wait_for_batch(self) -> int:
+        """Wait for the next batch and return its slot, or END or EMPTY_BLOCK; an error that names the cause if it died."""
         with selectors.DefaultSelector() as selector:
             selector.register(self._slots, selectors.EVENT_READ)
             ready = selector.select(SILENT_S)
@@ -133,20 +133,20 @@ class LoaderProcess:
                 f"the batch loader has sent no batches for {SILENT_S:.0f} s; check the disk that holds the shards"
             )
         try:
-            return receive(self._slots.fileno())
+            return receive_int(self._slots.fileno())
         except TrainingEnded:
-            raise self._death() from None
+            raise self._exit_error() from None
 
-    def take(self, slot: int, builder: BatchBuilder) -> Batch:
+    def read_batch(self, slot: int, builder: BatchBuilder) -> Batch:
         """Copy the batch in a slot to the device, and free the slot."""
-        layout = self._file.layout(slot)
-        block = builder.new_block(layout)
+        layout = self._file.read_layout(slot)
+        block = builder.allocate_buffer(layout)
         self._file.read(slot, block.numpy())
         with suppress(BrokenPipeError):  # a dead loader is noticed when its next batch is waited for
             self._acks.write(b"+")
-        return (*builder.sent(block, layout), layout.views(block.numpy())["starts"])
+        return (*builder.copy_to_device(block, layout), layout.array_views(block.numpy())["starts"])
 
-    def end(self) -> None:
+    def kill(self) -> None:
         """Stop the process; it has nothing to save."""
         self._process.kill()
         self._process.wait()
@@ -155,17 +155,17 @@ class LoaderProcess:
         os.close(self._descriptor)
         os.close(self._errors)
 
-    def _death(self) -> RingriftError:
+    def _exit_error(self) -> RingriftError:
         """The error for a loader that has closed its pipe."""
         try:
             code = self._process.wait(END_S)
         except subprocess.TimeoutExpired:
             return TrainingError("the batch loader has closed its pipe but is still running")
-        said = os.pread(self._errors, ERROR_BYTES_MAX, 0).decode(errors="replace").strip()
-        if code == 2 and "error: " in said:
-            return StorageError(said.rpartition("error: ")[2])
+        stderr = os.pread(self._errors, ERROR_BYTES_MAX, 0).decode(errors="replace").strip()
+        if code == 2 and "error: " in stderr:
+            return StorageError(stderr.rpartition("error: ")[2])
         if code < 0:
             name = signal.Signals(-code).name
             memory = "; the system does this when memory runs out" if -code == signal.SIGKILL else ""
             return TrainingError(f"the batch loader was killed by {name}{memory}")
-        return TrainingError(f"the batch loader exited with code {code}: {said.rpartition(chr(10))[2]}")
+        return TrainingError(f"the batch loader exited with code {code}: {stderr.rpartition(chr(10))[2]}")

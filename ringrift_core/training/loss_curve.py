@@ -7,13 +7,13 @@ from math import isfinite
 from pathlib import Path
 
 from ringrift_core.storage import read_bounded
-from ringrift_core.training.run_folder import JOURNAL, JOURNAL_BYTES_MAX
+from ringrift_core.training.run_folder import METRICS_BYTES_MAX, METRICS_FILE
 
-OTHERS = frozenset({"step", "at", "rows_per_s", "learning_rate", "epoch"})  # numbers that are not losses
+NON_LOSS_FIELDS = frozenset({"step", "at", "rows_per_s", "learning_rate", "epoch"})  # numbers that are not losses
 
 
 @dataclass(frozen=True, slots=True)
-class CurvePoint:
+class LoggedLosses:
     """The mean losses since the point before; those of the validation at the end are named `validation_...`."""
 
     step: int
@@ -23,16 +23,16 @@ class CurvePoint:
     learning_rate: float | None = None
 
 
-def read_curve(folder: Path, points_max: int, *, with_validation: bool = True) -> tuple[CurvePoint, ...]:
+def read_loss_curve(folder: Path, points_max: int, *, with_validation: bool = True) -> tuple[LoggedLosses, ...]:
     """The points of a run, thinned out evenly, always with the last one; StorageError if the journal is missing."""
-    points = tuple(_points(read_bounded(folder / JOURNAL, JOURNAL_BYTES_MAX)))
+    points = tuple(_parse_points(read_bounded(folder / METRICS_FILE, METRICS_BYTES_MAX)))
     if not with_validation:
         points = tuple(point for point in points if "validation_total" not in point.loss)
     every = -(-len(points) // points_max) or 1
     return tuple(reversed(points[::-1][::every]))
 
 
-def _points(content: bytes) -> Iterator[CurvePoint]:
+def _parse_points(content: bytes) -> Iterator[LoggedLosses]:
     for line in content.splitlines():
         try:
             entry = json.loads(line)
@@ -42,7 +42,7 @@ def _points(content: bytes) -> Iterator[CurvePoint]:
             continue
         prefix = "validation_" if entry.get("kind") == "validation" else ""
         numbers = {name: float(it) for name, it in entry.items() if type(it) in {int, float} and isfinite(it)}
-        loss = {f"{prefix}{name}": value for name, value in numbers.items() if name not in OTHERS}
-        yield CurvePoint(
+        loss = {f"{prefix}{name}": value for name, value in numbers.items() if name not in NON_LOSS_FIELDS}
+        yield LoggedLosses(
             entry["step"], numbers.get("at"), loss, numbers.get("rows_per_s"), numbers.get("learning_rate")
         )

@@ -7,7 +7,7 @@ import torch.nn.functional as F  # noqa: N812 - its usual name
 from torch import Tensor
 
 from ringrift_core.nn.net import NetInputs, NetOutputs
-from ringrift_core.training.batches import Targets
+from ringrift_core.training.batches import TrainingTargets
 
 FINISH_WEIGHT = 2.0
 
@@ -23,8 +23,8 @@ class Losses:
     score: Tensor
 
 
-def losses_of(
-    outputs: NetOutputs, inputs: NetInputs, targets: Targets, *, ownership_weight: float, score_weight: float
+def compute_losses(
+    outputs: NetOutputs, inputs: NetInputs, targets: TrainingTargets, *, ownership_weight: float, score_weight: float
 ) -> Losses:
     """The losses of a batch; `outputs` must include those of the auxiliary heads."""
     assert outputs.ownership is not None and outputs.score is not None  # noqa: PT018

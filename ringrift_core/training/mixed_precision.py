@@ -57,11 +57,11 @@ class MixedPrecision:
             self.dtype, self._scaler = torch.float32, None
         return next_scale >= scale
 
-    def state(self) -> dict[str, Any]:
+    def scaler_state(self) -> dict[str, Any]:
         """The entries for a trainer's state; none without loss scaling."""
         return {} if self._scaler is None else {"scaler": self._scaler.state_dict()}
 
-    def resume(self, state: Mapping[str, Any]) -> None:
+    def load_scaler_state(self, state: Mapping[str, Any]) -> None:
         """Load the loss scale of a trainer's state, if both use fp16; ValueError in any precision if it is invalid."""
         match state.get("scaler"):
             case None:

@@ -25,7 +25,7 @@ ADAMW = {
 }  # fmt: skip
 """The defaults of torch.optim.AdamW, with which earlier releases load a saved state."""
 
-Group = dict[str, Any]
+ParamGroup = dict[str, Any]
 
 
 class Muon:
@@ -34,9 +34,9 @@ class Muon:
     It is not a torch.optim.Optimizer: those import torch._dynamo, which takes as long as importing torch itself.
     """
 
-    def __init__(self, groups: Iterable[Group], **defaults: object) -> None:
+    def __init__(self, groups: Iterable[ParamGroup], **defaults: object) -> None:
         """Each group needs `params`, `lr` and `weight_decay`; `defaults` apply to groups without their own value."""
-        self.param_groups: list[Group] = [{**ADAMW, **defaults, **group} for group in groups]
+        self.param_groups: list[ParamGroup] = [{**ADAMW, **defaults, **group} for group in groups]
         self.state: dict[Tensor, dict[str, Tensor]] = {}
         self._weights: list[Tensor] = [weight for group in self.param_groups for weight in group["params"]]
 
@@ -58,7 +58,7 @@ class Muon:
                 by_shape[weight.shape].append(weight)
             for alike in by_shape.values():
                 for first in range(0, len(alike), STACK_MAX):
-                    self._update(alike[first : first + STACK_MAX], group["lr"], group["weight_decay"])
+                    self._update_muon(alike[first : first + STACK_MAX], group["lr"], group["weight_decay"])
 
     def state_dict(self) -> dict[str, Any]:
         """The moments and the groups, with numbers in place of the weights."""
@@ -80,22 +80,22 @@ class Muon:
         for own, group in zip(self.param_groups, groups, strict=True):
             own.update(group, params=own["params"])
 
-    def _moments(self, weights: list[Any], *names: str) -> list[list[Tensor]]:
+    def _get_or_init_moments(self, weights: list[Any], *names: str) -> list[list[Tensor]]:
         """The steps of some weights and each named moment of them; all start at zero."""
         for weight in weights:
             if weight not in self.state:  # AdamW loads only states that have a step
                 self.state[weight] = {"step": torch.zeros(()), **{name: torch.zeros_like(weight) for name in names}}
         return [[self.state[weight][name] for weight in weights] for name in ("step", *names)]
 
-    def _update_adamw(self, weights: list[Any], group: Group) -> None:
-        steps, means, squares = self._moments(weights, "exp_avg", "exp_avg_sq")
+    def _update_adamw(self, weights: list[Any], group: ParamGroup) -> None:
+        steps, means, squares = self._get_or_init_moments(weights, "exp_avg", "exp_avg_sq")
         gradients, (beta1, beta2) = [weight.grad for weight in weights], group["betas"]
         options = {name: group[name] for name in ("lr", "weight_decay", "eps", "amsgrad", "maximize")}
         adamw(weights, gradients, means, squares, [], steps, beta1=beta1, beta2=beta2, **options)
 
-    def _update(self, weights: list[Any], rate: float, decay: float) -> None:
+    def _update_muon(self, weights: list[Any], rate: float, decay: float) -> None:
         """Update weights of one shape; a convolution counts as a matrix [output, input and tap]."""
-        _, momenta = self._moments(weights, "exp_avg")
+        _, momenta = self._get_or_init_moments(weights, "exp_avg")
         gradients = [weight.grad for weight in weights]
         torch._foreach_lerp_(momenta, gradients, 1 - MOMENTUM)
         nesterov = torch.stack(gradients).lerp_(torch.stack(momenta), MOMENTUM)

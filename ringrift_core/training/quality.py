@@ -16,7 +16,7 @@ SAMPLES_MIN = 200  # fewer policy targets are not checked
 SOFT_SHARE_MIN = 0.05  # of policy targets that give weight to more than one decision
 
 
-def quality_problem(shard: Shard) -> str:
+def find_quality_problem(shard: Shard) -> str:
     """The reason why a shard is unfit for training; "" when it is fit."""
     columns = shard.columns
     if len(shard) >= GAMES_MIN:

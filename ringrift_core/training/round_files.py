@@ -10,10 +10,10 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from ringrift_core.errors import StorageError
 
-ROUNDS = 16  # of a run; each costs two transfers of the weights for each helper
-START = "start.weights"  # from which all machines begin a round
-CHANGE = "change.weights"  # that a helper has made to them
-CLOSED = "closed.json"  # ends a round, and asks for the next one
+DILOCO_ROUNDS = 16  # of a run; each costs two transfers of the weights for each helper
+START_FILE = "start.weights"  # from which all machines begin a round
+DELTA_FILE = "change.weights"  # that a helper has made to them
+CLOSED_FILE = "closed.json"  # ends a round, and asks for the next one
 HEADER_BYTES_MAX = 1024
 CLOSED_BYTES_MAX = 1 << 16
 

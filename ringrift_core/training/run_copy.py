@@ -16,14 +16,14 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import COPY_BYTES, make_folder
-from ringrift_core.training.run_folder import JOURNAL, RUN, SAVED, STATE, WINDOW
+from ringrift_core.training.run_folder import METRICS_FILE, RUN_FILE, SAVED_FILE, STATE_FILE, WINDOW_FILE
 
 HEADER_FILE = "copy.json"
 HEADER_BYTES_MAX = 4096
-FILES = (RUN, WINDOW, STATE, SAVED, JOURNAL)
+ARCHIVED_FILES = (RUN_FILE, WINDOW_FILE, STATE_FILE, SAVED_FILE, METRICS_FILE)
 
 
-class RunCopy(BaseModel):
+class RunArchiveHeader(BaseModel):
     """The head of a copy: whose run it is, and how far it has come."""
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -34,41 +34,41 @@ class RunCopy(BaseModel):
     step: Annotated[int, Field(ge=1, lt=1 << 31)]
 
 
-def copied_bytes(folder: Path) -> int:
+def archive_bytes_max(folder: Path) -> int:
     """The size that a copy of the run in a folder has at most; StorageError when a file is missing."""
     with _as_storage_errors(folder):
-        return sum((folder / name).stat().st_size for name in FILES) + 2 * HEADER_BYTES_MAX
+        return sum((folder / name).stat().st_size for name in ARCHIVED_FILES) + 2 * HEADER_BYTES_MAX
 
 
-def pack_run(folder: Path, target: Path, header: RunCopy) -> None:
+def pack_run(folder: Path, target: Path, header: RunArchiveHeader) -> None:
     """Write a copy of the run in a folder; the run may be working. StorageError when a file is missing."""
     with _as_storage_errors(target), ZipFile(target, "w", ZIP_STORED) as archive:
         archive.writestr(HEADER_FILE, header.model_dump_json())
-        for name in FILES:
+        for name in ARCHIVED_FILES:
             archive.write(folder / name, name)
 
 
-def read_run_copy(path: Path) -> RunCopy:
+def read_archive_header(path: Path) -> RunArchiveHeader:
     """Read the head of a copy; StorageError when the file is not a copy of a run."""
-    with _opened(path) as archive:
-        return RunCopy.model_validate_json(archive.read(HEADER_FILE))
+    with _open_checked_archive(path) as archive:
+        return RunArchiveHeader.model_validate_json(archive.read(HEADER_FILE))
 
 
 def unpack_run(path: Path, folder: Path) -> None:
     """Write the files in a copy to a folder; StorageError when the file is not a copy of a run."""
     make_folder(folder)
-    with _opened(path) as archive:
-        for name in FILES:
+    with _open_checked_archive(path) as archive:
+        for name in ARCHIVED_FILES:
             with archive.open(name) as source, (folder / name).open("wb") as file:
                 shutil.copyfileobj(source, file, COPY_BYTES)
 
 
 @contextmanager
-def _opened(path: Path) -> Iterator[ZipFile]:
+def _open_checked_archive(path: Path) -> Iterator[ZipFile]:
     """Open a copy that another node may have made: exactly the expected files, none larger than the archive."""
     with _as_storage_errors(path), ZipFile(path) as archive:
         found, size = archive.infolist(), path.stat().st_size
-        is_copy = sorted(it.filename for it in found) == sorted((HEADER_FILE, *FILES))
+        is_copy = sorted(it.filename for it in found) == sorted((HEADER_FILE, *ARCHIVED_FILES))
         is_plain = all(it.compress_type == ZIP_STORED and it.file_size <= size for it in found)
         if not is_copy or not is_plain or archive.getinfo(HEADER_FILE).file_size > HEADER_BYTES_MAX:
             raise StorageError(f"{path}: not a training run archive")

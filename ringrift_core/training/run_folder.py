@@ -11,22 +11,28 @@ from config.net_sizes import NET_VERSION
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, read_bounded, write_atomic
 
-RUN, WINDOW, STATE, CANDIDATE, LOCK = "run.json", "window.json", "state.pt", "candidate.pth", "lock"
-JOURNAL = "train.jsonl"  # losses
-SAVED = "saved.json"  # the step of the saved state, for those who do not read that
+RUN_FILE, WINDOW_FILE, STATE_FILE, CANDIDATE_FILE, LOCK_FILE = (
+    "run.json",
+    "window.json",
+    "state.pt",
+    "candidate.pth",
+    "lock",
+)
+METRICS_FILE = "train.jsonl"  # losses
+SAVED_FILE = "saved.json"  # the step of the saved state, for those who do not read that
 SAVED_FORMAT = "ringrift.saved-step/1"
-TUNED = "tuned.json"  # precision and threads, measured on the machine where the run last ran
+TUNED_FILE = "tuned.json"  # precision and threads, measured on the machine where the run last ran
 RUN_BYTES_MAX = 1 << 20
 SAVED_BYTES_MAX = 1 << 10
 WINDOW_BYTES_MAX = 1 << 28
-JOURNAL_BYTES_MAX = 1 << 28
+METRICS_BYTES_MAX = 1 << 28
 CHANGEABLE_FIELDS = frozenset({  # fields of a spec that may change when a run is resumed, perhaps on another machine
     "data", "out", "parent", "registry", "rival", "max_age_hours", "save_every", "device", "precision", "threads",
     "rounds", "helps", "group", "recent_window",
 })  # fmt: skip
 
 
-def fixed_settings(content: bytes) -> object:
+def parse_fixed_settings(content: bytes) -> object:
     """The content of a `run.json` without the settings that may change; None where it is no JSON."""
     try:
         run = json.loads(content)
@@ -38,7 +44,7 @@ def fixed_settings(content: bytes) -> object:
     return run
 
 
-def begun_settings(path: Path) -> Mapping[str, Any]:
+def read_run_settings(path: Path) -> Mapping[str, Any]:
     """The spec in a run's `run.json`, empty if the file is missing; StorageError when it is damaged."""
     if not exists(path):
         return {}
@@ -54,7 +60,7 @@ def begun_settings(path: Path) -> Mapping[str, Any]:
 
 def default_net_version(folder: Path) -> int:
     """The net version of the run that has begun in a folder, else the newest."""
-    match exists(folder / RUN) and fixed_settings(read_bounded(folder / RUN, RUN_BYTES_MAX)):
+    match exists(folder / RUN_FILE) and parse_fixed_settings(read_bounded(folder / RUN_FILE, RUN_BYTES_MAX)):
         case {"spec": {"net_version": int(version)}} if 1 <= version <= NET_VERSION:
             return version
         case {"spec": _}:
@@ -62,12 +68,12 @@ def default_net_version(folder: Path) -> int:
     return NET_VERSION
 
 
-def window_shards(folder: Path) -> tuple[str, ...]:
+def read_window_digests(folder: Path) -> tuple[str, ...]:
     """The digests of the shards that a run reads, empty before it has a window; StorageError when that is damaged.
 
     Without checking the rest of the window, which needs the compiler (window.py).
     """
-    path = folder / WINDOW
+    path = folder / WINDOW_FILE
     if not exists(path):
         return ()
     try:
@@ -76,15 +82,15 @@ def window_shards(folder: Path) -> tuple[str, ...]:
         raise StorageError(f"{path}: damaged") from None
 
 
-def note_saved(folder: Path, step: int) -> None:
+def write_saved_step(folder: Path, step: int) -> None:
     """Record the step of the state that a run has just saved."""
-    write_atomic(folder / SAVED, json.dumps({"form": SAVED_FORMAT, "step": step}).encode())
+    write_atomic(folder / SAVED_FILE, json.dumps({"form": SAVED_FORMAT, "step": step}).encode())
 
 
-def saved_step(folder: Path) -> int:
+def read_saved_step(folder: Path) -> int:
     """The step of a run's saved state, or of the one before; 0 when none is recorded."""
     try:
-        match json.loads(read_bounded(folder / SAVED, SAVED_BYTES_MAX)):
+        match json.loads(read_bounded(folder / SAVED_FILE, SAVED_BYTES_MAX)):
             case {"step": int(step), **other} if other.get("form", SAVED_FORMAT) == SAVED_FORMAT:
                 return max(0, step)
     except (StorageError, ValueError, RecursionError):
@@ -93,12 +99,12 @@ def saved_step(folder: Path) -> int:
 
 
 @contextmanager
-def locked(folder: Path) -> Iterator[None]:
+def lock_run_folder(folder: Path) -> Iterator[None]:
     """Lock a folder for this process; StorageError when another one has locked it. The lock ends with its process."""
     try:
-        lock = (folder / LOCK).open("w", encoding="utf-8")
+        lock = (folder / LOCK_FILE).open("w", encoding="utf-8")
     except OSError as error:
-        raise StorageError(f"{folder / LOCK}: cannot be written ({error.strerror})") from error
+        raise StorageError(f"{folder / LOCK_FILE}: cannot be written ({error.strerror})") from error
     with lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -20,7 +20,7 @@ SAMPLES_READ_MIN = 500_000
 STEM_BITS = 4 * STEM_DIGITS
 
 
-class OfferedShard(Protocol):
+class SelectableShard(Protocol):
     """What the choice needs to know of a shard."""
 
     @property
@@ -40,7 +40,7 @@ class OfferedShard(Protocol):
         """Names of the shards whose games it has taken over."""
 
 
-class TrainingRun(Protocol):
+class SamplingSettings(Protocol):
     """What the choice needs to know of a run: the task of its job and the spec of its process both have it."""
 
     @property
@@ -64,56 +64,64 @@ class TrainingRun(Protocol):
         """Whether it draws only from the `recent_window_size`; successive runs on a fixed set of games would overfit them."""
 
 
-Shard = TypeVar("Shard", bound=OfferedShard)
+Shard = TypeVar("Shard", bound=SelectableShard)
 
 
 @dataclass(frozen=True)
-class ShardChoice:
+class ShardSelector:
     """The choice of one run, which draws `samples`; 0: as many as its rows allow, so it reads the whole window."""
 
     rows_made: int  # ever, in the whole cluster
-    samples: int = 0
+    samples_drawn: int = 0
     seed: int = 0
     recent_window: bool = False
 
     @staticmethod
-    def of(run: TrainingRun) -> "ShardChoice":
+    def from_run(run: SamplingSettings) -> "ShardSelector":
         """The choice of a run."""
-        return ShardChoice(run.rows_made, run.steps * run.batch, run.seed, run.recent_window)
+        return ShardSelector(run.rows_made, run.steps * run.batch, run.seed, run.recent_window)
 
     @cached_property
     def samples_to_read(self) -> int:
         """The number of rows that the run reads, in whole shards."""
-        return min(self.window, max(SAMPLES_READ_MIN, self.samples)) if self.samples else self.window
+        return (
+            min(self.window_samples, max(SAMPLES_READ_MIN, self.samples_drawn))
+            if self.samples_drawn
+            else self.window_samples
+        )
 
     @cached_property
-    def window(self) -> int:
+    def window_samples(self) -> int:
         """The rows of the window. A small one has all rows, also those that were not counted yet."""
         whole = replay_window_size(max(self.rows_made, WINDOW_MIN))
-        if self.recent_window and self.samples:
-            return min(whole, recent_window_size(self.rows_made, self.samples))
+        if self.recent_window and self.samples_drawn:
+            return min(whole, recent_window_size(self.rows_made, self.samples_drawn))
         return whole
 
     @cached_property
-    def _key(self) -> int:
+    def _seed_hash(self) -> int:
         return int(hashlib.sha256(str(self.seed).encode()).hexdigest()[:STEM_DIGITS], 16)
 
     @cached_property
-    def _limit(self) -> int:
+    def _draw_threshold(self) -> int:
         """The part of all names that is drawn: that of the window's rows which the run reads."""
-        return (self.samples_to_read << STEM_BITS) // self.window
+        return (self.samples_to_read << STEM_BITS) // self.window_samples
 
-    def draws(self, stem: str) -> bool:
+    def is_drawn(self, stem: str) -> bool:
         """Whether the shard of this name is drawn; the others are taken only where the drawn ones have too few rows."""
-        return int(stem, 16) ^ self._key < self._limit
+        return int(stem, 16) ^ self._seed_hash < self._draw_threshold
 
-    def in_order(self, shards: Collection[Shard]) -> Iterator[Shard]:
+    def order_by_priority(self, shards: Collection[Shard]) -> Iterator[Shard]:
         """Yield shards in the order in which a run takes them: the drawn ones, then the others, newest first."""
         for drawn in (True, False):
-            yield from sorted((it for it in shards if self.draws(it.sha256[:STEM_DIGITS]) is drawn), key=newest_first)
+            yield from sorted(
+                (it for it in shards if self.is_drawn(it.sha256[:STEM_DIGITS]) is drawn), key=newest_first_key
+            )
 
-    def choose(self, ordered: Iterable[Shard], is_sound: Callable[[Shard], bool] = lambda _: True) -> list[Shard]:
-        """Take shards, as from `in_order`, until they have enough rows; the result has the newest first.
+    def select_shards(
+        self, ordered: Iterable[Shard], is_sound: Callable[[Shard], bool] = lambda _: True
+    ) -> list[Shard]:
+        """Take shards, as from `order_by_priority`, until they have enough rows; the result has the newest first.
 
         Passes over those that are not sound, and over those whose games a merged one has taken over.
         """
@@ -126,12 +134,12 @@ class ShardChoice:
             samples += shard.rows
             if samples >= self.samples_to_read:
                 break
-        return sorted(chosen, key=newest_first)
+        return sorted(chosen, key=newest_first_key)
 
 
-WHOLE_WINDOW = ShardChoice(rows_made=0)
+WHOLE_WINDOW = ShardSelector(rows_made=0)
 
 
-def newest_first(shard: OfferedShard) -> tuple[int, bool, str]:
+def newest_first_key(shard: SelectableShard) -> tuple[int, bool, str]:
     """The sort key; a merged shard comes before its parts, the newest of which is as old as itself."""
     return -shard.at, not shard.parts, shard.sha256

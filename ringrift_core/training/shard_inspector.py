@@ -9,60 +9,60 @@ from pathlib import Path
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.fault import ShardError
 from ringrift_core.selfplay.shard import Shard, read_shard
-from ringrift_core.training.quality import quality_problem
-from ringrift_core.training.survey import FoundShard, reason_of
+from ringrift_core.training.quality import find_quality_problem
+from ringrift_core.training.survey import ScannedShard, error_without_path
 
 
-class ShardInspector:
+class ShardValidator:
     """Decides which shards are fit to train on, and finds games that are in several of them."""
 
     def __init__(self, pool: Executor, cores: int) -> None:
         self.duplicates: dict[str, tuple[int, ...]] = {}  # of each fit shard, by digest
         self.refused: dict[str, tuple[str, str]] = {}  # file and reason of the unfit ones, by digest
-        self._known: set[str] = set()  # games
+        self._seen_games: set[str] = set()  # games
         self._pool, self._cores = pool, cores
         self._checks: dict[str, Future[list[str]]] = {}
 
-    def checked_ahead(self, shards: Iterable[FoundShard]) -> Iterator[FoundShard]:
+    def prefetch_checks(self, shards: Iterable[ScannedShard]) -> Iterator[ScannedShard]:
         """Yield shards, and let the other cores check the next ones meanwhile."""
-        next_ones = deque[FoundShard]()
+        next_ones = deque[ScannedShard]()
         for it in shards:
-            self._checks[it.sha256] = self._pool.submit(_games_of, it)
+            self._checks[it.sha256] = self._pool.submit(_verify_and_list_games, it)
             next_ones.append(it)
             if len(next_ones) == self._cores:
                 yield next_ones.popleft()
         yield from next_ones
 
-    def accepts(self, it: FoundShard) -> bool:
+    def is_usable(self, it: ScannedShard) -> bool:
         """Whether a shard is fit, and has a game that the shards before it do not have."""
         try:
             games = self._checks.pop(it.sha256).result()
-            duplicates = tuple(number for number, game in enumerate(games) if self._is_known(game))
+            duplicates = tuple(number for number, game in enumerate(games) if self._check_and_mark_seen(game))
             if len(duplicates) == len(games):
                 raise StorageError("all its games are also in newer shards")  # noqa: TRY301 - as the other faults
         except StorageError as error:
-            self.refused[it.sha256] = it.paths[0].name, reason_of(it.paths[-1], error)
+            self.refused[it.sha256] = it.paths[0].name, error_without_path(it.paths[-1], error)
             return False
         self.duplicates[it.sha256] = duplicates
         return True
 
-    def _is_known(self, game: str) -> bool:
-        known = game in self._known
-        self._known.add(game)
+    def _check_and_mark_seen(self, game: str) -> bool:
+        known = game in self._seen_games
+        self._seen_games.add(game)
         return known
 
 
-def _games_of(it: FoundShard) -> list[str]:
+def _verify_and_list_games(it: ScannedShard) -> list[str]:
     """Replay a shard and return the ids of its games; StorageError when it is unfit for training."""
-    shard = read_any(it.paths)
+    shard = read_first_intact_copy(it.paths)
     shard.replayer().check_all_games()
-    problem = quality_problem(shard)
+    problem = find_quality_problem(shard)
     if problem:
         raise StorageError(problem)
     return shard.game_ids()
 
 
-def read_any(paths: Sequence[Path]) -> Shard:
+def read_first_intact_copy(paths: Sequence[Path]) -> Shard:
     """Read the first undamaged copy of a shard; the ShardError of the last one when all are damaged."""
     for path in paths[:-1]:
         with suppress(ShardError):

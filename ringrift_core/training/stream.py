@@ -20,7 +20,7 @@ from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.arch import FINISH_ROUNDS
 from ringrift_core.selfplay.samples import Int8Array, Samples
-from ringrift_core.training.window import ShardStore, Window, WindowShard
+from ringrift_core.training.window import ReplayWindow, ShardReader, WindowShard
 
 IntArray = npt.NDArray[np.int64]
 Float32Array = npt.NDArray[np.float32]
@@ -37,7 +37,7 @@ REPEATS_MAX = 8  # a position that is in more rows of a block, as in openings, h
 
 
 @dataclass(frozen=True, slots=True)
-class Cursor:
+class StreamCursor:
     """The position of a run in its stream: numbers of the next batch, its block, and its pass."""
 
     epoch: int = 0
@@ -71,7 +71,7 @@ class TrainingSamples:
     def __len__(self) -> int:
         return len(self.states)
 
-    def take(self, which: IntArray) -> "TrainingSamples":
+    def select(self, which: IntArray) -> "TrainingSamples":
         """Some of the rows, which may repeat."""
         sizes = np.diff(self.legal.offsets)[which]
         offsets = np.concatenate([[0], np.cumsum(sizes)])
@@ -90,7 +90,7 @@ class TrainingSamples:
 
 
 @dataclass(frozen=True, slots=True)
-class DrawnBlock:
+class ShuffledBlock:
     """The rows of a block in memory, and the order in which they are drawn."""
 
     samples: TrainingSamples
@@ -101,28 +101,28 @@ class DrawnBlock:
         """The number of full batches."""
         return len(self.draws) // self.batch
 
-    def take(self, number: int, which: slice = ALL) -> TrainingSamples:
+    def get_batch(self, number: int, which: slice = ALL) -> TrainingSamples:
         """The rows of a batch, or some of them."""
-        return self.samples.take(self.draws[number * self.batch : (number + 1) * self.batch][which])
+        return self.samples.select(self.draws[number * self.batch : (number + 1) * self.batch][which])
 
 
 @dataclass(slots=True)
 class SampleStream:
     """The stream of batches from a window; continues at `cursor`."""
 
-    store: ShardStore
-    window: Window
+    store: ShardReader
+    window: ReplayWindow
     batch: int
     seed: int
     root_share: float
-    cursor: Cursor = field(default_factory=Cursor)
+    cursor: StreamCursor = field(default_factory=StreamCursor)
     blocks: int = field(init=False)  # in a pass
     _segments: list[StreamSegment] = field(init=False)
 
     def __post_init__(self) -> None:
         """Cut the window into segments."""
         key = ConfigKey.parse(self.window.config_key)
-        self._segments = [segment for shard in self.window.shards for segment in segments_of(shard)]
+        self._segments = [segment for shard in self.window.shards for segment in split_into_segments(shard)]
         block_size = max(BLOCK_CELLS // Board.of(key.board_type).cell_count, BLOCK_BATCHES * self.batch)
         self.blocks = max(1, min(len(self._segments), self.window.sample_count // block_size))
 
@@ -131,25 +131,25 @@ class SampleStream:
 
         StorageError when a shard is not what the window names, or the window has fewer rows than a batch.
         """
-        barren = 0  # consecutive blocks without a full batch
-        while barren < self.blocks:
+        empty = 0  # consecutive blocks without a full batch
+        while empty < self.blocks:
             start = self.cursor
-            block = self.block(start)
-            barren = 0 if len(block) else barren + 1
+            block = self.load_block(start)
+            empty = 0 if len(block) else empty + 1
             for number in range(start.batch, len(block)):
                 self.cursor = replace(start, batch=number + 1)
-                yield block.take(number)
-            self.cursor = self.after(start)
+                yield block.get_batch(number)
+            self.cursor = self.next_block_cursor(start)
         raise self.too_few_samples_error()
 
-    def block(self, at: Cursor) -> "DrawnBlock":
+    def load_block(self, at: StreamCursor) -> "ShuffledBlock":
         """Replay the block of a cursor and draw its rows; StorageError when a shard is not what the window names."""
-        samples = self._load_training_samples(self._block(at.epoch, at.block))
-        return DrawnBlock(samples, draw_sample_indices(samples, self._generator(at.epoch, at.block + 1)), self.batch)
+        samples = self._load_training_samples(self._block_segments(at.epoch, at.block))
+        return ShuffledBlock(samples, draw_sample_indices(samples, self._make_rng(at.epoch, at.block + 1)), self.batch)
 
-    def after(self, at: Cursor) -> Cursor:
+    def next_block_cursor(self, at: StreamCursor) -> StreamCursor:
         """The beginning of the next block."""
-        return Cursor(at.epoch, at.block + 1) if at.block + 1 < self.blocks else Cursor(at.epoch + 1)
+        return StreamCursor(at.epoch, at.block + 1) if at.block + 1 < self.blocks else StreamCursor(at.epoch + 1)
 
     def too_few_samples_error(self) -> StorageError:
         """The error for a window in which no block fills a batch."""
@@ -158,25 +158,25 @@ class SampleStream:
             f"of {self.batch}: play more games, or choose a smaller batch"
         )
 
-    def _block(self, epoch: int, block: int) -> list[StreamSegment]:
+    def _block_segments(self, epoch: int, block: int) -> list[StreamSegment]:
         """The segments of one block of a pass; all blocks have about the same number of them."""
-        order = self._generator(epoch, 0).permutation(len(self._segments))
+        order = self._make_rng(epoch, 0).permutation(len(self._segments))
         return [self._segments[number] for number in np.array_split(order, self.blocks)[block]]
 
-    def validation(self) -> TrainingSamples:
+    def validation_samples(self) -> TrainingSamples:
         """Rows of games that are never trained on, the newest segments first."""
         found: list[TrainingSamples] = []
         for samples in self._replay_segments(self._segments, validation=True):
             found.append(samples)
             if sum(map(len, found)) >= VALIDATION_SAMPLES:
                 break
-        return joined(found)
+        return concatenate_samples(found)
 
     def _load_training_samples(self, segments: list[StreamSegment]) -> TrainingSamples:
         """The rows for training in some segments, in their order; each shard is read once and then forgotten."""
         order = sorted(range(len(segments)), key=lambda number: segments[number].shard.sha256)
         found = zip(order, self._replay_segments([segments[it] for it in order], validation=False), strict=True)
-        return joined([samples for _, samples in sorted(found, key=itemgetter(0))])
+        return concatenate_samples([samples for _, samples in sorted(found, key=itemgetter(0))])
 
     def _replay_segments(self, segments: Iterable[StreamSegment], *, validation: bool) -> Iterator[TrainingSamples]:
         """Yield the rows of each segment; a shard is read once for all of its segments that follow each other."""
@@ -189,9 +189,9 @@ class SampleStream:
             for segment in same:
                 samples = shard.samples(segment.first, segment.last)
                 wanted = np.flatnonzero(held[samples.row_of[:, 0]] == validation)
-                yield add_training_targets(samples, self.root_share if named.searched_by_net else 0.0).take(wanted)
+                yield add_training_targets(samples, self.root_share if named.searched_by_net else 0.0).select(wanted)
 
-    def _generator(self, epoch: int, block: int) -> np.random.Generator:
+    def _make_rng(self, epoch: int, block: int) -> np.random.Generator:
         return np.random.Generator(np.random.Philox(key=philox_key(self.seed, epoch << 32 | block)))
 
 
@@ -200,7 +200,7 @@ def philox_key(seed: int, counter: int) -> npt.NDArray[np.uint64]:
     return np.array([seed, counter], np.uint64)
 
 
-def segments_of(shard: WindowShard) -> list[StreamSegment]:
+def split_into_segments(shard: WindowShard) -> list[StreamSegment]:
     """Cut a shard's games into segments of about SEGMENT_SAMPLES rows."""
     games = max(1, shard.games * SEGMENT_SAMPLES // max(1, shard.samples))
     return [StreamSegment(shard, first, min(first + games, shard.games)) for first in range(0, shard.games, games)]
@@ -217,7 +217,7 @@ def add_training_targets(samples: Samples, root_share: float) -> TrainingSamples
         samples.score,
         finish_targets(samples),
         samples.surprise,
-        samples.states.astype(np.int64) @ multipliers(samples.states.shape[1]),
+        samples.states.astype(np.int64) @ hash_multipliers(samples.states.shape[1]),
     )
 
 
@@ -251,12 +251,12 @@ def value_targets(samples: Samples, root_share: float) -> Float32Array:
     return targets
 
 
-def multipliers(words: int) -> IntArray:
+def hash_multipliers(words: int) -> IntArray:
     """Random odd factors, [words]; the sum of their products with the words of a state is its hash."""
     return np.random.Generator(np.random.Philox(key=words)).integers(0, 1 << 62, words) * 2 + 1
 
 
-def joined(parts: list[TrainingSamples]) -> TrainingSamples:
+def concatenate_samples(parts: list[TrainingSamples]) -> TrainingSamples:
     """Concatenate rows."""
     starts = np.cumsum([0, *(len(part.legal.ids) for part in parts)])
     offsets = [part.legal.offsets[:-1] + start for part, start in zip(parts, starts, strict=False)]
@@ -273,7 +273,7 @@ def joined(parts: list[TrainingSamples]) -> TrainingSamples:
     )
 
 
-def weights_of(samples: TrainingSamples) -> Float32Array:
+def sampling_weights(samples: TrainingSamples) -> Float32Array:
     """The expected number of times that each row is drawn, [R]: more with surprise, less for repeated positions."""
     if not len(samples):
         return np.zeros(0, np.float32)
@@ -287,7 +287,7 @@ def weights_of(samples: TrainingSamples) -> Float32Array:
 
 def draw_sample_indices(samples: TrainingSamples, rng: np.random.Generator) -> IntArray:
     """Row numbers in random order, repeated by weight: 2.3 means twice, and a third time with probability 0.3."""
-    weights = weights_of(samples)
+    weights = sampling_weights(samples)
     times = np.floor(weights).astype(np.int64)
     times += rng.random(len(weights)) < weights - times
     numbers: IntArray = rng.permutation(np.repeat(np.arange(len(weights)), times))

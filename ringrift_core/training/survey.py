@@ -18,11 +18,11 @@ from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.selfplay.fault import ShardError
 from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, STEM, ShardManifest
 from ringrift_core.selfplay.shard import read_manifest
-from ringrift_core.training.shard_choice import ShardChoice, newest_first
+from ringrift_core.training.shard_choice import ShardSelector, newest_first_key
 
 
 @dataclass(slots=True)
-class FoundShard:
+class ScannedShard:
     """A shard and the paths of its copies; its manifest is kept without the parts, since there may be very many."""
 
     manifest: ShardManifest
@@ -45,7 +45,7 @@ class FoundShard:
         return self.manifest.counts.samples
 
 
-class Survey:
+class ShardScanner:
     """The shards of a configuration; StorageError when a folder cannot be listed.
 
     Shards of other configurations are skipped. Those with a manifest that cannot be used are `refused`.
@@ -55,41 +55,41 @@ class Survey:
         self._key = key
         self.refused: dict[Path, str] = {}  # with the reason
         self._unread: dict[str, list[Path]] = {}  # the folders that have a shard, by its name
-        self._found: dict[str, FoundShard] = {}
+        self._found: dict[str, ScannedShard] = {}
         for folder in folders:
-            for stem in _stems(folder):
+            for stem in _list_shard_names(folder):
                 self._unread.setdefault(stem, []).append(folder)
         self._names = frozenset(self._unread)
         for stem in [stem for stem in self._unread if not STEM.fullmatch(stem)]:
-            self._read(stem)  # it is refused: the names of the others are their digests
+            self._scan_shard(stem)  # it is refused: the names of the others are their digests
 
     @property
-    def found(self) -> list[FoundShard]:
+    def scanned_shards(self) -> list[ScannedShard]:
         """The shards that were read, without those that a merged one of them has replaced."""
         merged = {stem for it in self._found.values() for stem in it.parts}
         return [it for stem, it in self._found.items() if stem not in merged]
 
-    def read_all(self) -> None:
+    def read_all_manifests(self) -> None:
         """Read every manifest."""
         for stem in list(self._unread):
-            self._read(stem)
+            self._scan_shard(stem)
 
-    def iter_by_priority(self, choice: ShardChoice) -> Iterator[FoundShard]:
-        """Yield what `ShardChoice.iter_by_priority` would for all shards, and read manifests as they are needed."""
+    def iter_by_priority(self, selector: ShardSelector) -> Iterator[ScannedShard]:
+        """Yield what `ShardSelector.iter_by_priority` would for all shards, and read manifests as they are needed."""
         for drawn in (True, False):
-            ready = [(newest_first(it), it) for stem, it in self._found.items() if choice.draws(stem) is drawn]
+            ready = [(newest_first_key(it), it) for stem, it in self._found.items() if selector.is_drawn(stem) is drawn]
             heapify(ready)
-            stems = [stem for stem in self._unread if choice.draws(stem) is drawn]
-            unread = sorted((self._changed_at(stem), stem) for stem in stems)
+            stems = [stem for stem in self._unread if selector.is_drawn(stem) is drawn]
+            unread = sorted((self._manifest_mtime(stem), stem) for stem in stems)
             while ready or unread:
                 while unread and (not ready or ready[0][1].at <= unread[-1][0]):
-                    it = self._read(unread.pop()[1])
+                    it = self._scan_shard(unread.pop()[1])
                     if it is not None:
-                        heappush(ready, (newest_first(it), it))
+                        heappush(ready, (newest_first_key(it), it))
                 if ready:
                     yield heappop(ready)[1]
 
-    def _changed_at(self, stem: str) -> float:
+    def _manifest_mtime(self, stem: str) -> float:
         """When the newest manifest of a shard was written, in unix seconds."""
         times = [0.0]
         for folder in self._unread[stem]:
@@ -97,27 +97,27 @@ class Survey:
                 times.append((folder / f"{stem}{MANIFEST_SUFFIX}").stat().st_mtime)
         return max(times)
 
-    def _read(self, stem: str) -> FoundShard | None:
+    def _scan_shard(self, stem: str) -> ScannedShard | None:
         """Read the manifests of a shard's copies; None when none of them can be used."""
         for folder in self._unread.pop(stem):
             path = folder / f"{stem}{ARRAYS_SUFFIX}"
-            manifest = self._manifest(path)
+            manifest = self._read_usable_manifest(path)
             if manifest is None:
                 continue
             parts = self._names.intersection(part.stem for part in manifest.parts)
             manifest = replace(manifest, parts=())
-            it = self._found.setdefault(stem, FoundShard(manifest, parts))
+            it = self._found.setdefault(stem, ScannedShard(manifest, parts))
             if it.paths:
                 it.manifest = min(it.manifest, manifest, key=lambda it: (it.header.created_at, it.to_json()))
             it.paths.append(path)
         return self._found.get(stem)
 
-    def _manifest(self, path: Path) -> ShardManifest | None:
+    def _read_usable_manifest(self, path: Path) -> ShardManifest | None:
         """The manifest of a shard of our configuration, None when it has another one or is refused."""
         try:
             manifest = read_manifest(path)
         except ShardError as error:
-            self.refused[path] = reason_of(path, error)
+            self.refused[path] = error_without_path(path, error)
             return None
         if manifest.header.config_key != self._key:
             return None
@@ -134,7 +134,7 @@ class Survey:
         return None
 
 
-def reason_of(path: Path, error: StorageError) -> str:
+def error_without_path(path: Path, error: StorageError) -> str:
     """The error in a shard without its folder, because the digest of a window covers this text."""
     text = str(error)
     for ending in (ARRAYS_SUFFIX, MANIFEST_SUFFIX):
@@ -142,7 +142,7 @@ def reason_of(path: Path, error: StorageError) -> str:
     return text
 
 
-def _stems(folder: Path) -> Iterator[str]:
+def _list_shard_names(folder: Path) -> Iterator[str]:
     """The names of the shards in a folder: other JSON files are neither named like one nor have arrays next to them."""
     try:
         names = frozenset(os.listdir(folder))

@@ -10,7 +10,7 @@ import torch
 from ringrift_core.errors import StorageError
 from ringrift_core.nn.checkpoint import CHECKPOINT_BYTES_MAX, parse_torch_file
 from ringrift_core.storage import fsync_folder, read_bounded, write_atomic
-from ringrift_core.training.stream import Cursor
+from ringrift_core.training.stream import StreamCursor
 
 FORMAT = "ringrift.train-state/1"
 STATE_BYTES_MAX = 4 * CHECKPOINT_BYTES_MAX  # weights, their average and two moments
@@ -21,11 +21,11 @@ class TrainState:
     """The state of a run after a step."""
 
     run: str  # digest of its `run.json`, which names spec, parent and window
-    cursor: Cursor
+    cursor: StreamCursor
     trainer: dict[str, Any]  # as Trainer.state gives it
 
 
-def write_state(path: Path, state: TrainState) -> None:
+def write_train_state(path: Path, state: TrainState) -> None:
     """Replace the state file atomically."""
     content = io.BytesIO()
     torch.save({"format": FORMAT, "run": state.run, "cursor": asdict(state.cursor), "trainer": state.trainer}, content)
@@ -33,11 +33,11 @@ def write_state(path: Path, state: TrainState) -> None:
     fsync_folder(path.parent)
 
 
-def read_state(path: Path) -> TrainState:
+def read_train_state(path: Path) -> TrainState:
     """Read a state file; StorageError when it is damaged or no state file."""
     stored = parse_torch_file(path, read_bounded(path, STATE_BYTES_MAX), FORMAT)
     try:
-        state = TrainState(str(stored["run"]), Cursor(**stored["cursor"]), dict(stored["trainer"]))
+        state = TrainState(str(stored["run"]), StreamCursor(**stored["cursor"]), dict(stored["trainer"]))
     except (KeyError, TypeError, ValueError):
         raise StorageError(f"{path}: not a training state file") from None
     if any(type(number) is not int or number < 0 for number in astuple(state.cursor)):

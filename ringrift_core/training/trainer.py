@@ -24,15 +24,15 @@ from ringrift_core.game.rules import jit
 from ringrift_core.nn.cpu_learner import CpuTrainingNet
 from ringrift_core.nn.device_link import tensor_device_name
 from ringrift_core.nn.net import Net, NetInputs
-from ringrift_core.training.batch_parts import parts_of
-from ringrift_core.training.batches import Targets
-from ringrift_core.training.losses import Losses, losses_of
+from ringrift_core.training.batch_parts import split_micro_batches
+from ringrift_core.training.batches import TrainingTargets
+from ringrift_core.training.losses import Losses, compute_losses
 from ringrift_core.training.mixed_precision import MixedPrecision
 from ringrift_core.training.muon import Muon
 
-CLIP = 2.0  # largest norm of a gradient
+GRAD_NORM_MAX = 2.0  # largest norm of a gradient
 WARMUP_STEPS = 100
-FINAL_RATE = 0.05  # share of the learning rate that is left at the last step
+FINAL_LR_SHARE = 0.05  # share of the learning rate that is left at the last step
 MUON_DECAY = 0.04  # extra weight decay: Muon's steps do not shrink with the gradient, so weights would grow without end
 CONVOLUTION_DIMS = 4  # of a weight
 
@@ -61,24 +61,24 @@ class Trainer:
         loss_weight: float = 1.0,
     ) -> None:
         """`distributed` needs an initialised process group; every rank makes each step with its part of the batch."""
-        self._format = weight_format(device)
+        self._format = conv_memory_format(device)
         self.net = net.to(device).train()
         self.net.to(memory_format=self._format)  # type: ignore[call-overload]
         self.average = deepcopy(self.net).eval().requires_grad_(requires_grad=False)
         self.step_number = 0
         self.learning_rate = 0.0  # of the last step
-        self.gain = 1.0  # factor on the learning rate while other machines help
+        self.lr_scale = 1.0  # factor on the learning rate while other machines help
         self.settings = settings
         self._loss_weight = loss_weight  # see `Rank.loss_weight`
-        self._parts = 1  # number of parts into which a batch is split
+        self._micro_batches = 1  # number of parts into which a batch is split
         if distributed:
             fp16 = agree_on_fp16(wanted=fp16)
         self._precision = MixedPrecision(device, torch.float16 if fp16 else torch.bfloat16 if bf16 else torch.float32)
         own_kernels = device.type == "cpu" and not (bf16 or fp16) and jit.COMPILED
         self._forward: nn.Module = CpuTrainingNet(self.net) if own_kernels else self.net
-        self._alone = self._forward  # without the other ranks
+        self._local_forward = self._forward  # without the other ranks
         self._distributed = distributed
-        self._agrees = distributed and device.type == "cuda"  # on the number of parts, before the first step
+        self._must_sync_split = distributed and device.type == "cuda"  # on the number of parts, before the first step
         if distributed:
             constants = [name for name, _ in self._forward.named_buffers()]  # of types that gloo cannot send
             ignore = DistributedDataParallel._set_params_and_buffers_to_ignore_for_model  # noqa: SLF001
@@ -94,102 +94,109 @@ class Trainer:
         return tensor_device_name(next(self.net.parameters()))
 
     def step(
-        self, inputs: NetInputs, targets: Targets, starts: IntArray | None = None, *, rate: float | None = None
+        self, inputs: NetInputs, targets: TrainingTargets, starts: IntArray | None = None, *, rate: float | None = None
     ) -> Losses:
         """Learn from one batch; returns its losses, detached. Given its `sample_offsets`, only fp16 waits for a GPU.
 
         `rate` replaces the learning rate of the schedule.
         """
-        self.learning_rate = self.rate_at(self.step_number) if rate is None else rate
+        self.learning_rate = self.learning_rate_at(self.step_number) if rate is None else rate
         for group in self._optimiser.param_groups:
             group["lr"] = self.learning_rate
-        losses = self._differentiate(inputs, targets, starts)
-        while not self._precision.try_step(self._optimiser, self.net.parameters(), CLIP):
-            losses = self._differentiate(inputs, targets, starts)
+        losses = self._compute_gradients(inputs, targets, starts)
+        while not self._precision.try_step(self._optimiser, self.net.parameters(), GRAD_NORM_MAX):
+            losses = self._compute_gradients(inputs, targets, starts)
         self.step_number += 1
-        self._follow()
+        self._update_ema()
         return losses
 
-    def rate_at(self, step: int) -> float:
+    def learning_rate_at(self, step: int) -> float:
         """The learning rate of a step."""
-        return self.gain * self.settings.learning_rate * rate_share(step, self.settings.steps)
+        return self.lr_scale * self.settings.learning_rate * warmup_cosine_factor(step, self.settings.steps)
 
-    def weights(self) -> Tensor:
+    def flat_weights(self) -> Tensor:
         """A copy of the trained weights on the CPU, [weights]; their order is the same on every device."""
         return torch.cat([it.detach().flatten() for it in self.net.parameters()]).cpu()
 
     @torch.no_grad()
-    def load_weights(self, weights: Tensor) -> None:
+    def load_flat_weights(self, weights: Tensor) -> None:
         """Continue from other weights; the average starts there too, and the optimiser keeps its moments."""
         parts = weights.split([it.numel() for it in self.net.parameters()])  # type: ignore[no-untyped-call]
         for trained, average, part in zip(self.net.parameters(), self.average.parameters(), parts, strict=True):
             average.copy_(trained.copy_(part.view(trained.shape)))
 
-    def _differentiate(self, inputs: NetInputs, targets: Targets, starts: IntArray | None = None) -> Losses:
+    def _compute_gradients(self, inputs: NetInputs, targets: TrainingTargets, starts: IntArray | None = None) -> Losses:
         """Compute the gradients of a batch, in as many parts as the memory of the GPU needs."""
-        if self._agrees:
+        if self._must_sync_split:
             # in a real step, the other ranks would wait for one that runs out of memory
-            self._agrees = False
-            self._split(self._alone, inputs, targets, starts)
-            parts = torch.tensor(self._parts)
+            self._must_sync_split = False
+            self._backward_with_oom_retry(self._local_forward, inputs, targets, starts)
+            parts = torch.tensor(self._micro_batches)
             dist.all_reduce(parts, dist.ReduceOp.MAX)
-            self._parts = int(parts)
-        return self._split(self._forward, inputs, targets, starts)
+            self._micro_batches = int(parts)
+        return self._backward_with_oom_retry(self._forward, inputs, targets, starts)
 
-    def _split(self, forward: nn.Module, inputs: NetInputs, targets: Targets, starts: IntArray | None) -> Losses:
+    def _backward_with_oom_retry(
+        self, forward: nn.Module, inputs: NetInputs, targets: TrainingTargets, starts: IntArray | None
+    ) -> Losses:
         """Compute the gradients; out of memory, this and all later batches are split into twice as many parts."""
         while True:
             self._optimiser.zero_grad()
             try:
-                parts = parts_of(inputs, targets, self._parts, starts)
-                return summed([self._add_gradients(forward, *it) for it in parts])
+                parts = split_micro_batches(inputs, targets, self._micro_batches, starts)
+                return sum_losses([self._accumulate_gradients(forward, *it) for it in parts])
             except torch.OutOfMemoryError:
                 waited_for = self._distributed and forward is self._forward
-                if waited_for or 2 * self._parts > len(inputs.counts):
+                if waited_for or 2 * self._micro_batches > len(inputs.counts):
                     raise
             # outside the `except` block, because the error keeps the tensors of the batch alive
             torch.cuda.empty_cache()
-            self._parts *= 2
+            self._micro_batches *= 2
             logger.warning(
                 "the GPU is low on memory: splitting each batch into %d parts from now on",
-                self._parts,
+                self._micro_batches,
                 extra=ComputeFallback.BATCH.log_extra,
             )
 
-    def _add_gradients(self, forward: nn.Module, inputs: NetInputs, targets: Targets, share: float) -> Losses:
+    def _accumulate_gradients(
+        self, forward: nn.Module, inputs: NetInputs, targets: TrainingTargets, share: float
+    ) -> Losses:
         with self._precision.autocast():
             outputs = forward(inputs, auxiliary=True)
-        losses = self._losses(outputs, inputs, targets)
+        losses = self._compute_losses(outputs, inputs, targets)
         share *= self._loss_weight
         self._precision.backward(losses.total * share)
-        return detached(losses, share)
+        return scale_and_detach(losses, share)
 
     @torch.no_grad()
-    def validation_losses(self, inputs: NetInputs, targets: Targets) -> Losses:
+    def validation_losses(self, inputs: NetInputs, targets: TrainingTargets) -> Losses:
         """The losses of the averaged weights on a batch."""
-        return self._losses(self.average(inputs, auxiliary=True), inputs, targets)
+        return self._compute_losses(self.average(inputs, auxiliary=True), inputs, targets)
 
-    def is_finite(self) -> bool:
+    def has_finite_weights(self) -> bool:
         """True when every weight is a finite number, in the net and in the average."""
         weights = (*self.net.parameters(), *self.average.parameters())
         return bool(torch.stack([weight.detach().isfinite().all() for weight in weights]).all())
 
-    def state(self) -> dict[str, Any]:
+    def state_dict(self) -> dict[str, Any]:
         """Everything that a resumed run needs, as tensors and plain values; the same on every device."""
         optimiser = self._optimiser.state_dict()
         return {
             "step": self.step_number,
-            "net": contiguous(self.net.state_dict()),
-            "average": contiguous(self.average.state_dict()),
-            "optimiser": {**optimiser, "state": {key: dict(contiguous(it)) for key, it in optimiser["state"].items()}},
-            **self._precision.state(),
+            "net": make_contiguous(self.net.state_dict()),
+            "average": make_contiguous(self.average.state_dict()),
+            "optimiser": {
+                **optimiser,
+                "state": {key: dict(make_contiguous(it)) for key, it in optimiser["state"].items()},
+            },
+            **self._precision.scaler_state(),
         }
 
-    def resume(self, state: dict[str, Any]) -> None:
+    def load_state_dict(self, state: dict[str, Any]) -> None:
         """Load a state; KeyError, RuntimeError or ValueError when it does not fit this net."""
         if int(state["step"]) < 0:
             raise ValueError("its step is negative")
-        self._precision.resume(state)
+        self._precision.load_scaler_state(state)
         self.net.load_state_dict(state["net"])
         self.average.load_state_dict(state["average"])
         self._optimiser.load_state_dict(state["optimiser"])
@@ -199,8 +206,8 @@ class Trainer:
                     moments[name] = moment.contiguous(memory_format=self._format)
         self.step_number = int(state["step"])
 
-    def _losses(self, outputs: Any, inputs: NetInputs, targets: Targets) -> Losses:  # noqa: ANN401 - a module's output
-        return losses_of(
+    def _compute_losses(self, outputs: Any, inputs: NetInputs, targets: TrainingTargets) -> Losses:  # noqa: ANN401 - a module's output
+        return compute_losses(
             outputs,
             inputs,
             targets,
@@ -209,7 +216,7 @@ class Trainer:
         )
 
     @torch.no_grad()
-    def _follow(self) -> None:
+    def _update_ema(self) -> None:
         """Move the average towards the trained weights; in early steps it follows them faster than `ema` says."""
         decay = min(self.settings.ema, (1 + self.step_number) / (10 + self.step_number))
         torch._foreach_lerp_(list(self.average.parameters()), list(self.net.parameters()), 1 - decay)
@@ -226,23 +233,23 @@ def agree_on_fp16(*, wanted: bool) -> bool:
     return bool(unanimous)
 
 
-def weight_format(device: torch.device) -> torch.memory_format:
+def conv_memory_format(device: torch.device) -> torch.memory_format:
     """The memory layout of convolution weights: on a GPU that of the activations, else each pass converts them."""
     return torch.channels_last if device.type == "cuda" else torch.contiguous_format
 
 
-def contiguous(tensors: Mapping[str, Tensor]) -> OrderedDict[str, Tensor]:
+def make_contiguous(tensors: Mapping[str, Tensor]) -> OrderedDict[str, Tensor]:
     """The same tensors, each in the usual memory layout."""
     return OrderedDict((name, tensor.contiguous()) for name, tensor in tensors.items())
 
 
-def rate_share(step: int, steps: int) -> float:
-    """The factor on the learning rate at a step: a linear warm-up, then a cosine down to FINAL_RATE."""
+def warmup_cosine_factor(step: int, steps: int) -> float:
+    """The factor on the learning rate at a step: a linear warm-up, then a cosine down to FINAL_LR_SHARE."""
     warmup = min(WARMUP_STEPS, steps // 10)
     if step < warmup:
         return (step + 1) / warmup
     done = (step - warmup) / max(1, steps - warmup)
-    return FINAL_RATE + (1 - FINAL_RATE) * (1 + cos(pi * min(1.0, done))) / 2
+    return FINAL_LR_SHARE + (1 - FINAL_LR_SHARE) * (1 + cos(pi * min(1.0, done))) / 2
 
 
 def parameter_groups(net: Net, weight_decay: float) -> list[dict[str, Any]]:
@@ -260,12 +267,12 @@ def parameter_groups(net: Net, weight_decay: float) -> list[dict[str, Any]]:
     return groups
 
 
-def detached(losses: Losses, share: float) -> Losses:
+def scale_and_detach(losses: Losses, share: float) -> Losses:
     """The losses times `share`, detached from the graph."""
     return Losses(*(getattr(losses, it.name).detach() * share for it in fields(Losses)))
 
 
-def summed(losses: Sequence[Losses]) -> Losses:
+def sum_losses(losses: Sequence[Losses]) -> Losses:
     """The losses of a batch: the sum over its parts, each already weighted by its share."""
     if len(losses) == 1:
         return losses[0]

@@ -28,7 +28,7 @@ from ringrift_core.nn.fastest import (
 )
 from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.nn.stored_choice import load_or_measure, load_or_pin_settings
-from ringrift_core.training.batches import BatchBuilder, Targets
+from ringrift_core.training.batches import BatchBuilder, TrainingTargets
 from ringrift_core.training.stream import SampleStream, TrainingSamples
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 
@@ -40,21 +40,23 @@ PAUSE_MAX_S = 64.0  # between two tries
 STEP_S = 0.2  # a timed step has as many rows as take this long in fp32 on one thread, at most a whole batch
 SETTINGS = TrainerSettings(steps=1 << 30)
 
-Sample = Callable[[int], tuple[NetInputs, Targets]]  # returns this number of rows as tensors; at most a batch
+BatchSource = Callable[
+    [int], tuple[NetInputs, TrainingTargets]
+]  # returns this number of rows as tensors; at most a batch
 
 
-def sample_of(stream: SampleStream, assembler: BatchBuilder) -> Sample:
+def make_benchmark_batches(stream: SampleStream, builder: BatchBuilder) -> BatchSource:
     """A function that returns the first rows of a stream; it replays them at its first call and keeps them."""
 
     @cache
     def rows() -> TrainingSamples:
         return next(stream.batches())
 
-    return lambda count: assembler.assemble(rows().take(np.arange(count)), np.zeros(count, np.int64))
+    return lambda count: builder.build_tensors(rows().select(np.arange(count)), np.zeros(count, np.int64))
 
 
 @dataclass(frozen=True, slots=True)
-class TuningChoices:
+class TuningOptions:
     """The precisions and numbers of threads to choose from."""
 
     precision: str  # the only one allowed, or "auto" for all
@@ -77,17 +79,17 @@ class StepTimer:
     net: Net
     device: torch.device
     batch: int
-    sample: Sample
+    sample: BatchSource
     quiet: Callable[[], AbstractContextManager[None]] = nullcontext  # pauses other work on the device
 
-    def timed(self, precision: str, threads: int, rows: int) -> RunSettings:
+    def time_steps(self, precision: str, threads: int, rows: int) -> RunSettings:
         """Measure the speed of steps with `rows` rows."""
         torch.set_num_threads(threads)
         trainer = Trainer(deepcopy(self.net), SETTINGS, self.device, bf16=precision == "bf16", fp16=precision == "fp16")
         on_gpu = self.device.type != CPU
         first, sample = self.sample(rows if on_gpu else 1), self.sample(rows)
 
-        def step(inputs: NetInputs, targets: Targets) -> None:
+        def step(inputs: NetInputs, targets: TrainingTargets) -> None:
             trainer.step(inputs, targets)
             if on_gpu:
                 cards.synchronize(self.device)
@@ -108,8 +110,8 @@ class ThreadTuner:
 
     def __init__(self, count: int, most: int) -> None:
         """Begin with `count` threads and try up to `most`; 1 means that no other number is tried."""
-        self._count = self._now = count
-        self._most = most
+        self._count = self._current = count
+        self._threads_max = most
         self._more = True  # the next try is with more threads
         self._pause_s = TRY_S
         self._speed = 0.0  # steps per second before the try
@@ -119,45 +121,45 @@ class ThreadTuner:
 
     def after_step(self) -> None:
         """Call this after each training step."""
-        if self._most == 1:
+        if self._threads_max == 1:
             return
         now = monotonic()
         if self._since is None:
             self._since, self._steps = now, 0
             return
         self._steps += 1
-        took_s, tries = now - self._since, self._now != self._count
+        took_s, tries = now - self._since, self._current != self._count
         if took_s < (TRY_S if tries else self._pause_s) or self._steps < TRY_STEPS:
             return
         speed = self._steps / took_s
         if tries:
-            self._decide(speed)
+            self._keep_if_faster(speed)
         else:
             self._speed = speed
-            self._use(self._other())
+            self._set_threads(self._next_count_to_try())
 
-    def _decide(self, speed: float) -> None:
+    def _keep_if_faster(self, speed: float) -> None:
         """Keep the number of threads that was tried if it is clearly faster."""
         gained = speed > TRY_GAIN * self._speed
         if gained:
-            self._count = self._now
+            self._count = self._current
         self._more = self._more == gained  # after a gain the next try goes in the same direction, else in the other one
         self._pause_s = TRY_S if gained else backoff_s(self._pause_s, 1, PAUSE_MAX_S)
-        self._use(self._count)
+        self._set_threads(self._count)
 
-    def _other(self) -> int:
+    def _next_count_to_try(self) -> int:
         """The next number of threads to try: half as many, or twice as many."""
-        if self._count == (self._most if self._more else 1):
+        if self._count == (self._threads_max if self._more else 1):
             self._more = not self._more
-        return min(2 * self._count, self._most) if self._more else self._count // 2
+        return min(2 * self._count, self._threads_max) if self._more else self._count // 2
 
-    def _use(self, count: int) -> None:
-        if count != self._now:
+    def _set_threads(self, count: int) -> None:
+        if count != self._current:
             torch.set_num_threads(count)
-        self._now, self._since = count, None
+        self._current, self._since = count, None
 
 
-def fastest_steps(steps: StepTimer, allowed: TuningChoices, path: Path) -> RunSettings:
+def tune_training_settings(steps: StepTimer, allowed: TuningOptions, path: Path) -> RunSettings:
     """The fastest precision and number of threads for a run; the file at `path` keeps the choice for a resumed run."""
     if allowed.precision != "auto" and allowed.threads == 1:
         return RunSettings(allowed.precision, steps.batch, 0.0)
@@ -166,19 +168,21 @@ def fastest_steps(steps: StepTimer, allowed: TuningChoices, path: Path) -> RunSe
         f"training {steps.net.key} {steps.net.arch.name} in {' or '.join(precisions)}, batch {steps.batch}, "
         f"threads up to {allowed.threads}, {describe_hardware(steps.device)}"
     )
-    return load_or_pin_settings(path, key, lambda: load_or_measure(key, steps.device, lambda: measure(steps, allowed)))
+    return load_or_pin_settings(
+        path, key, lambda: load_or_measure(key, steps.device, lambda: benchmark_training(steps, allowed))
+    )
 
 
-def measure(steps: StepTimer, allowed: TuningChoices) -> RunSettings:
+def benchmark_training(steps: StepTimer, allowed: TuningOptions) -> RunSettings:
     """Time each precision on one thread, then double the threads with the faster one as long as that is a gain."""
-    few = steps.timed(allowed.precisions[0], 1, min(TIMED_SAMPLES_MIN, steps.batch))
+    few = steps.time_steps(allowed.precisions[0], 1, min(TIMED_SAMPLES_MIN, steps.batch))
     size = min(steps.batch, max(TIMED_SAMPLES_MIN, int(STEP_S * few.positions_per_s)))
-    timings = {precision: steps.timed(precision, 1, size) for precision in allowed.precisions}
+    timings = {precision: steps.time_steps(precision, 1, size) for precision in allowed.precisions}
     best = max(timings.values(), key=lambda timing: timing.positions_per_s)
     if allowed.allows_fp16(steps.device):
-        best = fp16_if_faster(timings["fp32"], timings["bf16"], partial(steps.timed, "fp16", 1, size)) or best
+        best = fp16_if_faster(timings["fp32"], timings["bf16"], partial(steps.time_steps, "fp16", 1, size)) or best
     while best.threads < allowed.threads:
-        more = steps.timed(best.precision, min(2 * best.threads, allowed.threads), size)
+        more = steps.time_steps(best.precision, min(2 * best.threads, allowed.threads), size)
         if more.positions_per_s <= SPEEDUP_MIN * best.positions_per_s:
             break
         best = more

@@ -23,9 +23,9 @@ from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, GAMES_MAX, SAMPLES_MA
 from ringrift_core.selfplay.shard import Shard
 from ringrift_core.storage import read_bounded
 from ringrift_core.training.run_folder import WINDOW_BYTES_MAX
-from ringrift_core.training.shard_choice import WHOLE_WINDOW, ShardChoice
-from ringrift_core.training.shard_inspector import ShardInspector, read_any
-from ringrift_core.training.survey import FoundShard, Survey
+from ringrift_core.training.shard_choice import WHOLE_WINDOW, ShardSelector
+from ringrift_core.training.shard_inspector import ShardValidator, read_first_intact_copy
+from ringrift_core.training.survey import ScannedShard, ShardScanner
 
 NET_SAMPLES_MIN = 40_000  # from nets: with this many, a window has none from the heuristic, which have less to teach
 
@@ -49,25 +49,25 @@ class WindowShard(WindowRecord):
     searched_by_net: bool  # False: by rules of thumb, whose root values say little about the winner
 
     @model_validator(mode="after")
-    def _duplicates_are_games(self) -> Self:
+    def _check_duplicate_indices(self) -> Self:
         if any(number >= self.games for number in self.duplicates):
             raise ValueError(f"duplicates: a game number is out of range; the shard has {self.games} games")
         return self
 
     @property
-    def file(self) -> str:
+    def file_name(self) -> str:
         """Its file name."""
         return f"{self.sha256[:STEM_DIGITS]}{ARRAYS_SUFFIX}"
 
 
-class Refusal(WindowRecord):
+class RejectedShard(WindowRecord):
     """A shard that was left out, and why."""
 
     file: str
     reason: str
 
 
-class Window(WindowRecord):
+class ReplayWindow(WindowRecord):
     """A committed window. Totals count all shards in the store that were not refused, also those outside the window."""
 
     form: Literal["ringrift.window/1"] = "ringrift.window/1"
@@ -79,10 +79,10 @@ class Window(WindowRecord):
     games_total: Count
     rows_total: Count
     evaluations_total: Count  # positions that nets evaluated in selfplay
-    refused: tuple[Refusal, ...] = ()
+    refused: tuple[RejectedShard, ...] = ()
 
     @model_validator(mode="after")
-    def _shards_differ(self) -> Self:
+    def _check_unique_shards(self) -> Self:
         if len({shard.sha256 for shard in self.shards}) < len(self.shards):
             raise ValueError("a shard is listed twice")
         return self
@@ -93,7 +93,7 @@ class Window(WindowRecord):
         return sum(shard.samples for shard in self.shards)
 
     @property
-    def games(self) -> int:
+    def game_count(self) -> int:
         """Games in the window, duplicates included."""
         return sum(shard.games for shard in self.shards)
 
@@ -107,10 +107,10 @@ class Window(WindowRecord):
         return hashlib.sha256(self.to_json()).hexdigest()
 
 
-def read_window(path: Path) -> Window:
+def read_window(path: Path) -> ReplayWindow:
     """Read a committed window; StorageError when the file is not a window."""
     try:
-        return Window.model_validate_json(read_bounded(path, WINDOW_BYTES_MAX), strict=True)
+        return ReplayWindow.model_validate_json(read_bounded(path, WINDOW_BYTES_MAX), strict=True)
     except ValidationError as error:
         found = error.errors()[0]
         raise StorageError(
@@ -120,20 +120,20 @@ def read_window(path: Path) -> Window:
 
 
 @dataclass(frozen=True, slots=True)
-class ShardStore:
+class ShardReader:
     """Reads the shards in several folders; a folder holds many."""
 
     folders: tuple[Path, ...]
 
     def read(self, wanted: WindowShard) -> Shard:
         """Read a shard of a window; StorageError when no folder has it with the digest and counts in the window."""
-        paths = [folder / wanted.file for folder in self.folders if (folder / wanted.file).exists()]
+        paths = [folder / wanted.file_name for folder in self.folders if (folder / wanted.file_name).exists()]
         if not paths:
             raise StorageError(
-                f"{wanted.file} is part of this run's training data, but was not found in "
+                f"{wanted.file_name} is part of this run's training data, but was not found in "
                 f"{', '.join(map(str, self.folders))}; restore it, or start a new run"
             )
-        shard = read_any(paths)
+        shard = read_first_intact_copy(paths)
         counts = shard.manifest.counts
         if (shard.manifest.blob.sha256, counts.games, counts.samples) != (wanted.sha256, wanted.games, wanted.samples):
             raise StorageError(
@@ -144,38 +144,38 @@ class ShardStore:
 
 
 @dataclass(frozen=True, slots=True)
-class Past:
+class DataTotals:
     """What had been made when a net was trained, as its file says."""
 
     samples: int = 0
     evaluations: int = 0
 
 
-def commit_window(
-    store: ShardStore,
+def build_replay_window(
+    store: ShardReader,
     key: ConfigKey,
     now: datetime,
     age_max: timedelta | None,
-    choice: ShardChoice = WHOLE_WINDOW,
-    past: Past = Past(),
+    choice: ShardSelector = WHOLE_WINDOW,
+    past: DataTotals = DataTotals(),
     cores: int = 1,
-) -> Window:
+) -> ReplayWindow:
     """Choose the window of a store; StorageError when there is nothing to train on.
 
     When the `choice` does not say how many rows were made, those in the store count. Damaged or foreign shards are
     refused and listed, with the reason. `age_max` limits the age of the newest shard: data that no longer grows is
     treated as a fault. `past` is that of the parent net. Replaying the games takes most of the time, on all `cores`.
     """
-    survey, rows_made = Survey(store.folders, key), choice.rows_made
+    scanner, rows_made = ShardScanner(store.folders, key), choice.rows_made
     if not rows_made:
-        survey.read_all()
-        choice = replace(choice, rows_made=sum(it.rows for it in survey.found))
+        scanner.read_all_manifests()
+        choice = replace(choice, rows_made=sum(it.rows for it in scanner.scanned_shards))
     with ThreadPoolExecutor(cores) as pool:
-        inspector = ShardInspector(pool, cores)
-        ordered = inspector.checked_ahead(_nets_first(survey.iter_by_priority(choice)))
-        chosen = choice.choose(ordered, inspector.accepts)
+        validator = ShardValidator(pool, cores)
+        ordered = validator.prefetch_checks(_prefer_net_shards(scanner.iter_by_priority(choice)))
+        chosen = choice.select_shards(ordered, validator.is_usable)
         pool.shutdown(cancel_futures=True)
-    refused = sorted([*((path.name, reason) for path, reason in survey.refused.items()), *inspector.refused.values()])
+    refused = sorted([*((path.name, reason) for path, reason in scanner.refused.items()), *validator.refused.values()])
     if not chosen:
         where = f"no rows of {key} to train on in {', '.join(map(str, store.folders))}"
         if not refused:
@@ -189,24 +189,24 @@ def commit_window(
             f"the newest shard of {key} is {hours:.0f} hours old (limit: {age_max.total_seconds() / 3600:.0f}): "
             "play new games, or use --max-age-hours 0 to train on old ones"
         )
-    known = [it for it in survey.found if it.sha256 not in inspector.refused]
+    known = [it for it in scanner.scanned_shards if it.sha256 not in validator.refused]
     rows_total = sum(it.rows for it in known)
     if rows_total < rows_made:
         rows_total, known = rows_made, chosen  # how many others were read depends on the cores
-    return Window(
+    return ReplayWindow(
         config_key=str(key),
         rules_digest=RULES_DIGEST,
-        shards=tuple(_named(it, inspector.duplicates[it.sha256]) for it in chosen),
+        shards=tuple(_to_window_shard(it, validator.duplicates[it.sha256]) for it in chosen),
         newest_at=newest,
         oldest_at=chosen[-1].manifest.header.created_at,
         games_total=sum(it.manifest.counts.games for it in known) * rows_total // sum(it.rows for it in known),
         rows_total=rows_total,
-        evaluations_total=_evaluations(known, rows_total, past),
-        refused=tuple(Refusal(file=file, reason=reason) for file, reason in refused),
+        evaluations_total=_estimate_evaluations(known, rows_total, past),
+        refused=tuple(RejectedShard(file=file, reason=reason) for file, reason in refused),
     )
 
 
-def _named(it: FoundShard, duplicates: tuple[int, ...]) -> WindowShard:
+def _to_window_shard(it: ScannedShard, duplicates: tuple[int, ...]) -> WindowShard:
     """The entry of a shard."""
     return WindowShard(
         sha256=it.sha256,
@@ -217,9 +217,9 @@ def _named(it: FoundShard, duplicates: tuple[int, ...]) -> WindowShard:
     )
 
 
-def _nets_first(shards: Iterable[FoundShard]) -> Iterator[FoundShard]:
+def _prefer_net_shards(shards: Iterable[ScannedShard]) -> Iterator[ScannedShard]:
     """The shards that nets have made; then those of the heuristic, if nets have made few rows."""
-    others, samples = list[FoundShard](), 0
+    others, samples = list[ScannedShard](), 0
     for it in shards:
         if it.manifest.searched_by_net:
             samples += it.rows
@@ -230,7 +230,7 @@ def _nets_first(shards: Iterable[FoundShard]) -> Iterator[FoundShard]:
         yield from others
 
 
-def _evaluations(shards: list[FoundShard], rows_total: int, past: Past) -> int:
+def _estimate_evaluations(shards: list[ScannedShard], rows_total: int, past: DataTotals) -> int:
     """Positions that nets evaluated in all selfplay, for which `shards` were read.
 
     Where these are not all, the rows made since the parent was trained count as much as those of nets in `shards`.
@@ -239,5 +239,5 @@ def _evaluations(shards: list[FoundShard], rows_total: int, past: Past) -> int:
     counted = sum(it.manifest.header.evaluations for it in by_nets)
     if sum(it.rows for it in shards) >= rows_total:
         return counted
-    since = past if past.samples <= rows_total else Past()
+    since = past if past.samples <= rows_total else DataTotals()
     return since.evaluations + (rows_total - since.samples) * counted // max(1, sum(it.rows for it in by_nets))

@@ -23,8 +23,8 @@ from ringrift_core.selfplay.manifest import PARTS_MAX
 from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.storage import make_folder
 from ringrift_core.training import shard_choice, window_size
-from ringrift_core.training.shard_choice import ShardChoice, TrainingRun
-from ringrift_core.training.window import ShardStore, commit_window
+from ringrift_core.training.shard_choice import SamplingSettings, ShardSelector
+from ringrift_core.training.window import ShardReader, build_replay_window
 from tests.commanded import digest, selfplay, training
 from tests.e2e.exchange_world import NAMES, Node, World, run
 from tests.exchange_files import GAME, NOON, content_of
@@ -291,11 +291,11 @@ def test_a_training_gets_the_newest_shards_of_its_window(tmp_path: Path, steps, 
     run(tmp_path, test, ("n1", "n2"))
 
 
-class NewestHalf(ShardChoice):
+class NewestHalf(ShardSelector):
     """A second rule."""
 
     @staticmethod
-    def of(run: TrainingRun) -> "NewestHalf":
+    def from_run(run: SamplingSettings) -> "NewestHalf":
         return NewestHalf(run.rows_made // 2)
 
 
@@ -306,7 +306,7 @@ def test_a_training_reads_the_shards_that_were_fetched_for_it(tmp_path: Path, mo
     monkeypatch.setattr(window_size, "WINDOW_SCALE", 0.0)
     monkeypatch.setattr(shard_choice, "SAMPLES_READ_MIN", 400)
     if planted:
-        monkeypatch.setattr(job_inputs, "ShardChoice", NewestHalf)
+        monkeypatch.setattr(job_inputs, "ShardSelector", NewestHalf)
 
     async def test(world: World) -> None:
         made, paths = games(count=80), list[Path]()
@@ -319,8 +319,10 @@ def test_a_training_reads_the_shards_that_were_fetched_for_it(tmp_path: Path, mo
             job = cluster.job(cluster.queued(training(rows_made=count_samples(*paths)).model_copy(update=changes)))
             await world["n2"].exchange.inputs.fetch(job)
             spec = build_job_spec(job, world["n2"].folder, cores=1, seed=0)
-            window = commit_window(ShardStore(spec.data), ConfigKey.parse(GAME), NOON, None, ShardChoice.of(spec))
-            used, fetched = {it.file[:-4] for it in window.shards}, world["n2"].shards() - own
+            window = build_replay_window(
+                ShardReader(spec.data), ConfigKey.parse(GAME), NOON, None, ShardSelector.from_run(spec)
+            )
+            used, fetched = {it.file_name[:-4] for it in window.shards}, world["n2"].shards() - own
             assert 400 <= window.sample_count < 600
             same.append(fetched == used - own and bool(fetched) and bool(used & own))
             shutil.rmtree(world["n2"].folder.fetched_shards(GAME))

@@ -10,7 +10,7 @@ import psutil
 import pytest
 
 from managers.runtime.node_folder import NodeFolder
-from ringrift_core.training.run_copy import read_run_copy
+from ringrift_core.training.run_copy import read_archive_header
 from tests.mesh_cluster import SETTINGS, Cluster
 
 GAME = "hex8_2p"
@@ -48,7 +48,7 @@ def lose(cluster: Cluster, name: str) -> None:
 
 def copied_steps(folder: NodeFolder) -> int:
     """How far the copy of a training has come that a node keeps."""
-    return max((read_run_copy(path).step for path in folder.run_copies.glob("*.zip")), default=0)
+    return max((read_archive_header(path).step for path in folder.run_copies.glob("*.zip")), default=0)
 
 
 def ranks(cluster: Cluster, name: str) -> int:

@@ -15,7 +15,7 @@ from p2p.cli.report import report
 from p2p.membership.recovery import prepare_recovery
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.registry.model_files import file_sha256
-from ringrift_core.training.train_state import read_state
+from ringrift_core.training.train_state import read_train_state
 from tests.e2e.tutorial import run_tutorial
 from tests.ports import free_port
 from tests.training_shards import train
@@ -134,7 +134,7 @@ def test_a_cluster_of_one_goes_on_learning(folders: Path):
 def test_a_stopped_training_run_goes_on_from_its_step(folders: Path, monkeypatch: pytest.MonkeyPatch):
     run, games = folders / "run", [folders / "cluster" / node / "data" / "shards" / GAME for node in NODES[:2]]
     journal = (run / "train.jsonl").read_text()
-    assert read_state(run / "state.pt").trainer["step"] == STOPPED_AT
+    assert read_train_state(run / "state.pt").trainer["step"] == STOPPED_AT
     monkeypatch.setattr("ringrift_core.commands.train.WorkerProcesses", ThisProcess)
     words = ("--steps", STEPS, "--batch", 16, "--size", "nano", "--precision", "fp32", "--max-age-hours", 0)
     assert typed("train", *games, "--game", GAME, "--out", run, "--threads", 1, *words).returncode == 0

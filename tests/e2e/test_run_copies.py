@@ -14,8 +14,8 @@ from p2p.exchange.refs import RunCopyRef
 from p2p.net.node_calls import CallRefusedError
 from ringrift_core.blob import BlobRef
 from ringrift_core.storage import make_folder
-from ringrift_core.training.run_copy import RunCopy, pack_run, read_run_copy
-from ringrift_core.training.run_folder import saved_step
+from ringrift_core.training.run_copy import RunArchiveHeader, pack_run, read_archive_header
+from ringrift_core.training.run_folder import read_saved_step
 from tests.commanded import training
 from tests.e2e import exchange_world
 from tests.e2e.test_exchange import GAME, NAMES, Node, World, run
@@ -43,7 +43,7 @@ def trained(node: Node, job: Job, steps: int) -> Path:
 def copies(world: World) -> dict[str, int]:
     """The steps of the copies, by the nodes that have them."""
     found = {name: [*node.folder.run_copies.glob("*")] for name, node in world.nodes.items()}
-    return {name: read_run_copy(path).step for name, paths in found.items() for path in paths}
+    return {name: read_archive_header(path).step for name, paths in found.items() for path in paths}
 
 
 def test_a_training_continues_on_the_next_node_from_the_last_copied_state(tmp_path: Path):
@@ -62,14 +62,14 @@ def test_a_training_continues_on_the_next_node_from_the_last_copied_state(tmp_pa
         cluster.leased(name, second)
         await world[second].exchange.inputs.fetch(cluster.job(name))
         moved = world[second].folder.run(name)
-        assert saved_step(moved) == 3
+        assert read_saved_step(moved) == 3
         assert (moved / "window.json").read_bytes() == (begun / "window.json").read_bytes()
 
         trained(world[second], cluster.job(name), 1)
         await world[second].exchange.runs.replicate_saved_runs(at_once=True)
         assert copies(world) == {"n1": 3, second: 4, last: 4}
         await world[last].exchange.inputs.fetch(cluster.job(name))
-        assert saved_step(world[last].folder.run(name)) == 4, "also from a copy that is here"
+        assert read_saved_step(world[last].folder.run(name)) == 4, "also from a copy that is here"
 
         cluster.do(Cancel(job=name, reason="enough"))
         for node in NAMES:
@@ -87,7 +87,7 @@ def test_a_paused_node_gives_its_last_state_to_whoever_continues(tmp_path: Path)
         cluster.do(Release(job=name, fence=fence, reason="paused"))
         cluster.leased(name, "n2")
         await world["n2"].exchange.inputs.fetch(cluster.job(name))
-        assert saved_step(world["n2"].folder.run(name)) == 1
+        assert read_saved_step(world["n2"].folder.run(name)) == 1
 
     run(tmp_path, test, ("n1", "n2"))
 
@@ -108,7 +108,7 @@ def test_nodes_of_a_version_without_copies_are_passed_over(tmp_path: Path, monke
         assert copies(world) == {"n1": 1, new: 1}
         cluster.do(Release(job=name, fence=fence, reason="lost"))
         await world[old].exchange.inputs.fetch(cluster.job(name))
-        assert saved_step(world[old].folder.run(name)) == 1
+        assert read_saved_step(world[old].folder.run(name)) == 1
 
     run(tmp_path, test)
 
@@ -148,7 +148,7 @@ def test_only_the_node_of_a_training_may_store_a_copy_and_only_of_that_training(
             with pytest.raises(CallRefusedError, match="is not a training job assigned to"):
                 await offered(sender, job, ref)
         other = tmp_path / "other"
-        pack_run(begun, other, RunCopy(job="training-99", game=GAME, step=5))
+        pack_run(begun, other, RunArchiveHeader(job="training-99", game=GAME, step=5))
         store, catalogue = world["n1"].exchange.runs.store, world["n1"].exchange.catalogue
         lie = RunCopyRef(sha256="5" * 64, size_bytes=5, step=5)
         with pytest.raises(CallRefusedError, match="cannot be fetched"):

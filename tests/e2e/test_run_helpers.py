@@ -21,7 +21,7 @@ from p2p.exchange import helper_team
 from p2p.exchange.exchange import PeerFileExchange
 from p2p.exchange.round_transfer import WeightsRef
 from p2p.net.node_calls import CallRefusedError
-from ringrift_core.training.round_files import CHANGE, CLOSED, START, ClosedRound, RoundHeader
+from ringrift_core.training.round_files import CLOSED_FILE, DELTA_FILE, START_FILE, ClosedRound, RoundHeader
 from tests.commanded import training
 from tests.exchange_files import fresh, intake_of
 from tests.mesh_nodes import Mesh
@@ -57,10 +57,10 @@ class Machine(Node):
 
     async def answer(self):
         folder = self.child.order.folder
-        await until((folder / START).exists)
-        assert (folder / START).read_text() == WEIGHTS
-        (folder / START).unlink()
-        (folder / CHANGE).write_text(f"by {self.name}")
+        await until((folder / START_FILE).exists)
+        assert (folder / START_FILE).read_text() == WEIGHTS
+        (folder / START_FILE).unlink()
+        (folder / DELTA_FILE).write_text(f"by {self.name}")
         self.child.say({"event": "ready"})
 
 
@@ -108,14 +108,14 @@ class Team:
             node.child.set_status({"event": "ready"})
         await until(lambda: len(self.nodes["n1"].exchange.shared_runs._teams[self.job.id]._helpers) == 2)
         assert await self.changes() == {}
-        (self.folder / START).write_text(WEIGHTS)
+        (self.folder / START_FILE).write_text(WEIGHTS)
         self.say("round")
         return self.started()
 
     async def changes(self):
-        await until((self.folder / CLOSED).exists)
-        closed = ClosedRound.model_validate_json((self.folder / CLOSED).read_text())
-        (self.folder / CLOSED).unlink()
+        await until((self.folder / CLOSED_FILE).exists)
+        closed = ClosedRound.model_validate_json((self.folder / CLOSED_FILE).read_text())
+        (self.folder / CLOSED_FILE).unlink()
         return {node: path.read_text() for node, path in closed.changes.items()}
 
     async def run(self, test):

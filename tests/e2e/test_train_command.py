@@ -19,7 +19,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.net import Net
-from ringrift_core.training.train_state import read_state
+from ringrift_core.training.train_state import read_train_state
 from ringrift_core.training.trainer import parameter_groups
 from tests.training_shards import KEY, games, shard, spec, train
 from tests.typed import typed
@@ -63,7 +63,7 @@ def assert_same_run(one: Path, other: Path) -> None:
     """The candidates and the last states, moments included, are equal to the bit."""
     mine, yours = weights(one), weights(other)
     assert all(torch.equal(mine[name], yours[name]) for name in mine)
-    states = [read_state(out / "state.pt") for out in (one, other)]
+    states = [read_train_state(out / "state.pt") for out in (one, other)]
     assert states[0].cursor == states[1].cursor
     moments = [state.trainer["optimiser"]["state"] for state in states]
     assert all(torch.equal(moments[0][i][name], moments[1][i][name]) for i in moments[0] for name in moments[0][i])
@@ -94,7 +94,7 @@ def test_kill_9_at_any_instant_and_going_on_gives_the_same_run_to_the_bit(tmp_pa
     rng, steps = np.random.default_rng(2), [0]
     for _ in range(KILLS):
         killed_once(killed, tmp_path / "spec.json", 0.1 * rng.random())
-        steps.append(read_state(killed.out / "state.pt").trainer["step"])
+        steps.append(read_train_state(killed.out / "state.pt").trainer["step"])
     assert steps == sorted(set(steps)), "each life made some steps"
     assert steps[-1] < STEPS, "the last kill came too late to be one"
     train(killed)
@@ -130,7 +130,7 @@ def test_ctrl_c_saves_and_the_same_command_goes_on(tmp_path: Path, data: Path):
     asked = spec(data, tmp_path / "stopped", steps=120, save_every=5, ema=0.999)
     report = interrupted(data, asked.out, "--steps", "120", "--save-every", "5")
     assert report["event"] == "stopped"
-    assert report["step"] == read_state(asked.out / "state.pt").trainer["step"] < 120
+    assert report["step"] == read_train_state(asked.out / "state.pt").trainer["step"] < 120
     train(asked)  # has the settings that the command had: the run goes on
     straight = spec(data, tmp_path / "straight", steps=120)
     train(straight)
@@ -164,7 +164,7 @@ def test_two_ranks_make_the_net_of_one_process_and_ctrl_c_stops_both(tmp_path: P
     train(straight, stop_at=report["step"])
     first, one, two = tmp_path / "first", straight.out, ranks.out
     train(spec(data, first, steps=40, precision="fp32"), stop_at=1)
-    states = [read_state(out / "state.pt").trainer for out in (one, two, first)]
+    states = [read_train_state(out / "state.pt").trainer for out in (one, two, first)]
     assert states[0]["step"] == states[1]["step"] >= 20
     assert differences(states[0], states[1]).max() <= RANKS_DIFFER_MAX
     assert differences(states[0], states[2]).mean() > 10 * RANKS_DIFFER_MAX, "nets that do not move show nothing"
@@ -241,11 +241,11 @@ def test_a_job_trains_on_all_its_gpus_and_goes_on_with_another_number(tmp_path: 
         assert "Traceback" not in stderr
         assert json.loads(stdout.splitlines()[-1])["event"] == "stopped"
         assert_ended(processes)
-        steps.append(read_state(asked.out / "state.pt").trainer["step"])
+        steps.append(read_train_state(asked.out / "state.pt").trainer["step"])
     assert steps == sorted(set(steps)), "each made some steps"
     straight = spec(data, tmp_path / "straight", steps=STEPS, batch=12, device="auto")
     train(straight, stop_at=steps[-1])
-    one, other = (read_state(it.out / "state.pt") for it in (asked, straight))
+    one, other = (read_train_state(it.out / "state.pt") for it in (asked, straight))
     assert one.cursor == other.cursor
     assert differences(one.trainer, other.trainer).max() <= RANKS_DIFFER_MAX
 

@@ -19,7 +19,7 @@ from p2p.exchange.job_inputs import AT_ONCE
 from p2p.exchange.replicas import choose_copy_targets
 from p2p.exchange.retention import choose_guest_evictions, find_expired_shards
 from ringrift_core.selfplay.merge_limits import MERGED_SAMPLES_MAX
-from ringrift_core.training.shard_choice import ShardChoice
+from ringrift_core.training.shard_choice import ShardSelector
 
 if TYPE_CHECKING:
     from tests.sim.loop import Loop
@@ -114,11 +114,11 @@ class Shards:
 
     def fetch_window(self, task: TrainingTask, node: "FakeNode") -> tuple[list[Shard], float]:
         """Bring a run's shards to a machine; return its window, and when the machine has what it reads."""
-        sim, choice, listed = self._sim, ShardChoice.of(task), self._list_usable(task.game)
-        chosen = choice.choose(choice.in_order(listed))
+        sim, choice, listed = self._sim, ShardSelector.from_run(task), self._list_usable(task.game)
+        chosen = choice.select_shards(choice.order_by_priority(listed))
         window, rows = [], 0
         for shard in listed:
-            if rows + shard.rows / 2 > choice.window and window:
+            if rows + shard.rows / 2 > choice.window_samples and window:
                 break
             window.append(shard)
             rows += shard.rows

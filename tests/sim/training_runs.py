@@ -11,7 +11,7 @@ from managers.state.commands import Fail, ReportTrainingPace
 from managers.state.jobs import Job, JobEndCause, JobStatus, TrainingPace
 from managers.state.tasks import TrainingTask
 from ringrift_core.nn.net_size import WEIGHT_BYTES, count_parameters
-from ringrift_core.training.round_files import ROUNDS
+from ringrift_core.training.round_files import DILOCO_ROUNDS
 from tests.sim.resources import MBIT
 from tests.sim.shards import Shard
 
@@ -130,6 +130,6 @@ def _ddp_speed(group: list["FakeNode"], task: TrainingTask, pace: TrainingPace) 
 
 def _diloco_speed(host: "FakeNode", task: TrainingTask, pace: TrainingPace, helpers: int) -> float:
     """Relative to the host alone. Helpers wait while weights and changes pass through its link."""
-    round_s, link_bytes_s = pace.alone_s / ROUNDS / (1 + helpers), min(LINK_BYTES_S, host.link.up.bytes_per_s)
+    round_s, link_bytes_s = pace.alone_s / DILOCO_ROUNDS / (1 + helpers), min(LINK_BYTES_S, host.link.up.bytes_per_s)
     transfers_s = 1 + 2 * helpers * 2 * count_parameters(task.game, pace.size) / link_bytes_s
     return 1 + helpers * round_s / (round_s + transfers_s)

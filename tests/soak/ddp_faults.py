@@ -18,7 +18,7 @@ import psutil
 
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.jobs.ddp.protocol import ENDPOINT_FILE
-from ringrift_core.training.run_folder import WINDOW
+from ringrift_core.training.run_folder import WINDOW_FILE
 from tests import ddp_runs
 from tests.soak.ddp_nodes import LIMIT_S, main
 from tests.soak.servers import HOSTS, hosts
@@ -51,7 +51,7 @@ class Group:
         pace = self.expect("pace")
         for name, count in processes.items():
             (self.folder / name / "run").mkdir(parents=True)
-            shutil.copy(next(self.specs["a"].out.rglob(WINDOW)), self.folder / name / "run")
+            shutil.copy(next(self.specs["a"].out.rglob(WINDOW_FILE)), self.folder / name / "run")
             (self.folder / name / ENDPOINT_FILE).write_text(json.dumps(pace))
             self.start(name, count, steps=self.specs["a"].steps)
         self.expect_training(self.machines)

@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from ringrift_core.jobs.spec import read_spec
-from ringrift_core.training.run_folder import saved_step
+from ringrift_core.training.run_folder import read_saved_step
 from tests import ddp_runs
 from tests.e2e.test_moved_training import COMPUTES, journal, lose
 from tests.mesh_cluster import SETTINGS
@@ -89,9 +89,9 @@ def await_success(cluster, run, survivor):
 def samples_per_s(run, saves):
     """By the clock, over the next saved states."""
     ddp_runs.await_saves(run)
-    first = saved_step(run)
+    first = read_saved_step(run)
     ddp_runs.await_saves(run, saves)
-    last, lines = saved_step(run), journal(run)
+    last, lines = read_saved_step(run), journal(run)
     return (last - first) * read_spec(run.parent / "spec.json").batch / (lines[last]["at"] - lines[first]["at"])
 
 
@@ -136,10 +136,10 @@ def slurm(folder):
         subprocess.run(["sbatch", "--quiet", "--ntasks=2", f"--wrap={wrapped}"], cwd=folder, check=True)
         await_group(folder)
         run = await_run(folder)
-        joined_at = saved_step(run)
+        joined_at = read_saved_step(run)
         wait_until((run / "candidate.pth").exists, "the candidate", limit_s=LIMIT_S)
     assert not any("group_failed" in path.read_text() for path in folder.glob("*/logs/jobs/training-*"))
-    return {"joined_at": joined_at, "steps": saved_step(run)}
+    return {"joined_at": joined_at, "steps": read_saved_step(run)}
 
 
 def main(description, *scenarios):

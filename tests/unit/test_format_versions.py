@@ -10,7 +10,7 @@ from p2p.node.data_folder import lock_data_folder
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.unrated import UNRATED_FILE, read_unrated, write_unrated
 from ringrift_core.game.record import parse_header
-from ringrift_core.training.run_folder import SAVED, note_saved, saved_step
+from ringrift_core.training.run_folder import SAVED_FILE, read_saved_step, write_saved_step
 
 
 async def open_folder(folder):
@@ -50,12 +50,12 @@ def test_the_list_of_unrated_matches(tmp_path):
 
 
 def test_the_saved_step(tmp_path):
-    path = tmp_path / SAVED
+    path = tmp_path / SAVED_FILE
     path.write_text('{"step": 12}')
-    note_saved(tmp_path, saved_step(tmp_path))
-    assert saved_step(tmp_path) == 12
+    write_saved_step(tmp_path, read_saved_step(tmp_path))
+    assert read_saved_step(tmp_path) == 12
     path.write_text(path.read_text().replace("/1", "/2"))
-    assert saved_step(tmp_path) == 0
+    assert read_saved_step(tmp_path) == 0
 
 
 def test_a_game_record():

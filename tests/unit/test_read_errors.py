@@ -34,7 +34,7 @@ from ringrift_core.selfplay.shard_index import ShardIndex
 from ringrift_core.selfplay.unfinished import claim_unfinished
 from ringrift_core.selfplay.unfinished_files import SUFFIX
 from ringrift_core.storage import UnreadableError
-from ringrift_core.training.run_folder import window_shards
+from ringrift_core.training.run_folder import read_window_digests
 from tests.commanded import training
 from tests.e2e.exchange_world import run
 from tests.exchange_files import GAME, catalogue_of, fresh, put_shard
@@ -196,7 +196,7 @@ def test_ratings_that_cannot_be_read_are_logged(tmp_path, caplog):
         ("data/shards.sqlite", lambda folder: ShardIndex(folder.shard_index).totals(KEY)),
         ("data/rollback_history.json", lambda folder: read_history(folder.rollback_history)),
         ("unrated.txt", lambda folder: read_unrated(folder.root)),
-        ("window.json", lambda folder: window_shards(folder.root)),
+        ("window.json", lambda folder: read_window_digests(folder.root)),
     ],
 )
 def test_a_file_whose_status_is_unknown_is_not_taken_for_a_missing_one(folder, name, read):

@@ -34,11 +34,11 @@ from ringrift_core.nn.tuning import choose_device, make_evaluator, random_positi
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.search.evaluator import Positions
 from ringrift_core.training.batches import BatchBuilder
-from ringrift_core.training.feed import feed
+from ringrift_core.training.feed import open_batch_feed
 from ringrift_core.training.rank import Rank
 from ringrift_core.training.stream import SampleStream
 from ringrift_core.training.trainer import Trainer, TrainerSettings
-from ringrift_core.training.window import ShardStore, commit_window
+from ringrift_core.training.window import ShardReader, build_replay_window
 
 CALLERS = 3  # threads that feed the GPU with ready positions
 COMPARED = 64  # positions; few, because the CPU evaluates them too
@@ -141,9 +141,9 @@ def measure_inference_speed(evaluator: NetEvaluator, positions: Positions, preci
 
 def measure_training_speeds(spec: NetBenchmarkSpec, net: Net, device: torch.device) -> dict[str, float]:
     """Samples per second of training steps on batches that lie on the GPU, by precision."""
-    key, store = ConfigKey.parse(spec.game), ShardStore((spec.shards,))
-    stream = SampleStream(store, commit_window(store, key, datetime.now(UTC), None), spec.batch, 1, 0.0)
-    with feed(stream, BatchBuilder(key, device), Rank(), 0, loaders=0) as made:
+    key, store = ConfigKey.parse(spec.game), ShardReader((spec.shards,))
+    stream = SampleStream(store, build_replay_window(store, key, datetime.now(UTC), None), spec.batch, 1, 0.0)
+    with open_batch_feed(stream, BatchBuilder(key, device), Rank(), 0, loaders=0) as made:
         ready = list(itertools.islice(made, READY))
     found = {}
     for precision in GPU_PRECISIONS:

@@ -17,7 +17,7 @@ from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT, EmitReport, JobC
 from ringrift_core.jobs.spec import DdpGroupSpec, TrainingSpec
 from ringrift_core.jobs.torchrun import POLL_S, Rendezvous, Report, TorchrunProcess
 from ringrift_core.storage import make_folder, write_atomic
-from ringrift_core.training.run_folder import CANDIDATE
+from ringrift_core.training.run_folder import CANDIDATE_FILE
 
 RANK_SPEC = "group-spec.json"
 GATHER_S = 15.0  # that a ready helper waits for the other planned ones, because each admission costs a restart
@@ -190,7 +190,7 @@ class DdpHost:
         ready = tuple(key for key, status in helpers if status.size == self._size and not status.has_left)
         spec = self._spec
         out = spec.out if spec.rival is None else contestant_folder(spec, is_larger=self._size == spec.rival.size)
-        return () if (out / CANDIDATE).exists() else ready
+        return () if (out / CANDIDATE_FILE).exists() else ready
 
     def _drop_unusable_helpers(self) -> None:
         membership, ranks = self._membership, self._processes

@@ -23,7 +23,7 @@ from ringrift_core.play.game_file import prune_oldest_games
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import ModelFiles
 from ringrift_core.selfplay.shard_folder import list_abandoned_files
-from ringrift_core.training.window import ShardStore, commit_window
+from ringrift_core.training.window import ShardReader, build_replay_window
 
 KEY = ConfigKey.parse("hex8_2p")
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -78,7 +78,7 @@ def test_games_are_recognized_in_any_layout(tmp_path):
 
 def test_training_and_the_registry_name_the_format(folder):
     with pytest.raises(StorageError, match="original AI service"):
-        commit_window(ShardStore((folder,)), KEY, NOW, None)
+        build_replay_window(ShardReader((folder,)), KEY, NOW, None)
     with pytest.raises(StorageError, match="original AI service"):
         ModelRegistry(folder / "models").register(folder / "net.pth", NOW)
 

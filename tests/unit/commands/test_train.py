@@ -173,7 +173,7 @@ def test_threads_are_shared_among_processes():
 
 
 def test_the_benchmark_compares_with_a_bare_loop_and_says_which_way_is_fastest(tmp_path, monkeypatch):
-    monkeypatch.setattr(bench, "fastest_steps", lambda *_asked: RunSettings("bf16", 16, 1.0))
+    monkeypatch.setattr(bench, "tune_training_settings", lambda *_asked: RunSettings("bf16", 16, 1.0))
     monkeypatch.setattr(bench_ways, "measure_samples_per_s", lambda trainer, *_rest: 1.0 + trainer.step_number)
     monkeypatch.setattr(bench, "usable_cores", lambda: 1)
     monkeypatch.setattr(bench, "detect_cpu_instruction_sets", lambda: {"torch": "AVX2"})

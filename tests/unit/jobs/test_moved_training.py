@@ -9,8 +9,8 @@ import torch
 from ringrift_core.errors import RingriftError
 from ringrift_core.jobs.moved_training import restore_run_archive
 from ringrift_core.jobs.spec import TrainingSpec
-from ringrift_core.training.run_copy import RunCopy, pack_run
-from ringrift_core.training.run_folder import saved_step
+from ringrift_core.training.run_copy import RunArchiveHeader, pack_run
+from ringrift_core.training.run_folder import read_saved_step
 from tests.training_shards import games, shard, spec, train
 from tests.unit.jobs.test_training_job import events, same_weights
 
@@ -23,7 +23,7 @@ def data(tmp_path: Path) -> Path:
 
 def copy_of(run: Path) -> Path:
     path = run.with_suffix(".zip")
-    pack_run(run, path, RunCopy(job="training-1", game="hex8_2p", step=saved_step(run)))
+    pack_run(run, path, RunArchiveHeader(job="training-1", game="hex8_2p", step=read_saved_step(run)))
     return path
 
 
@@ -35,7 +35,7 @@ def test_a_moved_run_ends_with_the_weights_that_it_would_have_had(tmp_path: Path
     older = spec(data, moved.out)
     train(older, stop_at=1)
     restore_run_archive(moved, copy_of(stopped.out))
-    assert saved_step(moved.out) == 3
+    assert read_saved_step(moved.out) == 3
     reports = train(moved)
     assert events(reports)[:2] == ["window", "resumed"]
     assert reports[1]["step"] == 3

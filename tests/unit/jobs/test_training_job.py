@@ -23,9 +23,9 @@ from ringrift_core.nn.fastest import RunSettings
 from ringrift_core.nn.net import Net
 from ringrift_core.training import tuning
 from ringrift_core.training.batches import BatchBuilder
-from ringrift_core.training.train_state import read_state, write_state
+from ringrift_core.training.train_state import read_train_state, write_train_state
 from ringrift_core.training.trainer import Trainer
-from ringrift_core.training.tuning import StepTimer, TuningChoices
+from ringrift_core.training.tuning import StepTimer, TuningOptions
 from ringrift_core.training.window import read_window
 from tests.training_shards import KEY, games, shard, spec, train, window_of
 from tests.unit.nn.positions import encoded, random_positions
@@ -230,7 +230,7 @@ def test_without_a_number_of_steps_a_run_goes_twice_over_the_window(tmp_path, da
 
 
 def test_the_candidate_is_the_average_and_not_the_trained_net(straight):
-    trainer, made = read_state(straight.out / "state.pt").trainer, candidate(straight).net.state_dict()
+    trainer, made = read_train_state(straight.out / "state.pt").trainer, candidate(straight).net.state_dict()
     assert all(torch.equal(made[name], trainer["average"][name]) for name in made)
     assert not all(torch.equal(made[name], trainer["net"][name]) for name in made)
 
@@ -296,10 +296,10 @@ def test_a_stopped_run_goes_on_to_the_same_weights(tmp_path, data, stop, straigh
 
 def test_a_run_with_loaders_is_the_same_to_the_bit(tmp_path, data, monkeypatch, straight):
     """Begun with two, resumed with one."""
-    monkeypatch.setattr(job, "loaders_for", lambda _device, _cores: 2)
+    monkeypatch.setattr(job, "choose_loader_count", lambda _device, _cores: 2)
     asked = spec(data, tmp_path / "run")
     train(asked, stop_at=3)
-    monkeypatch.setattr(job, "loaders_for", lambda _device, _cores: 1)
+    monkeypatch.setattr(job, "choose_loader_count", lambda _device, _cores: 1)
     train(asked)
     assert same_weights(straight.out, asked.out)
 
@@ -315,7 +315,7 @@ def test_where_memory_is_short_a_batch_is_split_once_and_for_the_whole_run(tmp_p
         return forward(self, inputs, **options)
 
     monkeypatch.setattr(Net, "forward", small)
-    monkeypatch.setattr(job, "loaders_for", lambda _device, _cores: 2)
+    monkeypatch.setattr(job, "choose_loader_count", lambda _device, _cores: 2)
     assert events(train(spec(data, tmp_path / "run", precision="bf16")))[-1] == "done"
     assert full == [16, 8]
 
@@ -396,12 +396,12 @@ def measured(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[RunSetting
     monkeypatch.setenv("RINGRIFT_CACHE_DIR", str(tmp_path / "cache"))
     found: list[RunSettings] = []
 
-    def fake(steps: StepTimer, _allowed: TuningChoices) -> RunSettings:
+    def fake(steps: StepTimer, _allowed: TuningOptions) -> RunSettings:
         steps.sample(steps.batch)
         found.append(RunSettings("fp32" if found else "bf16", steps.batch, 1.0, 2))
         return found[-1]
 
-    monkeypatch.setattr(tuning, "measure", fake)
+    monkeypatch.setattr(tuning, "benchmark_training", fake)
     return found
 
 
@@ -428,8 +428,8 @@ def test_a_run_goes_on_that_an_older_version_has_begun_in_its_own_precision(tmp_
     form = json.loads(begun.read_text())
     form["spec"]["precision"] = "bf16"
     begun.write_text(json.dumps(form, indent=1) + "\n")
-    state = read_state(asked.out / "state.pt")
-    write_state(asked.out / "state.pt", replace(state, run=hashlib.sha256(begun.read_bytes()).hexdigest()))
+    state = read_train_state(asked.out / "state.pt")
+    write_train_state(asked.out / "state.pt", replace(state, run=hashlib.sha256(begun.read_bytes()).hexdigest()))
     train(asked)
     assert same_weights(straight.out, asked.out)
 
@@ -552,9 +552,9 @@ SPOILERS: list[Callable[[dict[str, Any]], object]] = [
 def test_a_state_that_does_not_fit_the_net_is_refused(tmp_path, data, spoil):
     asked = spec(data, tmp_path / "run", steps=2)
     train(asked, stop_at=1)
-    state = read_state(asked.out / "state.pt")
+    state = read_train_state(asked.out / "state.pt")
     spoil(state.trainer)
-    write_state(asked.out / "state.pt", state)
+    write_train_state(asked.out / "state.pt", state)
     with pytest.raises(StorageError, match=r"state\.pt does not match the net"):
         train(asked)
 
@@ -579,7 +579,7 @@ def test_a_loss_that_is_no_number_ends_the_run_and_the_last_state_is_kept(tmp_pa
     monkeypatch.setattr(Trainer, "step", poisoned(2))
     with pytest.raises(TrainingError, match=r"NaN or infinite at step 4; the last good state is saved"):
         train(asked)
-    assert read_state(asked.out / "state.pt").trainer["step"] == 2
+    assert read_train_state(asked.out / "state.pt").trainer["step"] == 2
     assert "NaN" not in (asked.out / "train.jsonl").read_text()
     monkeypatch.undo()
     train(asked)  # from the last state, without what was wrong
@@ -607,7 +607,7 @@ def test_a_weight_that_is_no_number_after_a_finite_loss_is_not_saved(tmp_path, d
     asked = spec(data, tmp_path / "run")
     with pytest.raises(TrainingError, match="the loss became NaN or infinite at step 6"):
         train(asked)
-    assert read_state(asked.out / "state.pt").trainer["step"] == 4
+    assert read_train_state(asked.out / "state.pt").trainer["step"] == 4
     assert not (asked.out / "candidate.pth").exists()
 
 

@@ -14,7 +14,7 @@ DIVERGING = 1.0
 @pytest.fixture(autouse=True)
 def diverge_at_once(monkeypatch):
     """A real run would need many steps for that."""
-    monkeypatch.setattr(Trainer, "is_finite", lambda trainer: trainer.settings.learning_rate < DIVERGING)
+    monkeypatch.setattr(Trainer, "has_finite_weights", lambda trainer: trainer.settings.learning_rate < DIVERGING)
 
 
 def build_trial(folder, *changes):

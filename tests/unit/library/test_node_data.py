@@ -10,7 +10,7 @@ import ringrift
 from managers.runtime.node_folder import NodeFolder
 from ringrift_core.commands.shard_snapshot import SNAPSHOT, snapshot_shards
 from ringrift_core.selfplay.shard import read_shard
-from ringrift_core.training.run_folder import WINDOW
+from ringrift_core.training.run_folder import WINDOW_FILE
 from tests.training_shards import count_samples, games, shard, window_of
 from tests.typed import typed
 
@@ -80,10 +80,10 @@ def test_training_uses_all_games_and_the_settings(node, shards, tmp_path):
 
 def test_a_stopped_run_keeps_shards_that_the_node_deletes(node, shards, tmp_path):
     with snapshot_shards([path.parent for path in shards], tmp_path, print):
-        (tmp_path / WINDOW).touch()
+        (tmp_path / WINDOW_FILE).touch()
     shutil.rmtree(node.shards(GAME))
     with snapshot_shards([shards[0].parent], tmp_path, print) as folders:
-        assert window_of(*folders, key=GAME).games == 24
+        assert window_of(*folders, key=GAME).game_count == 24
 
 
 @pytest.mark.parametrize(

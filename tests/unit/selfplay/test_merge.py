@@ -15,7 +15,7 @@ from ringrift_core.selfplay.merge import group_for_merging, merge_folder
 from ringrift_core.selfplay.merge_limits import is_merge_due
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.selfplay.shard_index import ShardIndex
-from ringrift_core.training.window import ShardStore, commit_window
+from ringrift_core.training.window import ShardReader, build_replay_window
 from tests.manifests import NOON, manifest
 from tests.training_shards import games, shard
 
@@ -65,12 +65,12 @@ def test_a_merged_shard_has_the_games_of_its_parts(tmp_path: Path):
 def test_nothing_counts_twice_before_or_after_the_parts_are_deleted(tmp_path: Path):
     folder, index = tmp_path / "shards", ShardIndex(tmp_path / "shards.sqlite")
     paths = written(folder)
-    store = ShardStore((folder,))
-    before, window = index.scan(folder).of(KEY), commit_window(store, KEY, NOON, None)
+    store = ShardReader((folder,))
+    before, window = index.scan(folder).of(KEY), build_replay_window(store, KEY, NOON, None)
     merge_folder(folder, NOON + timedelta(days=1))
     for gone in ([], paths[:3]):
         delete(gone)
-        now, later = index.scan(folder).of(KEY), commit_window(store, KEY, NOON, None)
+        now, later = index.scan(folder).of(KEY), build_replay_window(store, KEY, NOON, None)
         assert (now.games, now.samples, now.evaluations) == (before.games, before.samples, before.evaluations)
         assert (later.games_total, later.rows_total) == (window.games_total, window.rows_total)
         assert later.evaluations_total == window.evaluations_total

@@ -25,7 +25,7 @@ def made(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
     key, folder = request.param, tmp_path_factory.mktemp("data")
     shard(folder, games(key, 6), key=key)
     rows = all_samples(folder, key=key)
-    return key, rows.take(np.arange(0, len(rows), max(1, len(rows) // 60)))
+    return key, rows.select(np.arange(0, len(rows), max(1, len(rows) // 60)))
 
 
 def assembler_of(key: str) -> BatchBuilder:
@@ -34,7 +34,7 @@ def assembler_of(key: str) -> BatchBuilder:
 
 def test_under_the_identity_rows_are_as_the_encoder_gives_them(made):
     key, rows = made
-    inputs, targets = assembler_of(key).assemble(rows, np.zeros(len(rows), np.int64))
+    inputs, targets = assembler_of(key).build_tensors(rows, np.zeros(len(rows), np.int64))
     start = GameBatch.start(key, 1)
     positions = Positions(start.board, start.variant.players, rows.states, np.arange(len(rows)), rows.legal)
     for name, array in PositionEncoder(start.board).encode(positions).items():
@@ -49,7 +49,7 @@ def test_under_the_identity_rows_are_as_the_encoder_gives_them(made):
 def test_kernels_get_arrays_of_the_types_that_they_are_compiled_for(made):
     """Read-only ones would be compiled for anew, in the first step of every machine."""
     key, rows = made
-    assembler_of(key).assemble(rows, np.zeros(len(rows), np.int64))
+    assembler_of(key).build_tensors(rows, np.zeros(len(rows), np.int64))
     for name, entry in jit.ENTRIES.items():
         assert set(entry.compiled.signatures) <= {entry.arguments}, name
 
@@ -57,8 +57,8 @@ def test_kernels_get_arrays_of_the_types_that_they_are_compiled_for(made):
 def test_another_device_gets_the_same_tensors_in_one_copy(made):
     """The meta device keeps types and shapes only; loaders send blocks like this one, and their content is checked."""
     key, rows = made
-    plain = assembler_of(key).assemble(rows, np.zeros(len(rows), np.int64))
-    sent = BatchBuilder(ConfigKey.parse(key), torch.device("meta")).assemble(rows, np.zeros(len(rows), np.int64))
+    plain = assembler_of(key).build_tensors(rows, np.zeros(len(rows), np.int64))
+    sent = BatchBuilder(ConfigKey.parse(key), torch.device("meta")).build_tensors(rows, np.zeros(len(rows), np.int64))
     for one, other in zip(plain, sent, strict=True):
         for it in fields(one):
             here, there = getattr(one, it.name), getattr(other, it.name)
@@ -74,7 +74,7 @@ def test_ids_under_a_symmetry_are_the_legal_ones_of_the_turned_state_and_keep_th
     batch = GameBatch(start.board, start.variant, rows.states)
     for symmetry in range(len(start.board.symmetries)):
         which = np.full(len(rows), symmetry)
-        inputs, targets = assembler_of(key).assemble(rows, which)
+        inputs, targets = assembler_of(key).build_tensors(rows, which)
         turned = batch.mapped(which)
         legal = turned.legal()
         offsets = rows.legal.offsets
@@ -106,10 +106,10 @@ def test_cells_and_ownership_move_together(made):
     key, rows = made
     board = GameBatch.start(key, 1).board
     assembler = assembler_of(key)
-    plain_inputs, plain = assembler.assemble(rows, np.zeros(len(rows), np.int64))
+    plain_inputs, plain = assembler.build_tensors(rows, np.zeros(len(rows), np.int64))
     assert (plain.ownership > 0).any()
     for symmetry in range(1, len(board.symmetries)):
-        inputs, targets = assembler.assemble(rows, np.full(len(rows), symmetry))
+        inputs, targets = assembler.build_tensors(rows, np.full(len(rows), symmetry))
         for cell, to in enumerate(board.symmetries[symmetry]):
             assert torch.equal(targets.ownership[:, to], plain.ownership[:, cell])
             assert torch.equal(inputs.cells[:, :, to], plain_inputs.cells[:, :, cell])
@@ -123,9 +123,9 @@ def test_each_row_has_a_symmetry_of_its_own(made):
     board = GameBatch.start(key, 1).board
     assembler = assembler_of(key)
     mixed = np.array([board.exact_symmetries[i % len(board.exact_symmetries)] for i in range(len(rows))])
-    inputs, targets = assembler.assemble(rows, mixed)
+    inputs, targets = assembler.build_tensors(rows, mixed)
     for i in range(0, len(rows), 7):
-        one, wanted = assembler.assemble(rows.take(np.array([i])), mixed[[i]])
+        one, wanted = assembler.build_tensors(rows.select(np.array([i])), mixed[[i]])
         first, last = rows.legal.offsets[i : i + 2]
         assert torch.equal(inputs.cells[i], one.cells[0])
         assert torch.equal(inputs.ids[first:last], one.ids)
@@ -134,9 +134,9 @@ def test_each_row_has_a_symmetry_of_its_own(made):
 
 @pytest.mark.parametrize("board_type", ["hex8", "square8", "hexagonal"])
 def test_version_1_draws_the_exact_symmetries_and_version_2_all(board_type):
-    drawn = assembler_of(f"{board_type}_2p").symmetries(2000, np.random.default_rng(1))
+    drawn = assembler_of(f"{board_type}_2p").draw_symmetries(2000, np.random.default_rng(1))
     assert len(set(drawn.tolist())) == len(Board.of(board_type).symmetries)
-    drawn = BatchBuilder(ConfigKey(board_type, 2), CPU, 1).symmetries(2000, np.random.default_rng(1))
+    drawn = BatchBuilder(ConfigKey(board_type, 2), CPU, 1).draw_symmetries(2000, np.random.default_rng(1))
     assert set(drawn.tolist()) == set(Board.of(board_type).exact_symmetries)
     assert len(Board.of("hex8").exact_symmetries) < len(Board.of("hex8").symmetries)
     counts = np.bincount(drawn, minlength=12)[list(Board.of(board_type).exact_symmetries)]

@@ -3,12 +3,12 @@
 import pytest
 
 from ringrift_core.errors import RulesError
-from ringrift_core.training.budget import steps_of_run
+from ringrift_core.training.budget import plan_training_steps
 
 
 def steps(**changes) -> int:
     given = {"rows_total": 10_000, "window": 10_000, "samples_before": 0, "batch": 100, "passes": 4.0, "wanted": 0}
-    return steps_of_run(**{**given, **changes})
+    return plan_training_steps(**{**given, **changes})
 
 
 @pytest.mark.parametrize(

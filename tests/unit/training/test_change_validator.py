@@ -4,16 +4,16 @@ import pytest
 import torch
 
 from ringrift_core.errors import StorageError
-from ringrift_core.training.change_validator import ChangeValidator
-from ringrift_core.training.round_weights import Change
+from ringrift_core.training.change_validator import DeltaValidator
+from ringrift_core.training.round_weights import WeightDelta
 
 
 def validate(falsify, rounds: int) -> None:
-    validator, generator = ChangeValidator(), torch.Generator().manual_seed(1)
+    validator, generator = DeltaValidator(), torch.Generator().manual_seed(1)
     for _ in range(rounds):
         slope, first, second = torch.randn(3, 50_000, generator=generator)
         own = slope + 3 * first
-        validator.validate(Change(falsify(slope + 3 * second, own), 12), Change(own, 12))
+        validator.validate(WeightDelta(falsify(slope + 3 * second, own), 12), WeightDelta(own, 12))
 
 
 def test_honest_changes_are_accepted():

@@ -10,7 +10,7 @@ from tensorboard.backend.event_processing.event_accumulator import EventAccumula
 
 from ringrift_core.errors import StorageError
 from ringrift_core.training import journal as module
-from ringrift_core.training.journal import Journal, lines_up_to_step
+from ringrift_core.training.journal import MetricsWriter, lines_up_to_step
 
 
 def lines(folder: Path) -> list[dict[str, object]]:
@@ -18,7 +18,7 @@ def lines(folder: Path) -> list[dict[str, object]]:
 
 
 def write(folder: Path, first: int, last: int, value: float, *, state: int) -> None:
-    journal = Journal(folder, state)
+    journal = MetricsWriter(folder, state)
     for step in range(first, last):
         journal.write(step, "train", {"policy": value + step, "value": 0.25})
     journal.close()
@@ -85,19 +85,19 @@ def full(*_given: object) -> None:
 
 
 def test_a_full_disk_is_a_storage_error(tmp_path, monkeypatch):
-    journal = Journal(tmp_path, 0)
-    monkeypatch.setattr(journal._board, "flush", full)
+    journal = MetricsWriter(tmp_path, 0)
+    monkeypatch.setattr(journal._tensorboard, "flush", full)
     with pytest.raises(StorageError, match=r"train\.jsonl: cannot be written \(No space left on device\)"):
         journal.write(1, "train", {"x": 1.0})
-    monkeypatch.setattr(journal._board, "close", full)
+    monkeypatch.setattr(journal._tensorboard, "close", full)
     with pytest.raises(StorageError, match="No space left"):
         journal.close()
     monkeypatch.setattr(module, "SummaryWriter", lambda *_given, **_options: full())
     with pytest.raises(StorageError, match="No space left"):
-        Journal(tmp_path, 0)
+        MetricsWriter(tmp_path, 0)
 
 
 def test_a_file_in_place_of_the_folder_of_the_curves_is_a_storage_error(tmp_path):
     (tmp_path / "tensorboard").write_text("")
     with pytest.raises(StorageError, match="cannot be written"):
-        Journal(tmp_path, 0)
+        MetricsWriter(tmp_path, 0)

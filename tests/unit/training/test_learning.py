@@ -56,14 +56,14 @@ def trained_on(rows: TrainingSamples, judged: TrainingSamples) -> Losses:
     )
     assembler = BatchBuilder(key, torch.device("cpu"))
     for which, symmetries in drawn(assembler, len(rows)):
-        trainer.step(*assembler.assemble(rows.take(which), symmetries))
-    return trainer.validation_losses(*assembler.assemble(judged, np.zeros(len(judged), np.int64)))
+        trainer.step(*assembler.build_tensors(rows.select(which), symmetries))
+    return trainer.validation_losses(*assembler.build_tensors(judged, np.zeros(len(judged), np.int64)))
 
 
 def drawn(assembler: BatchBuilder, count: int) -> Iterator[tuple[np.ndarray, np.ndarray]]:
     rng = np.random.default_rng(3)
     for _ in range(STEPS):
-        yield rng.choice(count, BATCH, replace=False), assembler.symmetries(BATCH, rng)
+        yield rng.choice(count, BATCH, replace=False), assembler.draw_symmetries(BATCH, rng)
 
 
 def test_shuffled_targets_teach_nothing_that_sound_games_confirm(rows):

@@ -23,11 +23,11 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.training import loader_pool, memory_file
 from ringrift_core.training import stream as module
 from ringrift_core.training.batches import Batch, BatchBuilder
-from ringrift_core.training.feed import feed, loaders_for
-from ringrift_core.training.loader import AHEAD_LEAST, NUMBER_BYTES
+from ringrift_core.training.feed import choose_loader_count, open_batch_feed
+from ringrift_core.training.loader import NUMBER_BYTES, PREFETCH_MIN
 from ringrift_core.training.loader_pool import LoaderPool
 from ringrift_core.training.rank import Rank
-from ringrift_core.training.stream import Cursor, SampleStream
+from ringrift_core.training.stream import SampleStream, StreamCursor
 from tests.training_shards import KEY, games, shard, stream_of
 
 STEP = 7  # of the first batch
@@ -61,7 +61,7 @@ def data(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Three shards in three blocks, for this process and for loaders."""
     monkeypatch.setattr(module, "SEGMENT_SAMPLES", 80)
     monkeypatch.setattr(module, "BLOCK_CELLS", 61 * 240)
-    monkeypatch.setattr(loader_pool, "PROGRAM", ("-c", SMALL_BLOCKS))
+    monkeypatch.setattr(loader_pool, "LOADER_COMMAND", ("-c", SMALL_BLOCKS))
     for seed in (1, 2, 3):
         shard(tmp_path / "data", games(count=16, seed=seed), hour=seed)
     return tmp_path / "data"
@@ -74,14 +74,14 @@ def children():
     return lambda: [it for it in psutil.Process().children() if it not in earlier]
 
 
-def taken(stream: SampleStream, loaders: int, count: int, rank: Rank = ALONE) -> list[tuple[Cursor, Batch]]:
+def taken(stream: SampleStream, loaders: int, count: int, rank: Rank = ALONE) -> list[tuple[StreamCursor, Batch]]:
     """Batches, each with the cursor after it."""
     builder = BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
-    with feed(stream, builder, rank, STEP, loaders) as batches:
+    with open_batch_feed(stream, builder, rank, STEP, loaders) as batches:
         return [(stream.cursor, it) for it in islice(batches, count)]
 
 
-def assert_same(one: list[tuple[Cursor, Batch]], other: list[tuple[Cursor, Batch]]) -> None:
+def assert_same(one: list[tuple[StreamCursor, Batch]], other: list[tuple[StreamCursor, Batch]]) -> None:
     for (cursor, (inputs, targets, starts)), (another, (*tensors, more)) in zip(one, other, strict=True):
         assert cursor == another
         np.testing.assert_array_equal(starts, more)
@@ -100,7 +100,7 @@ def test_any_number_of_loaders_gives_the_batches_of_one_process(data, loaders):
     assert_same(own, taken(stream_of(data), loaders, 70))
 
 
-@pytest.mark.parametrize("cursor", [Cursor(0, 1, 3), Cursor(1, 2, 0)])
+@pytest.mark.parametrize("cursor", [StreamCursor(0, 1, 3), StreamCursor(1, 2, 0)])
 def test_loaders_go_on_from_a_cursor(data, cursor):
     streams = stream_of(data), stream_of(data)
     for stream in streams:
@@ -112,10 +112,10 @@ def test_a_run_that_stopped_at_the_end_of_its_only_block_goes_on(tmp_path):
     """The rest of the block is empty then, and the window is not too small."""
     shard(tmp_path)
     stream = stream_of(tmp_path)
-    batches = len(stream.block(Cursor()))
-    stream.cursor = Cursor(0, 0, batches)
+    batches = len(stream.load_block(StreamCursor()))
+    stream.cursor = StreamCursor(0, 0, batches)
     ((cursor, _),) = taken(stream, 1, 1)
-    assert cursor == Cursor(1, 0, 1)
+    assert cursor == StreamCursor(1, 0, 1)
 
 
 @pytest.mark.parametrize("loaders", [0, 2])
@@ -150,8 +150,8 @@ def test_a_window_that_does_not_fill_a_batch_is_refused(tmp_path):
 
 def test_a_shard_that_vanished_is_named_in_one_line(data):
     stream = stream_of(data)
-    (data / stream.window.shards[1].file).unlink()
-    with pytest.raises(StorageError, match=rf"^{stream.window.shards[1].file} is part .* not found in .*run$"):
+    (data / stream.window.shards[1].file_name).unlink()
+    with pytest.raises(StorageError, match=rf"^{stream.window.shards[1].file_name} is part .* not found in .*run$"):
         taken(stream, 2, 70)
 
 
@@ -168,14 +168,14 @@ def test_a_shard_that_vanished_is_named_in_one_line(data):
 )
 def test_a_loader_that_dies_is_an_error_with_its_cause(tmp_path, monkeypatch, program, message):
     shard(tmp_path)
-    monkeypatch.setattr(loader_pool, "PROGRAM", ("-c", program))
+    monkeypatch.setattr(loader_pool, "LOADER_COMMAND", ("-c", program))
     with pytest.raises(TrainingError, match=message):
         taken(stream_of(tmp_path), 2, 1)
 
 
 def test_a_loader_that_is_killed_on_the_way_is_noticed(data, children):
     stream, builder = stream_of(data), BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
-    with feed(stream, builder, ALONE, STEP, 2) as batches:
+    with open_batch_feed(stream, builder, ALONE, STEP, 2) as batches:
         next(batches)
         for it in children():
             it.kill()
@@ -207,7 +207,7 @@ def test_loaders_end_with_a_training_that_is_killed(tmp_path):
 def test_loaders_are_small_and_get_no_signal_for_the_group_of_the_training(data, children):
     """Such a signal asks the training to save, for which it finishes a step. Importing torch takes 200 MB and more."""
     builder = BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
-    with feed(stream_of(data), builder, ALONE, STEP, 1) as batches:
+    with open_batch_feed(stream_of(data), builder, ALONE, STEP, 1) as batches:
         next(batches)
         (loader,) = children()
         assert os.getpgid(loader.pid) != os.getpgid(0)
@@ -216,7 +216,7 @@ def test_loaders_are_small_and_get_no_signal_for_the_group_of_the_training(data,
 
 def test_a_loader_is_a_bounded_number_of_batches_ahead(data, monkeypatch):
     monkeypatch.setattr(
-        loader_pool, "PROGRAM", ("-c", SMALL_BLOCKS.replace("sys.exit", "loader.AHEAD_BYTES = 1\nsys.exit"))
+        loader_pool, "LOADER_COMMAND", ("-c", SMALL_BLOCKS.replace("sys.exit", "loader.AHEAD_BYTES = 1\nsys.exit"))
     )
     builder = BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
     with LoaderPool(stream_of(data), builder, ALONE, STEP, 1) as pool:
@@ -226,10 +226,10 @@ def test_a_loader_is_a_bounded_number_of_batches_ahead(data, monkeypatch):
         time.sleep(0.5)  # in which it could prepare a hundred batches
         waiting = array("i", [0])
         fcntl.ioctl(loader._slots, termios.FIONREAD, waiting)
-        assert waiting[0] <= AHEAD_LEAST * NUMBER_BYTES
+        assert waiting[0] <= PREFETCH_MIN * NUMBER_BYTES
 
 
 def test_a_gpu_gets_loaders_for_the_other_cores():
     gpu, cpu = torch.device("cuda"), torch.device("cpu")
-    assert [loaders_for(gpu, cores) for cores in (1, 2, 4, 64)] == [0, 1, 3, 4]
-    assert loaders_for(cpu, 64) == 0
+    assert [choose_loader_count(gpu, cores) for cores in (1, 2, 4, 64)] == [0, 1, 3, 4]
+    assert choose_loader_count(cpu, 64) == 0

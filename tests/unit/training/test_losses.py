@@ -10,20 +10,20 @@ from torch import Tensor
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs
-from ringrift_core.training.batches import BatchBuilder, Targets
-from ringrift_core.training.losses import losses_of, policy_loss
+from ringrift_core.training.batches import BatchBuilder, TrainingTargets
+from ringrift_core.training.losses import compute_losses, policy_loss
 from tests.training_shards import KEY, all_samples, games, shard
 
 COUNTS = torch.tensor([3, 2, 7, 1, 40, 2])
-Batch = tuple[NetInputs, Targets]
+Batch = tuple[NetInputs, TrainingTargets]
 
 
 @pytest.fixture(scope="module")
 def batch(tmp_path_factory: pytest.TempPathFactory) -> Batch:
     folder = tmp_path_factory.mktemp("data")
     shard(folder, games(count=6))
-    rows = all_samples(folder).take(np.arange(0, 60, 2))
-    return BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu")).assemble(rows, np.zeros(30, np.int64))
+    rows = all_samples(folder).select(np.arange(0, 60, 2))
+    return BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu")).build_tensors(rows, np.zeros(30, np.int64))
 
 
 def drawn_outputs(batch: Batch) -> NetOutputs:
@@ -87,7 +87,7 @@ def test_the_other_losses_are_those_of_torch(batch):
     outputs = drawn_outputs(batch)
     assert outputs.ownership is not None
     assert outputs.score is not None
-    losses = losses_of(outputs, inputs, targets, ownership_weight=0.3, score_weight=0.7)
+    losses = compute_losses(outputs, inputs, targets, ownership_weight=0.3, score_weight=0.7)
     torch.testing.assert_close(losses.policy, slow_policy_loss(outputs.logits, inputs.counts, targets.policy))
     torch.testing.assert_close(losses.value, F.cross_entropy(outputs.win, targets.value))
     by_cell = [F.cross_entropy(outputs.ownership[:, :, cell], targets.ownership[:, cell]) for cell in range(61)]
@@ -112,7 +112,7 @@ def test_targets_of_other_rows_are_seen_by_every_loss(batch):
         ownership=targets.ownership.roll(1, 1),
         score=targets.score.roll(7, 0),
     )
-    right, wrong = (losses_of(perfect, inputs, it, ownership_weight=1, score_weight=1) for it in (targets, moved))
+    right, wrong = (compute_losses(perfect, inputs, it, ownership_weight=1, score_weight=1) for it in (targets, moved))
     assert wrong.policy > right.policy + 0.5
     assert wrong.value > right.value + 0.1
     assert wrong.ownership > right.ownership + 0.1
@@ -124,7 +124,7 @@ def test_a_net_that_knows_nothing_has_the_losses_of_chance(batch):
     outputs = NetOutputs(
         torch.zeros(len(inputs.ids)), torch.zeros(30, 2), torch.zeros(30, 2, 2), torch.zeros(30, 3, 61)
     )
-    losses = losses_of(outputs, inputs, targets, ownership_weight=0, score_weight=0)
+    losses = compute_losses(outputs, inputs, targets, ownership_weight=0, score_weight=0)
     assert float(losses.policy) == pytest.approx(float(inputs.counts.float().log().mean()), rel=1e-5)
     assert float(losses.value) == pytest.approx(np.log(2), rel=1e-3)  # root values are float16
     assert float(losses.ownership) == pytest.approx(np.log(3), rel=1e-5)
@@ -137,7 +137,7 @@ def test_losses_of_a_net_are_finite_in_both_precisions(batch, dtype):
     net = Net(ConfigKey.parse(KEY), "nano", version=2)
     with torch.autocast("cpu", torch.bfloat16, enabled=dtype == torch.bfloat16):
         outputs = net(inputs, auxiliary=True)
-    losses = losses_of(outputs, inputs, targets, ownership_weight=0.3, score_weight=0.3)
+    losses = compute_losses(outputs, inputs, targets, ownership_weight=0.3, score_weight=0.3)
     losses.total.backward()
     assert losses.total.dtype == torch.float32
     assert torch.isfinite(losses.total)

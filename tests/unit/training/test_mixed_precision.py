@@ -8,8 +8,8 @@ import torch.distributed as dist
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Net
 from ringrift_core.training.batches import BatchBuilder
-from ringrift_core.training.stream import Cursor
-from ringrift_core.training.train_state import TrainState, read_state, write_state
+from ringrift_core.training.stream import StreamCursor
+from ringrift_core.training.train_state import TrainState, read_train_state, write_train_state
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 from tests.training_shards import KEY, all_samples, games, shard
 
@@ -20,8 +20,8 @@ CPU = torch.device("cpu")
 def batch(tmp_path_factory):
     folder = tmp_path_factory.mktemp("data")
     shard(folder, games(count=6))
-    return BatchBuilder(ConfigKey.parse(KEY), CPU).assemble(
-        all_samples(folder).take(np.arange(2)), np.zeros(2, np.int64)
+    return BatchBuilder(ConfigKey.parse(KEY), CPU).build_tensors(
+        all_samples(folder).select(np.arange(2)), np.zeros(2, np.int64)
     )
 
 
@@ -32,7 +32,7 @@ def make_trainer(scale=None, **options):
     net.blocks = net.blocks[1:2]
     trainer = Trainer(net, TrainerSettings(steps=10), CPU, **options)
     if scale is not None:
-        trainer.resume(trainer.state() | {"scaler": {"scale": scale, "_growth_tracker": 0}})
+        trainer.load_state_dict(trainer.state_dict() | {"scaler": {"scale": scale, "_growth_tracker": 0}})
     return trainer
 
 
@@ -50,18 +50,18 @@ def test_gradients_are_unscaled_before_clipping(batch):
 def test_a_batch_that_overflows_is_repeated_and_counts_once(batch):
     repeated = make_trainer(2.0**22, fp16=True)
     repeated.step(*batch)
-    scale = repeated.state()["scaler"]["scale"]
+    scale = repeated.state_dict()["scaler"]["scale"]
     assert scale < 2.0**22
     direct = make_trainer(scale, fp16=True)
     direct.step(*batch)
-    torch.testing.assert_close(repeated.state(), direct.state(), rtol=0, atol=0)
+    torch.testing.assert_close(repeated.state_dict(), direct.state_dict(), rtol=0, atol=0)
 
 
 def test_a_net_beyond_the_range_of_fp16_continues_in_fp32(batch, caplog):
     trainer = make_trainer(4.0, fp16=True)
     trainer.net.stem.globals.bias.data.fill_(1e5)
     assert trainer.step(*batch).total.isfinite()
-    assert trainer.is_finite()
+    assert trainer.has_finite_weights()
     assert caplog.messages == ["this net overflows in fp16: training continues in fp32"]
 
 
@@ -69,12 +69,12 @@ def test_a_net_beyond_the_range_of_fp16_continues_in_fp32(batch, caplog):
 def test_a_run_resumes_in_the_same_or_another_precision(batch, tmp_path, before, after):
     first, second = make_trainer(512.0, fp16=before), make_trainer(fp16=after)
     first.step(*batch)
-    write_state(tmp_path / "state", TrainState("run", Cursor(), first.state()))
-    second.resume(read_state(tmp_path / "state").trainer)
+    write_train_state(tmp_path / "state", TrainState("run", StreamCursor(), first.state_dict()))
+    second.load_state_dict(read_train_state(tmp_path / "state").trainer)
     assert float(second.step(*batch).total) == pytest.approx(float(first.step(*batch).total), rel=0.01)
-    assert ("scaler" in second.state()) == after
+    assert ("scaler" in second.state_dict()) == after
     if before == after:
-        torch.testing.assert_close(first.state(), second.state(), rtol=0, atol=0)
+        torch.testing.assert_close(first.state_dict(), second.state_dict(), rtol=0, atol=0)
 
 
 @pytest.mark.parametrize("scale", [0.0, float("nan"), float("inf"), "large"])
@@ -89,8 +89,8 @@ def check_rank(rank, batch):
     factors = iter([float("inf") if rank else 1.0, 1.0])
     trainer.net.win.bias.register_hook(lambda gradient: gradient * next(factors))
     trainer.step(*batch)
-    assert trainer.state()["scaler"]["scale"] == 32.0
-    first_weights = trainer.weights()
+    assert trainer.state_dict()["scaler"]["scale"] == 32.0
+    first_weights = trainer.flat_weights()
     dist.broadcast(first_weights, 0)
-    assert torch.equal(trainer.weights(), first_weights)
-    assert "scaler" not in make_trainer(fp16=rank == 0, distributed=True).state()
+    assert torch.equal(trainer.flat_weights(), first_weights)
+    assert "scaler" not in make_trainer(fp16=rank == 0, distributed=True).state_dict()

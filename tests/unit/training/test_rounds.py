@@ -15,9 +15,9 @@ from ringrift_core.jobs.training import run_training
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.net_size import count_parameters
 from ringrift_core.storage import write_atomic
-from ringrift_core.training.round_files import CHANGE, CLOSED, START, ClosedRound, RoundHeader
-from ringrift_core.training.round_weights import Change, ChangeMerger, read_weights, write_weights
-from ringrift_core.training.trainer import rate_share
+from ringrift_core.training.round_files import CLOSED_FILE, DELTA_FILE, START_FILE, ClosedRound, RoundHeader
+from ringrift_core.training.round_weights import DeltaMerger, WeightDelta, read_weights, write_weights
+from ringrift_core.training.trainer import warmup_cosine_factor
 from tests.training_shards import KEY, games, shard, spec, train
 
 COUNT = count_parameters(KEY, "nano")
@@ -32,7 +32,7 @@ def data(tmp_path_factory):
 
 
 def close(folder, helpers=1, **changes):
-    write_atomic(folder / CLOSED, ClosedRound(changes=changes, helpers=helpers).model_dump_json().encode())
+    write_atomic(folder / CLOSED_FILE, ClosedRound(changes=changes, helpers=helpers).model_dump_json().encode())
 
 
 def net_of(reports):
@@ -48,8 +48,8 @@ def helped(data, out, answer, helpers_after=0):
         if report["event"] == "pace":
             close(folder)
         elif report["event"] == "round" and answer is not None:
-            answer(folder / CHANGE, read_weights(folder / START, COUNT)[0])
-            close(folder, helpers=helpers_after, b=folder / CHANGE)
+            answer(folder / DELTA_FILE, read_weights(folder / START_FILE, COUNT)[0])
+            close(folder, helpers=helpers_after, b=folder / DELTA_FILE)
 
     run_training(spec(data, out / "run", steps=20, save_every=5, rounds=folder.parent), node, lambda: False)
     return reports
@@ -66,9 +66,9 @@ def answer(value=0.0, count=COUNT, **changes):
 
 @pytest.mark.parametrize("steps", [[7], [5, 5, 5, 5], [20, 3, 9]])
 def test_on_a_steady_slope_a_round_goes_as_far_as_the_steps_of_all_machines(steps):
-    merger = ChangeMerger()
+    merger = DeltaMerger()
     for _ in range(30):
-        moved = merger.merge([Change(torch.tensor([merger.gain * it]), it) for it in steps])
+        moved = merger.merge([WeightDelta(torch.tensor([merger.lr_scale * it]), it) for it in steps])
     assert float(moved) == pytest.approx(sum(steps))
 
 
@@ -86,7 +86,7 @@ def test_the_learning_rate_rises_by_the_root_of_the_number_of_machines(data, tmp
         answer(1e-4, steps=1)(path, head)
 
     helped(data, tmp_path, equally_fast, helpers_after=1)
-    first, second = (head.learning_rate / rate_share(head.step + head.steps // 2, 20) for head in rounds[:2])
+    first, second = (head.learning_rate / warmup_cosine_factor(head.step + head.steps // 2, 20) for head in rounds[:2])
     assert second / first == pytest.approx(2**0.5)
 
 
@@ -117,9 +117,9 @@ def test_a_bad_change_is_rejected_and_leaves_no_trace(data, tmp_path, alone, giv
 
 @pytest.mark.parametrize(("seconds", "steps"), [(600, 3), (0, 1)])
 def test_a_helper_returns_its_change_to_the_given_weights_in_time(data, tmp_path, alone, seconds, steps):
-    write_weights(tmp_path / START, HEAD.model_copy(update={"seconds": seconds}), alone)
-    run_diloco_helper(spec(data, tmp_path / "run", seed=9), tmp_path, lambda _: None, (tmp_path / CHANGE).exists)
-    head, change = read_weights(tmp_path / CHANGE, COUNT)
+    write_weights(tmp_path / START_FILE, HEAD.model_copy(update={"seconds": seconds}), alone)
+    run_diloco_helper(spec(data, tmp_path / "run", seed=9), tmp_path, lambda _: None, (tmp_path / DELTA_FILE).exists)
+    head, change = read_weights(tmp_path / DELTA_FILE, COUNT)
     assert (head.step, head.steps) == (HEAD.step, steps)
     assert 0 < change.abs().max() < steps * HEAD.learning_rate
 
@@ -146,9 +146,9 @@ def test_a_run_and_a_helper_may_each_have_several_processes(data, tmp_path):
         report(run, "pace")
         close(folder)
         report(run, "round")
-        (folder / START).rename(tmp_path / START)
+        (folder / START_FILE).rename(tmp_path / START_FILE)
         report(helper, "ready")
-        close(folder, b=tmp_path / CHANGE)
+        close(folder, b=tmp_path / DELTA_FILE)
         assert 0 < report(run, "helped")["helper_steps"] <= ROUND_STEPS_MIN
         assert report(run, "done")["step"] == 150
         helper.terminate()

@@ -12,8 +12,8 @@ import pytest
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.training import survey
-from ringrift_core.training.shard_choice import SAMPLES_READ_MIN, ShardChoice, newest_first
-from ringrift_core.training.survey import Survey
+from ringrift_core.training.shard_choice import SAMPLES_READ_MIN, ShardSelector, newest_first_key
+from ringrift_core.training.survey import ShardScanner
 from ringrift_core.training.window_size import replay_window_size
 from tests.manifests import NOON, manifest, put
 
@@ -38,28 +38,30 @@ def offered(count: int) -> list[Offered]:
     return [Offered(digest(number), number) for number in range(count)]
 
 
-def chosen(choice: ShardChoice, shards: list[Offered]) -> list[Offered]:
-    return choice.choose(choice.in_order(shards))
+def chosen(choice: ShardSelector, shards: list[Offered]) -> list[Offered]:
+    return choice.select_shards(choice.order_by_priority(shards))
 
 
 def test_a_run_reads_all_of_a_small_window():
     """Also rows that were not counted yet when it was queued."""
     shards = offered(25)
     for counted in (25, 20, 1):
-        assert chosen(ShardChoice(counted * ROWS, 300 * 256, 1), shards) == shards[::-1]
+        assert chosen(ShardSelector(counted * ROWS, 300 * 256, 1), shards) == shards[::-1]
     everything = offered(1000)
-    whole = chosen(ShardChoice(1000 * ROWS, 0, 1), everything)
+    whole = chosen(ShardSelector(1000 * ROWS, 0, 1), everything)
     assert whole == everything[: -len(whole) - 1 : -1]
     assert sum(it.rows for it in whole) - ROWS < replay_window_size(1000 * ROWS) <= sum(it.rows for it in whole)
 
 
 @pytest.mark.parametrize(("samples", "rows"), [(300 * 256, SAMPLES_READ_MIN), (1_000_000, 1_000_000), (10**9, 10**9)])
 def test_a_run_reads_a_row_for_each_sample_and_some_at_least(samples, rows):
-    assert ShardChoice(300_000_000, samples).samples_to_read == min(rows, replay_window_size(300_000_000))
+    assert ShardSelector(300_000_000, samples).samples_to_read == min(rows, replay_window_size(300_000_000))
 
 
 def choice_of(rows_made, steps):
-    return ShardChoice.of(SimpleNamespace(rows_made=rows_made, steps=steps, batch=250, seed=1, recent_window=True))
+    return ShardSelector.from_run(
+        SimpleNamespace(rows_made=rows_made, steps=steps, batch=250, seed=1, recent_window=True)
+    )
 
 
 @pytest.mark.parametrize(("count", "steps", "newest"), [(5, 300, 5), (60, 300, 10), (60, 800, 20), (300, 300, 30)])
@@ -72,14 +74,14 @@ def test_a_run_of_a_young_loop_reads_only_the_newest_rows(count, steps, newest):
     ("rows_made", "steps"), [(600_000, 2500), (600_000, 0), (50_000_000, 300)], ids=["long", "unlimited", "late"]
 )
 def test_other_runs_of_the_loop_have_the_whole_window(rows_made, steps):
-    assert choice_of(rows_made, steps).window == replay_window_size(rows_made)
+    assert choice_of(rows_made, steps).window_samples == replay_window_size(rows_made)
 
 
 def test_a_run_reads_a_random_part_of_a_large_window():
     shards, window = offered(5000), replay_window_size(5000 * ROWS) // ROWS
     times = np.zeros(5000)
     for seed in range(300):
-        mine = chosen(ShardChoice(5000 * ROWS, 300 * 256, seed), shards)
+        mine = chosen(ShardSelector(5000 * ROWS, 300 * 256, seed), shards)
         assert sum(it.rows for it in mine) == SAMPLES_READ_MIN
         times[[it.at for it in mine]] += 1
     share = SAMPLES_READ_MIN / ROWS / window
@@ -99,29 +101,29 @@ def test_whoever_knows_the_chosen_shards_chooses_the_same():
         shards.append(Offered(digest(10_000 + first), parts[-1].at, sum(it.rows for it in parts), stems))
     for seed in range(30):
         for rows_made in (500 * ROWS, 2000 * ROWS, 10**10):
-            choice = ShardChoice(rows_made, 300 * 256, seed)
+            choice = ShardSelector(rows_made, 300 * 256, seed)
             mine = chosen(choice, shards)
             others = [it for it in shards if it not in mine and rng.random() < 0.3]
             assert chosen(choice, [*others, *mine]) == mine
 
 
 def test_a_few_new_shards_change_few_of_the_chosen():
-    before, after = (set(chosen(ShardChoice(5000 * ROWS, 300 * 256, 5), offered(count))) for count in (5000, 5050))
+    before, after = (set(chosen(ShardSelector(5000 * ROWS, 300 * 256, 5), offered(count))) for count in (5000, 5050))
     assert len(before - after) <= 10
 
 
 def test_where_most_shards_are_lost_a_run_takes_what_is_left():
     shards = offered(60)
-    assert len(chosen(ShardChoice(10**10, 300 * 256, 5), shards)) == SAMPLES_READ_MIN // ROWS
-    assert chosen(ShardChoice(10**10, 300 * 256, 5), shards[:20]) == shards[19::-1]
+    assert len(chosen(ShardSelector(10**10, 300 * 256, 5), shards)) == SAMPLES_READ_MIN // ROWS
+    assert chosen(ShardSelector(10**10, 300 * 256, 5), shards[:20]) == shards[19::-1]
 
 
 def test_parts_are_passed_over_unless_the_merged_shard_is_damaged():
     parts = offered(3)
     merged = Offered(digest(7), parts[-1].at, 3 * ROWS, tuple(it.sha256[:16] for it in parts))
-    choice = ShardChoice(3 * ROWS)
+    choice = ShardSelector(3 * ROWS)
     assert chosen(choice, [*parts, merged]) == [merged]
-    assert choice.choose(choice.in_order([*parts, merged]), lambda it: it != merged) == parts[::-1]
+    assert choice.select_shards(choice.order_by_priority([*parts, merged]), lambda it: it != merged) == parts[::-1]
 
 
 def folder_of(folder: Path, count: int, hours: float = 1.0) -> Path:
@@ -140,8 +142,10 @@ def test_a_run_reads_as_many_manifests_after_50_million_rows_as_after_5_million(
     found = []
     for count in (500, 5000):
         read.clear()
-        choice = ShardChoice(count * ROWS, 300 * 256, 1)
-        mine = choice.choose(Survey([folder_of(tmp_path / str(count), count, 0.0)], KEY).iter_by_priority(choice))
+        choice = ShardSelector(count * ROWS, 300 * 256, 1)
+        mine = choice.select_shards(
+            ShardScanner([folder_of(tmp_path / str(count), count, 0.0)], KEY).iter_by_priority(choice)
+        )
         found.append((len(read), sum(it.rows for it in mine)))
     assert found == [(SAMPLES_READ_MIN // ROWS, SAMPLES_READ_MIN)] * 2
 
@@ -150,10 +154,10 @@ def test_a_folder_is_read_in_the_order_of_the_choice(tmp_path):
     """Although files are written later than their games, and copies of another folder later still."""
     own, copies = folder_of(tmp_path / "own", 200), folder_of(tmp_path / "copies", 100, 5.0)
     for seed in range(5):
-        choice = ShardChoice(10**9, 300 * 256, seed)
-        order = [it.sha256 for it in Survey([own, copies], KEY).iter_by_priority(choice)]
-        everything = Survey([copies, own], KEY)
-        everything.read_all()
-        assert order == [it.sha256 for it in choice.in_order(everything.found)]
+        choice = ShardSelector(10**9, 300 * 256, seed)
+        order = [it.sha256 for it in ShardScanner([own, copies], KEY).iter_by_priority(choice)]
+        everything = ShardScanner([copies, own], KEY)
+        everything.read_all_manifests()
+        assert order == [it.sha256 for it in choice.order_by_priority(everything.scanned_shards)]
         assert len(order) == 200
-    assert min(everything.found, key=newest_first).at == int((NOON + timedelta(minutes=199)).timestamp())
+    assert min(everything.scanned_shards, key=newest_first_key).at == int((NOON + timedelta(minutes=199)).timestamp())

@@ -14,14 +14,14 @@ from ringrift_core.training import stream as module
 from ringrift_core.training.stream import (
     REPEATS_MAX,
     VALIDATION_PARTS,
-    Cursor,
+    StreamCursor,
     TrainingSamples,
     draw_sample_indices,
     finish_targets,
+    sampling_weights,
     value_targets,
-    weights_of,
 )
-from ringrift_core.training.window import ShardStore
+from ringrift_core.training.window import ShardReader
 from tests.training_shards import all_samples, games, shard, stream_of
 
 FIELDS = ("states", "policy", "value", "ownership", "score", "surprise", "position")
@@ -93,7 +93,7 @@ def test_a_stream_goes_on_from_any_cursor(data):
 def test_every_row_for_training_is_drawn_as_often_as_it_weighs(data):
     """Over many passes; the last rows of a block that fill no batch are left out."""
     rows = all_samples(data)
-    weights = weights_of(rows)
+    weights = sampling_weights(rows)
     rng = np.random.default_rng(1)
     times = np.zeros(len(rows))
     for _ in range(400):
@@ -103,28 +103,28 @@ def test_every_row_for_training_is_drawn_as_often_as_it_weighs(data):
 
 
 def test_weights_follow_surprise_up_to_a_bound(data):
-    rows = all_samples(data).take(np.arange(5))
+    rows = all_samples(data).select(np.arange(5))
     chosen = TrainingSamples(
         *(rows.states, rows.legal, rows.policy, rows.value, rows.ownership, rows.score, rows.finish),
         surprise=np.array([0, 0.5, 1, 1.5, 2], np.float32),
         position=np.arange(5),
     )
-    np.testing.assert_allclose(weights_of(chosen), [0.5, 0.75, 1, 1.25, 1.5])
+    np.testing.assert_allclose(sampling_weights(chosen), [0.5, 0.75, 1, 1.25, 1.5])
     chosen.surprise[:] = [0, 0, 0, 0, 100]
-    np.testing.assert_allclose(weights_of(chosen), [0.5, 0.5, 0.5, 0.5, 3.0])
+    np.testing.assert_allclose(sampling_weights(chosen), [0.5, 0.5, 0.5, 0.5, 3.0])
     chosen.surprise[:] = 0
-    np.testing.assert_allclose(weights_of(chosen), 1)
-    large = chosen.take(np.repeat(np.arange(5), 20))
+    np.testing.assert_allclose(sampling_weights(chosen), 1)
+    large = chosen.select(np.repeat(np.arange(5), 20))
     large.position[:] = np.arange(100)
     large.surprise[3] = 60_000
-    assert weights_of(large).max() == 4.0
+    assert sampling_weights(large).max() == 4.0
 
 
 def test_positions_that_repeat_count_no_more_than_a_few_times(data):
-    row = all_samples(data).take(np.zeros(100, np.int64))
-    assert weights_of(row).sum() == pytest.approx(REPEATS_MAX)
-    assert weights_of(row.take(np.arange(REPEATS_MAX))).sum() == pytest.approx(REPEATS_MAX)
-    assert len(draw_sample_indices(row.take(np.zeros(0, np.int64)), np.random.default_rng(1))) == 0
+    row = all_samples(data).select(np.zeros(100, np.int64))
+    assert sampling_weights(row).sum() == pytest.approx(REPEATS_MAX)
+    assert sampling_weights(row.select(np.arange(REPEATS_MAX))).sum() == pytest.approx(REPEATS_MAX)
+    assert len(draw_sample_indices(row.select(np.zeros(0, np.int64)), np.random.default_rng(1))) == 0
 
 
 def test_equal_positions_have_equal_numbers_and_others_do_not(data):
@@ -157,7 +157,7 @@ def test_no_game_kept_for_validation_is_trained_on(data):
         for number, game in zip(numbers, samples.row_of[:, 0], strict=True):
             expected[ids[game] in kept].append(number)
     assert 0 < len(kept) < 10
-    assert sorted(order_of(stream.validation())) == sorted(expected[True])
+    assert sorted(order_of(stream.validation_samples())) == sorted(expected[True])
     assert sorted(order_of(all_samples(data))) == sorted(expected[False])
     seen = {number for rows in islice(stream.batches(), 100) for number in order_of(rows)}
     assert seen <= set(expected[False])
@@ -166,9 +166,9 @@ def test_no_game_kept_for_validation_is_trained_on(data):
 
 def test_validation_takes_the_newest_games_first_and_no_more_than_it_needs(data, monkeypatch):
     monkeypatch.setattr(module, "VALIDATION_PARTS", 3)
-    everything = order_of(stream_of(data).validation())
+    everything = order_of(stream_of(data).validation_samples())
     monkeypatch.setattr(module, "VALIDATION_SAMPLES", 1)
-    some = order_of(stream_of(data).validation())
+    some = order_of(stream_of(data).validation_samples())
     assert 0 < len(some) < len(everything)
     assert some == everything[: len(some)]
 
@@ -182,8 +182,8 @@ def test_duplicates_are_neither_trained_on_nor_validated_with(tmp_path):
     assert [len(it.duplicates) for it in stream_of(tmp_path / "twice").window.shards] == [0, 30]
     once = order_of(all_samples(tmp_path / "once", tmp_path / "more"))
     assert sorted(order_of(all_samples(tmp_path / "twice"))) == sorted(once)
-    once = order_of(stream_of(tmp_path / "once", tmp_path / "more").validation())
-    assert sorted(order_of(stream_of(tmp_path / "twice").validation())) == sorted(once)
+    once = order_of(stream_of(tmp_path / "once", tmp_path / "more").validation_samples())
+    assert sorted(order_of(stream_of(tmp_path / "twice").validation_samples())) == sorted(once)
 
 
 def test_root_values_of_nets_are_mixed_in_and_those_of_rules_of_thumb_are_not(tmp_path):
@@ -258,10 +258,10 @@ def test_a_block_is_bounded_whatever_the_window_holds(data):
     """BLOCK_CELLS allows 240 rows, three segments."""
     stream = stream_of(data)
     assert stream.blocks == stream.window.sample_count // 240 > 2
-    blocks = [stream._block(0, number) for number in range(stream.blocks)]
+    blocks = [stream._block_segments(0, number) for number in range(stream.blocks)]
     assert max(map(len, blocks)) - min(map(len, blocks)) <= 1
-    assert {(it.shard.file, it.first) for block in blocks for it in block} == {
-        (it.shard.file, it.first) for it in stream._segments
+    assert {(it.shard.file_name, it.first) for block in blocks for it in block} == {
+        (it.shard.file_name, it.first) for it in stream._segments
     }
 
 
@@ -269,13 +269,13 @@ def test_a_block_and_the_validation_read_each_shard_once(data, monkeypatch):
     """A merged shard has hundreds of segments."""
     stream, read = stream_of(data), list[str]()
     one_by_one = [stream._load_training_samples([segment]) for segment in stream._segments]
-    real = ShardStore.read
-    monkeypatch.setattr(ShardStore, "read", lambda self, shard: read.append(shard.file) or real(self, shard))
-    assert_same(stream._load_training_samples(stream._segments), module.joined(one_by_one))
-    assert sorted(read) == sorted(it.file for it in stream.window.shards)
+    real = ShardReader.read
+    monkeypatch.setattr(ShardReader, "read", lambda self, shard: read.append(shard.file_name) or real(self, shard))
+    assert_same(stream._load_training_samples(stream._segments), module.concatenate_samples(one_by_one))
+    assert sorted(read) == sorted(it.file_name for it in stream.window.shards)
     read.clear()
-    stream.validation()
-    assert read == [it.file for it in stream.window.shards]
+    stream.validation_samples()
+    assert read == [it.file_name for it in stream.window.shards]
 
 
 def test_segments_cover_every_game_once(data):
@@ -317,22 +317,22 @@ def test_shards_may_lie_in_several_folders_and_move_between_them(tmp_path):
     expected = list(islice(before.batches(), 6))
     for ending in (".npz", ".json"):
         path.with_suffix(ending).rename(two / path.with_suffix(ending).name)
-    after = module.SampleStream(ShardStore((two, one)), before.window, 32, 5, 0.2)
+    after = module.SampleStream(ShardReader((two, one)), before.window, 32, 5, 0.2)
     for rows, found in zip(expected, after.batches(), strict=False):
         assert_same(rows, found)
 
 
 def test_a_cursor_counts_passes_blocks_and_batches(data):
     stream = stream_of(data)
-    assert stream.cursor == Cursor(0, 0, 0)
+    assert stream.cursor == StreamCursor(0, 0, 0)
     next(stream.batches())
-    assert stream.cursor == Cursor(0, 0, 1)
+    assert stream.cursor == StreamCursor(0, 0, 1)
 
 
 def test_taken_rows_keep_what_belongs_to_them(data):
     rows = all_samples(data)
     which = np.array([7, 3, 3, 0])
-    taken = rows.take(which)
+    taken = rows.select(which)
     assert taken.legal.is_valid()
     for place, row in enumerate(which):
         np.testing.assert_array_equal(taken.legal[place], rows.legal[row])
@@ -341,7 +341,7 @@ def test_taken_rows_keep_what_belongs_to_them(data):
             taken.policy[first:last], rows.policy[rows.legal.offsets[row] : rows.legal.offsets[row + 1]]
         )
         np.testing.assert_array_equal(taken.states[place], rows.states[row])
-    assert len(rows.take(np.zeros(0, np.int64))) == 0
+    assert len(rows.select(np.zeros(0, np.int64))) == 0
 
 
 def test_only_the_winner_has_finish_targets_and_only_in_the_last_rounds(data):

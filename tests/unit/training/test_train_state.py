@@ -9,8 +9,8 @@ import pytest
 import torch
 
 from ringrift_core.errors import StorageError
-from ringrift_core.training.stream import Cursor
-from ringrift_core.training.train_state import FORMAT, TrainState, read_state, write_state
+from ringrift_core.training.stream import StreamCursor
+from ringrift_core.training.train_state import FORMAT, TrainState, read_train_state, write_train_state
 from tests.full_disk import full_disk_at
 
 RUN = "ab" * 32
@@ -20,12 +20,14 @@ FLIPS = 300
 def state_of(step: int = 7) -> TrainState:
     generator = torch.Generator().manual_seed(step)
     net = {"stem.weight": torch.randn(8, 16, generator=generator), "stem.bias": torch.randn(16, generator=generator)}
-    return TrainState(RUN, Cursor(1, 2, 3), {"step": step, "net": net, "average": net, "optimiser": {"state": {}}})
+    return TrainState(
+        RUN, StreamCursor(1, 2, 3), {"step": step, "net": net, "average": net, "optimiser": {"state": {}}}
+    )
 
 
 @pytest.fixture
 def path(tmp_path: Path) -> Path:
-    write_state(tmp_path / "state.pt", state_of())
+    write_train_state(tmp_path / "state.pt", state_of())
     return tmp_path / "state.pt"
 
 
@@ -36,9 +38,9 @@ def same(one: TrainState, other: TrainState) -> bool:
 
 
 def test_what_is_written_is_read_again(path):
-    assert same(read_state(path), state_of())
-    write_state(path, state_of(8))
-    assert same(read_state(path), state_of(8))
+    assert same(read_train_state(path), state_of())
+    write_train_state(path, state_of(8))
+    assert same(read_train_state(path), state_of(8))
     assert [it.name for it in path.parent.iterdir()] == ["state.pt"]
 
 
@@ -50,7 +52,7 @@ def test_flipped_bytes_are_refused_or_change_nothing(path):
         spoiled[place] ^= 1 << int(bit)
         path.write_bytes(spoiled)
         try:
-            assert same(read_state(path), state_of()), f"byte {place}"
+            assert same(read_train_state(path), state_of()), f"byte {place}"
         except StorageError:
             refused += 1
     assert refused > FLIPS / 3
@@ -61,7 +63,7 @@ def test_a_truncated_state_is_refused(path, kept):
     content = path.read_bytes()
     path.write_bytes(content[: int(kept * len(content)) if isinstance(kept, float) else kept])
     with pytest.raises(StorageError, match=r"state\.pt: damaged"):
-        read_state(path)
+        read_train_state(path)
 
 
 def form(**changes: Any) -> dict[str, Any]:
@@ -86,7 +88,7 @@ def test_what_is_no_state_is_refused(tmp_path, foreign):
     torch.save(foreign, content)
     (tmp_path / "state.pt").write_bytes(content.getvalue())
     with pytest.raises(StorageError, match=r"not a training state file|not a file in the format"):
-        read_state(tmp_path / "state.pt")
+        read_train_state(tmp_path / "state.pt")
 
 
 @pytest.mark.parametrize("step", range(3))
@@ -94,7 +96,7 @@ def test_a_full_disk_leaves_the_state_before(path, monkeypatch, step):
     """The failure is planted at each fsync and each rename in turn."""
     full_disk_at(monkeypatch, step)
     with pytest.raises(StorageError, match="the disk is full: free some space"):
-        write_state(path, state_of(8))
+        write_train_state(path, state_of(8))
     monkeypatch.undo()
-    assert same(read_state(path), state_of(8 if step == 2 else 7))  # the last flush comes after the new name
+    assert same(read_train_state(path), state_of(8 if step == 2 else 7))  # the last flush comes after the new name
     assert [it.name for it in path.parent.iterdir()] == ["state.pt"]

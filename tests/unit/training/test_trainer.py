@@ -16,13 +16,19 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs
 from ringrift_core.training import trainer as module
 from ringrift_core.training.batch_encoder import sample_offsets
-from ringrift_core.training.batch_parts import parts_of
-from ringrift_core.training.batches import BatchBuilder, Targets
-from ringrift_core.training.trainer import CLIP, Trainer, TrainerSettings, parameter_groups, rate_share
+from ringrift_core.training.batch_parts import split_micro_batches
+from ringrift_core.training.batches import BatchBuilder, TrainingTargets
+from ringrift_core.training.trainer import (
+    GRAD_NORM_MAX,
+    Trainer,
+    TrainerSettings,
+    parameter_groups,
+    warmup_cosine_factor,
+)
 from tests.training_shards import KEY, all_samples, games, shard
 
 CPU = torch.device("cpu")
-Batch = tuple[NetInputs, Targets]
+Batch = tuple[NetInputs, TrainingTargets]
 
 
 @pytest.fixture(scope="module")
@@ -33,7 +39,7 @@ def batches(tmp_path_factory: pytest.TempPathFactory) -> list[Batch]:
     rows = all_samples(folder)
     assembler = BatchBuilder(ConfigKey.parse(KEY), CPU)
     parts = np.random.default_rng(1).permutation(len(rows))[:48].reshape(3, 16)
-    return [assembler.assemble(rows.take(part), np.zeros(16, np.int64)) for part in parts]
+    return [assembler.build_tensors(rows.select(part), np.zeros(16, np.int64)) for part in parts]
 
 
 def new_net(seed: int = 1) -> Net:
@@ -50,16 +56,16 @@ def weights(net: torch.nn.Module) -> list[torch.Tensor]:
 
 
 def test_the_learning_rate_rises_for_a_hundred_steps_and_falls_by_a_cosine():
-    shares = [rate_share(step, 2000) for step in (0, 49, 99, 100, 1050, 2000)]
+    shares = [warmup_cosine_factor(step, 2000) for step in (0, 49, 99, 100, 1050, 2000)]
     assert shares == pytest.approx([0.01, 0.5, 1.0, 1.0, 0.525, 0.05])
-    assert rate_share(575, 2000) == pytest.approx(0.05 + 0.95 * (1 + cos(pi / 4)) / 2)
-    assert rate_share(3000, 2000) == pytest.approx(0.05)  # never below
+    assert warmup_cosine_factor(575, 2000) == pytest.approx(0.05 + 0.95 * (1 + cos(pi / 4)) / 2)
+    assert warmup_cosine_factor(3000, 2000) == pytest.approx(0.05)  # never below
 
 
 def test_a_short_run_warms_up_for_a_tenth_of_its_steps():
-    assert [rate_share(step, 50) for step in range(6)] == pytest.approx([0.2, 0.4, 0.6, 0.8, 1.0, 1.0])
-    assert rate_share(0, 1) == 1.0
-    assert rate_share(0, 9) == 1.0
+    assert [warmup_cosine_factor(step, 50) for step in range(6)] == pytest.approx([0.2, 0.4, 0.6, 0.8, 1.0, 1.0])
+    assert warmup_cosine_factor(0, 1) == 1.0
+    assert warmup_cosine_factor(0, 9) == 1.0
 
 
 def test_a_step_uses_the_rate_of_its_number(batches):
@@ -86,11 +92,11 @@ def test_where_memory_is_short_parts_of_a_batch_have_its_gradients_and_losses(ba
     full.net.__class__ = FullNet
     full._forward = full.net  # as on a GPU
     for batch in batches:
-        expected, found = whole._differentiate(*batch), full._differentiate(*batch)
+        expected, found = whole._compute_gradients(*batch), full._compute_gradients(*batch)
         torch.testing.assert_close(found.total, expected.total)
         for one, other in zip(whole.net.parameters(), full.net.parameters(), strict=True):
             torch.testing.assert_close(other.grad, one.grad, atol=1e-5, rtol=1e-4)
-    assert full._parts == 4
+    assert full._micro_batches == 4
 
 
 RANK = """
@@ -138,7 +144,7 @@ def test_a_batch_is_split_in_the_same_way_with_and_without_its_row_starts(batche
     inputs, targets = batches[0]
     names = ("counts", "rays", "member_of")
     starts = sample_offsets({name: getattr(inputs, name).numpy() for name in names})
-    found = [list(parts_of(inputs, targets, 3, given)) for given in (None, starts)]
+    found = [list(split_micro_batches(inputs, targets, 3, given)) for given in (None, starts)]
     for (one, _, share), (other, _, _) in zip(*found, strict=True):
         assert all(torch.equal(getattr(one, it.name), getattr(other, it.name)) for it in fields(NetInputs))
         assert len(one.ids) == one.counts.sum()
@@ -168,23 +174,23 @@ class Waits(TorchDispatchMode):
 def test_a_step_reads_nothing_back_from_the_device(batches, parts):
     """Apart from the optimiser's own counter of steps, which lies in main memory on every device."""
     trainer = Trainer(new_net(), TrainerSettings(steps=10), CPU, bf16=True)  # on a CPU, bf16 takes the way of a GPU
-    trainer._parts = parts
+    trainer._micro_batches = parts
     inputs, targets = batches[0]
     starts = sample_offsets({name: getattr(inputs, name).numpy() for name in ("counts", "rays", "member_of")})
     with Waits() as waits:
-        trainer._differentiate(inputs, targets, starts)
-        torch.nn.utils.clip_grad_norm_(trainer.net.parameters(), CLIP)
-        trainer._follow()
+        trainer._compute_gradients(inputs, targets, starts)
+        torch.nn.utils.clip_grad_norm_(trainer.net.parameters(), GRAD_NORM_MAX)
+        trainer._update_ema()
         assert waits.found == []
-        list(parts_of(inputs, targets, 2))
-        trainer.is_finite()
+        list(split_micro_batches(inputs, targets, 2))
+        trainer.has_finite_weights()
     assert waits.found, "the check can fail"
 
 
 @pytest.fixture
 def as_on_a_gpu(monkeypatch: pytest.MonkeyPatch) -> None:
     """Weights in the memory layout that they have on a GPU."""
-    monkeypatch.setattr(module, "weight_format", lambda _device: torch.channels_last)
+    monkeypatch.setattr(module, "conv_memory_format", lambda _device: torch.channels_last)
 
 
 def is_channels_last(tensor: torch.Tensor) -> bool:
@@ -199,7 +205,7 @@ def test_on_a_gpu_weights_gradients_and_moments_are_channels_last(batches, as_on
     trainer = Trainer(new_net(), TrainerSettings(steps=10), CPU, bf16=True)
     run_on(trainer, batches, 0, 2)
     resumed = Trainer(new_net(seed=9), TrainerSettings(steps=10), CPU, bf16=True)
-    resumed.resume(trainer.state())
+    resumed.load_state_dict(trainer.state_dict())
     run_on(resumed, batches, 2, 3)
     for it in (trainer, resumed):
         weights = convolutions(it.net)
@@ -213,12 +219,12 @@ def test_a_state_has_the_same_layout_from_every_device(batches, as_on_a_gpu, mon
     """So a run may move between a GPU and a CPU, and versions without this layout read its files."""
     trainer = Trainer(new_net(), TrainerSettings(steps=10), CPU, bf16=True)
     run_on(trainer, batches, 0, 2)
-    state = trainer.state()
+    state = trainer.state_dict()
     moments = [it for kept in state["optimiser"]["state"].values() for it in kept.values()]
     assert all(it.is_contiguous() for it in (*state["net"].values(), *state["average"].values(), *moments))
     monkeypatch.undo()
     plain = Trainer(new_net(seed=9), TrainerSettings(steps=10), CPU, bf16=True)
-    plain.resume(state)
+    plain.load_state_dict(state)
     assert_equal_states(plain, trainer)
     assert all(it.is_contiguous() for it in convolutions(plain.net))
 
@@ -282,10 +288,10 @@ def test_a_resumed_trainer_is_the_same_to_the_bit(batches, stop):
     stopped = trainer_of()
     run_on(stopped, batches, 0, stop)
     content = io.BytesIO()
-    torch.save(stopped.state(), content)
+    torch.save(stopped.state_dict(), content)
     content.seek(0)
     resumed = Trainer(new_net(seed=9), TrainerSettings(steps=10), CPU)
-    resumed.resume(torch.load(content, weights_only=True))
+    resumed.load_state_dict(torch.load(content, weights_only=True))
     run_on(resumed, batches, stop, 8)
     assert_equal_states(resumed, straight)
 
@@ -295,10 +301,10 @@ def test_a_state_without_the_moments_is_not_the_same(batches):
     straight, forgetful = trainer_of(), trainer_of()
     run_on(straight, batches, 0, 8)
     run_on(forgetful, batches, 0, 5)
-    state = deepcopy(forgetful.state())
+    state = deepcopy(forgetful.state_dict())
     state["optimiser"] = trainer_of()._optimiser.state_dict()
     resumed = trainer_of()
-    resumed.resume(state)
+    resumed.load_state_dict(state)
     run_on(resumed, batches, 5, 8)
     assert not all(map(torch.equal, weights(resumed.net), weights(straight.net)))
 
@@ -332,15 +338,15 @@ def test_a_gradient_is_clipped(batches):
     trainer = trainer_of(ownership_weight=100.0, score_weight=100.0)
     trainer.step(inputs, targets)
     norm = torch.stack([it.grad.norm() for it in trainer.net.parameters() if it.grad is not None]).norm()
-    assert float(norm) == pytest.approx(CLIP, rel=1e-4)
+    assert float(norm) == pytest.approx(GRAD_NORM_MAX, rel=1e-4)
 
 
 def test_a_weight_that_is_no_number_is_noticed(batches):
     trainer = trainer_of()
-    assert trainer.is_finite()
+    assert trainer.has_finite_weights()
     with torch.no_grad():
         next(trainer.average.parameters()).view(-1)[3] = torch.nan
-    assert not trainer.is_finite()
+    assert not trainer.has_finite_weights()
 
 
 def test_bf16_trains_about_the_same_net(batches):

@@ -8,7 +8,13 @@ from ringrift_core.nn.fastest import PRECISIONS, RunSettings
 from ringrift_core.nn.net import Net
 from ringrift_core.training import tuning
 from ringrift_core.training.batches import BatchBuilder
-from ringrift_core.training.tuning import StepTimer, ThreadTuner, TuningChoices, fastest_steps, measure
+from ringrift_core.training.tuning import (
+    StepTimer,
+    ThreadTuner,
+    TuningOptions,
+    benchmark_training,
+    tune_training_settings,
+)
 from tests.training_shards import KEY, all_samples, shard
 
 CPU = torch.device("cpu")
@@ -33,7 +39,7 @@ def machine(monkeypatch: pytest.MonkeyPatch, precisions: dict[str, float], threa
         timed.append(count)
         return RunSettings(precision, self.batch, precisions[precision] * threads[count], count)
 
-    monkeypatch.setattr(StepTimer, "timed", fake)
+    monkeypatch.setattr(StepTimer, "time_steps", fake)
     return timed
 
 
@@ -43,7 +49,7 @@ def machine(monkeypatch: pytest.MonkeyPatch, precisions: dict[str, float], threa
 )
 def test_the_faster_precision_is_taken_unless_one_is_asked_for(monkeypatch, steps, precisions, asked, chosen):
     machine(monkeypatch, precisions, FOUR_CORES)
-    assert measure(steps, TuningChoices(asked, 1)).precision == chosen
+    assert benchmark_training(steps, TuningOptions(asked, 1)).precision == chosen
 
 
 @pytest.mark.parametrize(
@@ -52,7 +58,7 @@ def test_the_faster_precision_is_taken_unless_one_is_asked_for(monkeypatch, step
 def test_a_gpu_with_slow_bf16_trains_in_fp16(monkeypatch, steps, speeds, allowed, chosen):
     machine(monkeypatch, speeds | {"fp16": 200.0}, FOUR_CORES)
     on_gpu = StepTimer(steps.net, torch.device("cuda"), steps.batch, steps.sample)
-    assert measure(on_gpu, TuningChoices(allowed, 1)).precision == chosen
+    assert benchmark_training(on_gpu, TuningOptions(allowed, 1)).precision == chosen
 
 
 @pytest.mark.parametrize(
@@ -67,12 +73,14 @@ def test_a_gpu_with_slow_bf16_trains_in_fp16(monkeypatch, steps, speeds, allowed
 )
 def test_threads_are_added_while_that_makes_it_faster(monkeypatch, steps, allowed, speeds, chosen):
     timed = machine(monkeypatch, OLD, speeds)
-    assert measure(steps, TuningChoices("auto", allowed)).threads == chosen
+    assert benchmark_training(steps, TuningOptions("auto", allowed)).threads == chosen
     assert max(timed) <= allowed
 
 
 def test_where_there_is_no_choice_nothing_is_timed_or_written(tmp_path, steps):
-    assert fastest_steps(steps, TuningChoices("bf16", 1), tmp_path / "tuned.json") == RunSettings("bf16", 256, 0.0)
+    assert tune_training_settings(steps, TuningOptions("bf16", 1), tmp_path / "tuned.json") == RunSettings(
+        "bf16", 256, 0.0
+    )
     assert list(tmp_path.iterdir()) == []
 
 
@@ -84,11 +92,11 @@ def test_real_steps_are_timed_and_leave_the_net_as_it_is(tmp_path):
     def sample(count: int):
         asked.append(count)
         which = torch.arange(count).numpy()
-        return assembler.assemble(rows.take(which), 0 * which)
+        return assembler.build_tensors(rows.select(which), 0 * which)
 
     net = Net(ConfigKey.parse(KEY), "nano", version=2)
     before = [weight.clone() for weight in net.parameters()]
-    choice = measure(StepTimer(net, CPU, 8, sample), TuningChoices("auto", 1))
+    choice = benchmark_training(StepTimer(net, CPU, 8, sample), TuningOptions("auto", 1))
     assert choice.precision in PRECISIONS
     assert choice.positions_per_s > 0
     assert set(asked) == {1, 8}

@@ -17,8 +17,8 @@ from ringrift_core.selfplay.manifest import ShardPlayer
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.training import window as replay_window
 from ringrift_core.training import window_size
-from ringrift_core.training.shard_choice import ShardChoice
-from ringrift_core.training.window import Past, ShardStore, Window, commit_window, read_window
+from ringrift_core.training.shard_choice import ShardSelector
+from ringrift_core.training.window import DataTotals, ReplayWindow, ShardReader, build_replay_window, read_window
 from ringrift_core.training.window_size import replay_window_size
 from tests.played_games import edited_manifest, tampered, with_content
 from tests.training_shards import KEY, NOON, bare, count_samples, games, shard, window_of
@@ -26,11 +26,11 @@ from tests.training_shards import KEY, NOON, bare, count_samples, games, shard, 
 NET, OTHER = ShardPlayer("net", "cd" * 32), ShardPlayer("old net", "ef" * 32)
 
 
-def files(window: Window) -> list[str]:
-    return [it.file for it in window.shards]
+def files(window: ReplayWindow) -> list[str]:
+    return [it.file_name for it in window.shards]
 
 
-def reasons(window: Window) -> dict[str, str]:
+def reasons(window: ReplayWindow) -> dict[str, str]:
     return {it.file: it.reason for it in window.refused}
 
 
@@ -56,7 +56,7 @@ def test_only_the_newest_rows_count(tmp_path, monkeypatch):
     assert files(window) == [paths[0].name, paths[1].name]  # one row more than the newest has
     assert window.newest_at == NOON - timedelta(hours=1)
     assert window.oldest_at == NOON - timedelta(hours=2)
-    assert (window.sample_count, window.games) == (count_samples(*paths[:2]), 16)
+    assert (window.sample_count, window.game_count) == (count_samples(*paths[:2]), 16)
     assert (window.rows_total, window.games_total) == (count_samples(*paths), 40)
 
 
@@ -66,8 +66,8 @@ def test_a_short_run_reads_the_whole_window_unless_its_spec_asks_for_the_recent_
 
     def read(**fields):
         run = TrainingSpec(game=KEY, data=(tmp_path,), out=tmp_path, size="nano", seed=1, steps=1, batch=8, **fields)
-        choice = ShardChoice.of(run)
-        return files(commit_window(ShardStore((tmp_path,)), ConfigKey.parse(KEY), NOON, None, choice))
+        choice = ShardSelector.from_run(run)
+        return files(build_replay_window(ShardReader((tmp_path,)), ConfigKey.parse(KEY), NOON, None, choice))
 
     assert read() == read(rows_made=count_samples(*paths)) == [it.name for it in paths]
     assert read(recent_window=True) == [paths[0].name]
@@ -107,8 +107,8 @@ def test_any_number_of_cores_commits_the_same_window(tmp_path):
     for number in range(8):
         shard(tmp_path, [*games(count=3, seed=number), *games(count=3, seed=number // 2)], hour=-number)
     damaged(tmp_path)
-    store, key = ShardStore((tmp_path,)), ConfigKey.parse(KEY)
-    windows = [commit_window(store, key, NOON, None, cores=cores) for cores in (1, 2, 20)]
+    store, key = ShardReader((tmp_path,)), ConfigKey.parse(KEY)
+    windows = [build_replay_window(store, key, NOON, None, cores=cores) for cores in (1, 2, 20)]
     assert windows[0].refused
     assert any(it.duplicates for it in windows[0].shards)
     assert len({it.sha256 for it in windows}) == 1
@@ -121,18 +121,20 @@ def test_a_window_counts_what_was_made_elsewhere_or_deleted(tmp_path):
     second = shard(tmp_path, games(count=8, seed=2), evaluations=50 * count_samples(first))
     rows, by_net = count_samples(first, second), count_samples(second)
 
-    def commit(rows_made: int, *past: Past) -> Window:
-        return commit_window(ShardStore((tmp_path,)), ConfigKey.parse(KEY), NOON, None, ShardChoice(rows_made), *past)
+    def commit(rows_made: int, *past: DataTotals) -> ReplayWindow:
+        return build_replay_window(
+            ShardReader((tmp_path,)), ConfigKey.parse(KEY), NOON, None, ShardSelector(rows_made), *past
+        )
 
     here = commit(rows)
     assert (here.rows_total, here.games_total, here.evaluations_total) == (rows, 16, 50 * count_samples(first))
-    assert commit(rows, Past(rows, 7)).evaluations_total == here.evaluations_total, "everything was read"
+    assert commit(rows, DataTotals(rows, 7)).evaluations_total == here.evaluations_total, "everything was read"
     more = commit(10 * rows)
     assert (more.rows_total, more.games_total) == (10 * rows, 160)
     assert more.evaluations_total == 10 * rows * here.evaluations_total // by_net
-    later = commit(10 * rows, Past(9 * rows, 1000))
+    later = commit(10 * rows, DataTotals(9 * rows, 1000))
     assert later.evaluations_total == 1000 + rows * here.evaluations_total // by_net
-    assert commit(10 * rows, Past(11 * rows, 1000)).evaluations_total == more.evaluations_total, "from elsewhere"
+    assert commit(10 * rows, DataTotals(11 * rows, 1000)).evaluations_total == more.evaluations_total, "from elsewhere"
 
 
 def test_other_configurations_are_passed_over(tmp_path):
@@ -296,19 +298,24 @@ def test_a_missing_folder_is_said(tmp_path):
 
 def test_stale_data_is_refused_unless_asked_for(tmp_path):
     shard(tmp_path)
-    store, key, later = ShardStore((tmp_path,)), ConfigKey.parse(KEY), NOON + timedelta(hours=48, seconds=1)
+    store, key, later = ShardReader((tmp_path,)), ConfigKey.parse(KEY), NOON + timedelta(hours=48, seconds=1)
     with pytest.raises(
         StorageError, match="the newest shard of hex8_2p is 48 hours old \\(limit: 48\\): play new games"
     ):
-        commit_window(store, key, later, timedelta(hours=48))
-    assert commit_window(store, key, later, timedelta(hours=49)).games == commit_window(store, key, later, None).games
+        build_replay_window(store, key, later, timedelta(hours=48))
+    assert (
+        build_replay_window(store, key, later, timedelta(hours=49)).game_count
+        == build_replay_window(store, key, later, None).game_count
+    )
 
 
 def test_a_refused_shard_does_not_make_old_data_fresh(tmp_path):
     edited_manifest(damaged(tmp_path), lambda form: form.update(created_at="2026-02-10T12:00:00Z"))
     shard(tmp_path, games(seed=2))
     with pytest.raises(StorageError, match="the newest shard of hex8_2p is 240 hours old"):
-        commit_window(ShardStore((tmp_path,)), ConfigKey.parse(KEY), NOON + timedelta(days=10), timedelta(hours=48))
+        build_replay_window(
+            ShardReader((tmp_path,)), ConfigKey.parse(KEY), NOON + timedelta(days=10), timedelta(hours=48)
+        )
     assert window_of(tmp_path).newest_at == NOON
 
 
@@ -353,7 +360,7 @@ def test_copies_of_a_shard_count_once_and_a_sound_one_is_read(tmp_path):
     assert (files(window), window.refused) == ([spoiled.name], ())
     assert window.newest_at == NOON - timedelta(hours=3)
     assert window.sha256 == turned.sha256
-    assert len(ShardStore((tmp_path / "a", tmp_path / "b")).read(window.shards[0])) == window.games
+    assert len(ShardReader((tmp_path / "a", tmp_path / "b")).read(window.shards[0])) == window.game_count
 
 
 def test_a_window_is_read_as_it_was_written(tmp_path):
@@ -367,7 +374,7 @@ def test_a_window_is_read_as_it_was_written(tmp_path):
     assert again.sha256 == window.sha256
 
 
-def garbage(window: Window) -> dict[str, str]:
+def garbage(window: ReplayWindow) -> dict[str, str]:
     form = json.loads(window.to_json())
     entry = form["shards"][0]
     entries: dict[str, dict[str, object]] = {
