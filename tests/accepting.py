@@ -13,9 +13,9 @@ R = TypeVar("R")
 
 
 @asynccontextmanager
-async def accepting(port: int, take: Callable[[socket.socket], None]) -> AsyncIterator[int]:
+async def accept_connections(port: int, take: Callable[[socket.socket], None]) -> AsyncIterator[int]:
     """Pass on each connection to a port of 127.0.0.1 (0: a free one) until the block ends."""
-    listener = await opened(port)
+    listener = await open_listener(port)
     listener.setblocking(False)
 
     async def accept() -> None:
@@ -33,7 +33,7 @@ async def accepting(port: int, take: Callable[[socket.socket], None]) -> AsyncIt
         listener.close()
 
 
-async def opened(port: int) -> socket.socket:
+async def open_listener(port: int) -> socket.socket:
     """A listening socket. Somebody who dialled the free port may have got it as its own for a moment."""
     async with asyncio.timeout(20):
         while True:
@@ -42,13 +42,13 @@ async def opened(port: int) -> socket.socket:
             await asyncio.sleep(0.02)
 
 
-class DialledConsensus(RaftConsensus[S, R], Generic[S, R]):
+class StandaloneVoter(RaftConsensus[S, R], Generic[S, R]):
     """A voter without the rest of a node: it has a port of its own while it runs."""
 
     port = 0
 
     async def __aenter__(self) -> Self:
-        self._guard = accepting(self.port, self.accept_connection)
+        self._guard = accept_connections(self.port, self.accept_connection)
         await self._guard.__aenter__()
         try:
             return await super().__aenter__()

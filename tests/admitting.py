@@ -5,10 +5,10 @@ from types import SimpleNamespace
 from typing import Any
 
 from p2p.membership.admission import JoinAdmission
-from tests.lone_node import StandIn
+from tests.lone_node import StubNode
 
 
-def admission_of(cluster: Any, name: str, wall: Callable[[], float], voters: Any = None) -> JoinAdmission:
+def build_admission(cluster: Any, name: str, wall: Callable[[], float], voters: Any = None) -> JoinAdmission:
     """The admission of a member whose state has version 7; without `voters` it is a voter."""
-    node: Any = StandIn(cluster, name, consensus=SimpleNamespace(version=7))
+    node: Any = StubNode(cluster, name, consensus=SimpleNamespace(version=7))
     return JoinAdmission(node, voters or SimpleNamespace(is_voter=True), wall, lambda: 0.0)

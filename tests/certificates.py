@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-BORN = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)
+VALID_FROM = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)
 
 
 def write_certificate(folder: Path, name: str = "localhost", *, password: bytes | None = None) -> tuple[Path, Path]:
@@ -23,9 +23,9 @@ def write_certificate(folder: Path, name: str = "localhost", *, password: bytes 
         .issuer_name(who)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(BORN)
-        .not_valid_after(BORN + datetime.timedelta(days=36_500))
-        .add_extension(x509.SubjectAlternativeName([_alternative(name)]), critical=False)
+        .not_valid_before(VALID_FROM)
+        .not_valid_after(VALID_FROM + datetime.timedelta(days=36_500))
+        .add_extension(x509.SubjectAlternativeName([_subject_alt_name(name)]), critical=False)
         .sign(key, hashes.SHA256())
     )
     lock = serialization.NoEncryption() if password is None else serialization.BestAvailableEncryption(password)
@@ -36,7 +36,7 @@ def write_certificate(folder: Path, name: str = "localhost", *, password: bytes 
     return cert_file, key_file
 
 
-def _alternative(name: str) -> x509.GeneralName:
+def _subject_alt_name(name: str) -> x509.GeneralName:
     try:
         return x509.IPAddress(ipaddress.ip_address(name))
     except ValueError:
@@ -56,17 +56,21 @@ def mount_secret(folder: Path, files: dict[str, str], mode: int = 0o440) -> None
     (folder / "..data_tmp").replace(folder / "..data")
 
 
-class Issued:
+class IssuedCertificate:
     """A new key with a certificate for loopback that can also sign others; self-signed without an `issuer`."""
 
-    def __init__(self, name: str, issuer: "Issued | None" = None, days: float = 90, begins_days: float = -30) -> None:
+    def __init__(
+        self, name: str, issuer: "IssuedCertificate | None" = None, days: float = 90, begins_days: float = -30
+    ) -> None:
         self.key = ec.generate_private_key(ec.SECP256R1())
         self.name = x509.Name.from_rfc4514_string(f"CN={name}")
         issuer, public, now = issuer or self, self.key.public_key(), datetime.datetime.now(datetime.UTC)
         period = now + datetime.timedelta(begins_days), now + datetime.timedelta(days)
         certificate = (
             x509.CertificateBuilder(issuer.name, self.name, public, x509.random_serial_number(), *period)
-            .add_extension(x509.SubjectAlternativeName(map(_alternative, ("127.0.0.1", "localhost"))), critical=False)
+            .add_extension(
+                x509.SubjectAlternativeName(map(_subject_alt_name, ("127.0.0.1", "localhost"))), critical=False
+            )
             .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
             .add_extension(x509.KeyUsage(*(bit in {0, 5} for bit in range(9))), critical=True)  # signs data and keys
             .add_extension(x509.SubjectKeyIdentifier.from_public_key(public), critical=False)
@@ -81,7 +85,7 @@ class Issued:
             pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
         ).decode()
 
-    def mount(self, folder: Path, *appended: "Issued") -> tuple[Path, Path]:
+    def mount(self, folder: Path, *appended: "IssuedCertificate") -> tuple[Path, Path]:
         """Create or update a secret with certificate and key, and return their paths."""
         mount_secret(folder, {"tls.crt": "".join(link.pem for link in (self, *appended)), "tls.key": self.key_pem})
         return folder / "tls.crt", folder / "tls.key"

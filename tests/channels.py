@@ -5,30 +5,32 @@ from collections.abc import Mapping
 
 from p2p.consensus.channel import LocalIdentity, SecureChannel
 from p2p.net.node_key import NodeKey
-from tests.guarded_node import CLUSTER, key_of
+from tests.guarded_node import CLUSTER, node_key
 
 A, B = "voter-a", "voter-b"
-KEYS = {node: key_of(node).public for node in (A, B)}
+KEYS = {node: node_key(node).public for node in (A, B)}
 
 
-def party(node: str, *, cluster: str = CLUSTER, key: NodeKey | None = None) -> LocalIdentity:
+def voter_identity(node: str, *, cluster: str = CLUSTER, key: NodeKey | None = None) -> LocalIdentity:
     """A voter, with its own key where none is given."""
-    return LocalIdentity(cluster, node, key or key_of(node))
+    return LocalIdentity(cluster, node, key or node_key(node))
 
 
-def dialler(
+def dialing_channel(
     me: LocalIdentity | None = None, to: str = B, *, keys: Mapping[str, bytes] = KEYS, seed: int = 1
 ) -> SecureChannel:
     """The side of A, which dials."""
-    return SecureChannel(me or party(A), keys.get, random.Random(seed).randbytes, dialled=to)
+    return SecureChannel(me or voter_identity(A), keys.get, random.Random(seed).randbytes, dialled=to)
 
 
-def acceptor(me: LocalIdentity | None = None, *, keys: Mapping[str, bytes] = KEYS, seed: int = 2) -> SecureChannel:
+def accepting_channel(
+    me: LocalIdentity | None = None, *, keys: Mapping[str, bytes] = KEYS, seed: int = 2
+) -> SecureChannel:
     """The side of B, which is dialled."""
-    return SecureChannel(me or party(B), keys.get, random.Random(seed).randbytes)
+    return SecureChannel(me or voter_identity(B), keys.get, random.Random(seed).randbytes)
 
 
-def meet(one: SecureChannel, other: SecureChannel) -> list[bytes]:
+def run_handshake(one: SecureChannel, other: SecureChannel) -> list[bytes]:
     """The whole handshake; what the two sent, in turn. ChannelError where one refuses the other."""
     sent = [one.start_handshake()]
     sides = (other, one)
@@ -39,9 +41,9 @@ def meet(one: SecureChannel, other: SecureChannel) -> list[bytes]:
     return sent[:-1]
 
 
-def met(seed: int = 1) -> tuple[SecureChannel, SecureChannel]:
+def connect_channels(seed: int = 1) -> tuple[SecureChannel, SecureChannel]:
     """Both sides of a channel that stands."""
-    one, other = dialler(seed=seed), acceptor(seed=seed + 1)
-    meet(one, other)
+    one, other = dialing_channel(seed=seed), accepting_channel(seed=seed + 1)
+    run_handshake(one, other)
     assert (one.peer, other.peer) == (B, A)
     return one, other

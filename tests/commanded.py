@@ -50,14 +50,14 @@ SAMPLES = 1000  # that a training knows of unless a test says so
 TRAINING_TICKS, GAUNTLET_TICKS = 60, 120  # how long these jobs take unless a test says so
 
 
-def named_origin(node: str) -> NodeOrigin:
+def origin_from_name(node: str) -> NodeOrigin:
     """The origin with which tests let a node join unless they give another; these names work in every schema."""
     if not GUEST_NAME.fullmatch(node):
         return NodeOrigin.OWN
     return NodeOrigin.INVITED if node.startswith(INVITED_PREFIX) else NodeOrigin.RENTED
 
 
-class Commanded:
+class StateBuilder:
     """A state, the clock of those who ask, and their running numbers.
 
     `node` does the work unless a call names another node. The clock advances by `tick_s` with each command.
@@ -76,7 +76,7 @@ class Commanded:
         self, body: asked.CommandPayload, client: str = "a", epoch: int | None = None, after_s: float | None = None
     ) -> CommandResult:
         """One command with the client's next number, whatever its answer."""
-        self.later(self.tick_s if after_s is None else after_s)
+        self.advance(self.tick_s if after_s is None else after_s)
         self.sequences[client] = self.sequences.get(client, 0) + 1
         command = self.command(body, client, self.sequences[client])
         return self.send(command.model_copy(update={"epoch": epoch}))
@@ -100,7 +100,7 @@ class Commanded:
         assert result.seq == self.state.seq
         return result
 
-    def refused(self, body: asked.CommandPayload, epoch: int | None = None) -> str:
+    def expect_refusal(self, body: asked.CommandPayload, epoch: int | None = None) -> str:
         """The reason why a command is refused, which changes nothing but the answer to its client."""
         before = self.state
         result = self.submit(body, epoch=epoch)
@@ -110,7 +110,7 @@ class Commanded:
         assert self.state.model_copy(update={"answered": before.answered}) == before
         return result.reason
 
-    def follow(self, decision: Decision) -> list[Job]:
+    def apply_decision(self, decision: Decision) -> list[Job]:
         """Carry out what was decided; the jobs that it queued."""
         names = [self.do(body).job for body in decision.commands]
         return [self.state.jobs.active[name] for name in names if name]
@@ -121,7 +121,7 @@ class Commanded:
         source = ChangeSource.SET if revision else ChangeSource.SEED
         self.do(asked.ChangeSettings(expected=revision, values=values, by=self.node, source=source))
 
-    def later(self, seconds: float) -> float:
+    def advance(self, seconds: float) -> float:
         """Let time pass; the time then."""
         self.now += seconds
         return self.now
@@ -144,14 +144,14 @@ class Commanded:
         """A node begins a session; `more` are other fields of the command."""
         node = node or self.node
         fields = {"node": node, "session": session, "cores": cores, "raft_address": f"{node}:8771", **more}
-        self.do(asked.Join.model_validate({"origin": named_origin(node), **fields}))
+        self.do(asked.Join.model_validate({"origin": origin_from_name(node), **fields}))
 
     def invite(self, node: str, for_s: float = 3600.0, **more: object) -> None:
         """A guest gets an invitation."""
-        fields = {"node": node, "origin": named_origin(node), "public_key": "", "expires_at": int(self.now + for_s)}
+        fields = {"node": node, "origin": origin_from_name(node), "public_key": "", "expires_at": int(self.now + for_s)}
         self.do(asked.Invite.model_validate(fields | more))
 
-    def counted(
+    def count_games(
         self, games: int, rows: int | None = None, game: str = GAME, newest_at: float | None = None
     ) -> CommandResult:
         """The node has made so many games and rows."""
@@ -160,40 +160,40 @@ class Commanded:
         count = DataCount(games=games, rows=rows, evaluations=10 * rows, newest_at=newest_at)
         return self.do(asked.ReportDataCount(game=game, node=self.node, count=count))
 
-    def queued(self, task: Task, priority: int = 50, cores: int = 1, attempts_max: int = 3) -> str:
+    def enqueue(self, task: Task, priority: int = 50, cores: int = 1, attempts_max: int = 3) -> str:
         """A new job."""
         name = self.do(asked.Enqueue(task=task, priority=priority, cores=cores, attempts_max=attempts_max)).job
         assert name is not None
         return name
 
-    def leased(self, job: str, node: str | None = None) -> int:
+    def lease(self, job: str, node: str | None = None) -> int:
         """A job assigned to a node, which joins if it is not a member; the fence."""
         node = node or self.node
         if node not in self.state.members:
             self.join(node)
         return self.do(asked.Assign(job=job, node=node, session=self.state.members[node].session)).seq
 
-    def running(self, job: str, node: str | None = None) -> int:
+    def start_job(self, job: str, node: str | None = None) -> int:
         """A job that a node has leased and started; the fence."""
-        fence = self.leased(job, node)
+        fence = self.lease(job, node)
         self.do(asked.Start(job=job, fence=fence))
         return fence
 
-    def done(self, job: str, outcome: JobOutcome, took_s: float | None = None) -> CommandResult:
+    def complete(self, job: str, outcome: JobOutcome, took_s: float | None = None) -> CommandResult:
         """Run a queued job to its end."""
-        return self.do(asked.Complete(job=job, fence=self.running(job), outcome=outcome), after_s=took_s)
+        return self.do(asked.Complete(job=job, fence=self.start_job(job), outcome=outcome), after_s=took_s)
 
-    def failed(self, job: str, reason: str = "it broke") -> None:
+    def fail_job(self, job: str, reason: str = "it broke") -> None:
         """A queued job runs and fails for good."""
-        self.do(asked.Fail(job=job, fence=self.running(job), reason=reason, retry_after_s=None))
+        self.do(asked.Fail(job=job, fence=self.start_job(job), reason=reason, retry_after_s=None))
 
-    def running_selfplay(self) -> str:
+    def start_selfplay(self) -> str:
         """A new selfplay job that is running."""
-        job = self.queued(selfplay())
-        self.running(job)
+        job = self.enqueue(selfplay())
+        self.start_job(job)
         return job
 
-    def queued_training(
+    def enqueue_training(
         self, game: str = GAME, *, gate: GateOptions | None = GATE, rows_made: int | None = None
     ) -> str:
         """A new training of the current net; by default over the rows that were counted, if there are any."""
@@ -203,9 +203,9 @@ class Commanded:
             task = task.model_copy(
                 update={"rows_made": learner.total_data.rows, "games_made": learner.total_data.games}
             )
-        return self.queued(task, priority=70)
+        return self.enqueue(task, priority=70)
 
-    def trained(
+    def train_net(
         self,
         net: str,
         game: str = GAME,
@@ -216,17 +216,17 @@ class Commanded:
         took_s: float | None = None,
     ) -> CommandResult:
         """A training from the queue to its net; with a gate, the net's gauntlet is queued."""
-        job = self.queued_training(game, gate=gate, rows_made=rows_made)
+        job = self.enqueue_training(game, gate=gate, rows_made=rows_made)
         outcome = training_outcome(net, len(self.learner(game).nets) + 1, samples)
-        return self.done(job, outcome, TRAINING_TICKS * self.tick_s if took_s is None else took_s)
+        return self.complete(job, outcome, TRAINING_TICKS * self.tick_s if took_s is None else took_s)
 
-    def candidate(self, net: str, game: str = GAME, *, took_s: float | None = None) -> str:
+    def add_candidate(self, net: str, game: str = GAME, *, took_s: float | None = None) -> str:
         """A trained net whose gauntlet is queued; that job."""
-        job = self.trained(net, game, gate=GATE, took_s=took_s).job
+        job = self.train_net(net, game, gate=GATE, took_s=took_s).job
         assert job is not None
         return job
 
-    def decided(
+    def finish_gauntlet(
         self,
         job: str,
         verdict: str = "passed",
@@ -240,9 +240,9 @@ class Commanded:
         assert isinstance(task, GauntletTask)
         ratings = () if elo is None else (AgentRating(sha256=task.candidate, sims=64, elo=elo, margin=30.0),)
         outcome = gauntlet_outcome(verdict, result, ratings, task.game)
-        self.done(job, outcome, GAUNTLET_TICKS * self.tick_s if took_s is None else took_s)
+        self.complete(job, outcome, GAUNTLET_TICKS * self.tick_s if took_s is None else took_s)
 
-    def promoted(self, net: str, game: str = GAME) -> CommandResult:
+    def promote(self, net: str, game: str = GAME) -> CommandResult:
         """The gate makes a net champion that has passed."""
         learner = self.learner(game)
         return self.do(promotion(net, expected=learner.champion, evidence=learner.nets[net].gauntlet, game=game))
@@ -251,24 +251,24 @@ class Commanded:
         self, net: str, verdict: str = "passed", result: str = "e" * 16, game: str = GAME, *, elo: float | None = None
     ) -> None:
         """A trained net with a verdict."""
-        self.decided(self.candidate(net, game), verdict, result, elo=elo)
+        self.finish_gauntlet(self.add_candidate(net, game), verdict, result, elo=elo)
 
-    def crowned(self, net: str, game: str = GAME, *, elo: float | None = None) -> CommandResult:
+    def add_champion(self, net: str, game: str = GAME, *, elo: float | None = None) -> CommandResult:
         """A trained net that the gate made champion."""
         self.train_and_gate(net, game=game, elo=elo)
-        return self.promoted(net, game)
+        return self.promote(net, game)
 
-    def sealed(self, *nets: str, game: str = GAME) -> None:
+    def force_promote(self, *nets: str, game: str = GAME) -> None:
         """A person makes these nets champions, one after the other, and brings those that are not known."""
         for net in nets:
             if net not in self.learner(game).nets:
-                self.do(added(net, len(self.learner(game).nets) + 1, game))
+                self.do(add_net_command(net, len(self.learner(game).nets) + 1, game))
             self.do(promotion(net, expected=self.learner(game).champion, how="manual", game=game))
 
 
-def alone() -> Commanded:
+def single_node() -> StateBuilder:
     """A cluster of one node with two cores, in which a second passes with each command."""
-    cluster = Commanded(NODE, tick_s=1.0)
+    cluster = StateBuilder(NODE, tick_s=1.0)
     cluster.join(cores=2, raft_address="")
     return cluster
 
@@ -356,7 +356,7 @@ def rating(net: str) -> AgentRating:
     return AgentRating(sha256=net, sims=64, elo=1300.5, margin=20.25)
 
 
-def added(net: str, version: int = 1, game: str = GAME) -> asked.AddNet:
+def add_net_command(net: str, version: int = 1, game: str = GAME) -> asked.AddNet:
     """A net that a person brings."""
     return asked.AddNet(game=game, sha256=net, size_bytes=1, version=version, parent=None)
 

@@ -33,26 +33,26 @@ OWN = "0::/pod/main\n"  # what /proc/PID/cgroup says in the last of them
 
 
 @cache
-def refusal() -> str:
+def unshare_error() -> str:
     """Why this user gets no mount namespace here; "" when it does."""
     try:
         done = subprocess.run(
-            [*_unshare(), "mount", "-t", "tmpfs", "none", str(GROUPS)], capture_output=True, check=False
+            [*_unshare_command(), "mount", "-t", "tmpfs", "none", str(GROUPS)], capture_output=True, check=False
         )
     except OSError as error:
         return f"{error}"
     return done.stderr.decode(errors="replace").strip()
 
 
-def need_mounts() -> None:
+def require_mount_namespace() -> None:
     """Skip a test where there are no mount namespaces; on a CI machine, which is to have them, fail."""
     import pytest  # the process in the container does without
 
-    if reason := refusal():
+    if reason := unshare_error():
         (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)(f"no mount namespace for this user: {reason}")
 
 
-def _unshare() -> list[str]:
+def _unshare_command() -> list[str]:
     return ["unshare", "--mount", *(() if os.geteuid() == 0 else ("--map-root-user",))]
 
 
@@ -60,7 +60,7 @@ def _mount(*arguments: str) -> None:
     subprocess.run(["mount", *arguments], check=True)
 
 
-def _enter(kind: str) -> None:
+def _mount_fake_cgroups(kind: str) -> None:
     """Hide the real files; nothing outside the namespace changes."""
     _mount("-t", "tmpfs", "none", str(GROUPS))
     _mount("-t", "tmpfs", "-o", "size=1m", "none", "/dev/shm")
@@ -76,6 +76,6 @@ def _enter(kind: str) -> None:
 
 if __name__ == "__main__":
     if sys.argv[1] != "--inside":
-        os.execvp("unshare", [*_unshare(), sys.executable, "-m", "tests.container", "--inside", *sys.argv[1:]])
-    _enter(sys.argv[2])
+        os.execvp("unshare", [*_unshare_command(), sys.executable, "-m", "tests.container", "--inside", *sys.argv[1:]])
+    _mount_fake_cgroups(sys.argv[2])
     os.execv(sys.executable, [sys.executable, *sys.argv[3:]])

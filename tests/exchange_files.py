@@ -39,16 +39,18 @@ from ringrift_core.storage import make_folder
 
 GAME = "hex8_2p"
 NOON = datetime(2026, 1, 31, 12, 0, 0, tzinfo=UTC)
-SOON = DownloadTimeouts(silence_s=0.5, start_s=0.5, min_bytes_s=1 << 20, run_chunks=2)
-Mischief = Callable[[web.Request, int, bytes], Awaitable[web.StreamResponse]]  # of a range: its start, its bytes
+SHORT_LIMITS = DownloadTimeouts(silence_s=0.5, start_s=0.5, min_bytes_s=1 << 20, run_chunks=2)
+RangeFault = Callable[[web.Request, int, bytes], Awaitable[web.StreamResponse]]  # of a range: its start, its bytes
 
 
-def content_of(chunks: float, seed: int = 1) -> bytes:
+def random_content(chunks: float, seed: int = 1) -> bytes:
     """Bytes that nobody can guess, of so many chunks."""
     return random.Random(seed).randbytes(int(chunks * CHUNK_BYTES))
 
 
-def put_shard(folder: Path, content: bytes, *, hour: float = 0, rows: int = 10, game: str = GAME) -> ShardManifest:
+def write_fake_shard(
+    folder: Path, content: bytes, *, hour: float = 0, rows: int = 10, game: str = GAME
+) -> ShardManifest:
     """A shard whose arrays are any bytes; its manifest names them."""
     head = ShardHeader(
         config_key=ConfigKey.parse(game),
@@ -67,56 +69,56 @@ def put_shard(folder: Path, content: bytes, *, hour: float = 0, rows: int = 10, 
 
 
 @dataclass
-class Holder:
+class FileHolder:
     """A node's folder and what it answers of it."""
 
     root: Path
     champions: dict[str, str] = field(default_factory=dict)
     asked: list[tuple[str, str | None]] = field(default_factory=list)  # paths and ranges, in order
-    mischief: Mischief | None = None
-    drowsy_s: float = 0.0  # before it answers anything
-    arriving: IncomingFiles = field(default_factory=IncomingFiles)  # of its fetcher, if it has one
-    pretend: dict[str, str] = field(default_factory=dict)  # digests, and those of the files that stand for them
+    fault: RangeFault | None = None
+    delay_s: float = 0.0  # before it answers anything
+    incoming: IncomingFiles = field(default_factory=IncomingFiles)  # of its fetcher, if it has one
+    substitutes: dict[str, str] = field(default_factory=dict)  # digests, and those of the files that stand for them
 
     def __post_init__(self) -> None:
         self.folder = NodeFolder(self.root)
-        self.catalogue = catalogue_of(self.folder, fresh())
+        self.catalogue = build_catalogue(self.folder, advancing_clock())
 
     def handlers(self) -> dict[str, Handler]:
         """The real handlers; what a mischief does is done to blobs only."""
         made = dict(
-            blob_handlers(self.catalogue, lambda: self.champions, dict, dict, self.arriving, UploadSpeedMeter())
+            blob_handlers(self.catalogue, lambda: self.champions, dict, dict, self.incoming, UploadSpeedMeter())
         )
-        if self.pretend:
-            made |= self._pretending()
+        if self.substitutes:
+            made |= self._substitute_handlers()
         blob = made["GET /blobs/{sha256}"]
 
         async def noted(request: web.Request) -> web.StreamResponse:
             requested = request.headers.get("Range")
             self.asked.append((request.match_info["sha256"], requested))
-            if self.mischief is None or requested is None:
+            if self.fault is None or requested is None:
                 return await blob(request)
             first, last = map(int, requested.removeprefix("bytes=").split("-"))
             path = self.catalogue.find_path(request.match_info["sha256"])
             assert path is not None
-            return await self.mischief(request, first, path.read_bytes()[first : last + 1])
+            return await self.fault(request, first, path.read_bytes()[first : last + 1])
 
         made["GET /blobs/{sha256}"] = noted
-        return {name: self._drowsy(handler) for name, handler in made.items()} if self.drowsy_s else made
+        return {name: self._delay_handler(handler) for name, handler in made.items()} if self.delay_s else made
 
-    def _drowsy(self, handler: Handler) -> Handler:
+    def _delay_handler(self, handler: Handler) -> Handler:
         async def late(request: web.Request) -> web.StreamResponse:
-            await asyncio.sleep(self.drowsy_s)
+            await asyncio.sleep(self.delay_s)
             return await handler(request)
 
         return late
 
-    def _pretending(self) -> dict[str, Handler]:
+    def _substitute_handlers(self) -> dict[str, Handler]:
         """Handlers that give other files under the names of some."""
 
         def path_of(request: web.Request) -> Path:
             requested = request.match_info["sha256"]
-            return self.catalogue.find_path(self.pretend.get(requested, requested))
+            return self.catalogue.find_path(self.substitutes.get(requested, requested))
 
         async def chunks(request: web.Request) -> web.StreamResponse:
             blob, digests = hash_file_chunks(path_of(request))
@@ -138,7 +140,7 @@ class Holder:
         return next(ref for ref in self.catalogue.read_contents().refs if ref.sha256 == sha256)
 
 
-def fresh() -> Callable[[], float]:
+def advancing_clock() -> Callable[[], float]:
     """A clock that moves on with every look, so that each look is one."""
     state = [0.0]
 
@@ -149,18 +151,18 @@ def fresh() -> Callable[[], float]:
     return tick
 
 
-def catalogue_of(folder: NodeFolder, monotonic: Callable[[], float]) -> FileCatalogue:
+def build_catalogue(folder: NodeFolder, monotonic: Callable[[], float]) -> FileCatalogue:
     """A catalogue with a table of shards of its own."""
     return FileCatalogue(folder, ShardTable(folder, monotonic), monotonic)
 
 
-def fetcher_of(calls: SignedClient, root: Path, patience: DownloadTimeouts = SOON) -> FileFetcher:
+def build_fetcher(calls: SignedClient, root: Path, patience: DownloadTimeouts = SHORT_LIMITS) -> FileFetcher:
     """A fetcher into a folder."""
     folder = NodeFolder(root)
-    return FileFetcher(calls, catalogue_of(folder, fresh()), intake_of(folder), patience)
+    return FileFetcher(calls, build_catalogue(folder, advancing_clock()), fake_net_admitter(folder), patience)
 
 
-def intake_of(folder: NodeFolder) -> AdmitNet:
+def fake_net_admitter(folder: NodeFolder) -> AdmitNet:
     """Takes nets without reading them."""
 
     async def admit(path: str, _key: ConfigKey) -> AdmittedNet:
@@ -181,7 +183,7 @@ def intake_of(folder: NodeFolder) -> AdmitNet:
     return admit
 
 
-def lying(at: int) -> Mischief:
+def corrupt_byte(at: int) -> RangeFault:
     """One byte is another one, in every answer that holds it."""
 
     async def lie(_request: web.Request, first: int, body: bytes) -> web.StreamResponse:
@@ -192,7 +194,7 @@ def lying(at: int) -> Mischief:
     return lie
 
 
-def late(seconds: float) -> Mischief:
+def delay_response(seconds: float) -> RangeFault:
     """The right bytes, after a while."""
 
     async def wait(_request: web.Request, _first: int, body: bytes) -> web.StreamResponse:
@@ -202,11 +204,11 @@ def late(seconds: float) -> Mischief:
     return wait
 
 
-def breaking(after_bytes: int) -> Mischief:
+def disconnect_after(after_bytes: int) -> RangeFault:
     """So many bytes, then the connection is gone."""
 
     async def cut(request: web.Request, _first: int, body: bytes) -> web.StreamResponse:
-        response = await _begun(request, body, after_bytes)
+        response = await _start_response(request, body, after_bytes)
         assert request.transport is not None
         request.transport.abort()
         return response
@@ -214,18 +216,18 @@ def breaking(after_bytes: int) -> Mischief:
     return cut
 
 
-def stuck(after_bytes: int) -> Mischief:
+def stall_after(after_bytes: int) -> RangeFault:
     """So many bytes, then nothing."""
 
     async def stop(request: web.Request, _first: int, body: bytes) -> web.StreamResponse:
-        response = await _begun(request, body, after_bytes)
+        response = await _start_response(request, body, after_bytes)
         await asyncio.sleep(30)
         return response
 
     return stop
 
 
-async def _begun(request: web.Request, body: bytes, count: int) -> web.StreamResponse:
+async def _start_response(request: web.Request, body: bytes, count: int) -> web.StreamResponse:
     response = web.StreamResponse(status=206)
     response.content_length = len(body)
     await response.prepare(request)
@@ -234,7 +236,7 @@ async def _begun(request: web.Request, body: bytes, count: int) -> web.StreamRes
     return response
 
 
-def version_of(sha256: str, size_bytes: int) -> ModelVersion:
+def build_model_version(sha256: str, size_bytes: int) -> ModelVersion:
     """A row of a registry's index."""
     return ModelVersion(
         key=ConfigKey.parse(GAME), version=1, sha256=sha256, size_bytes=size_bytes, stage=Stage.DEVELOPMENT,

@@ -3,7 +3,7 @@
 from contextlib import contextmanager
 
 from managers.runtime.node_folder import NodeFolder
-from tests.mesh_cluster import Cluster
+from tests.mesh_cluster import ProcessCluster
 from tests.training_shards import KEY, shard
 from tests.waiting import wait_until
 
@@ -15,7 +15,7 @@ SETTINGS = (
 
 @contextmanager
 def experiment_node(folder, *settings, environment=None):
-    cluster = Cluster(folder, ["a"])
+    cluster = ProcessCluster(folder, ["a"])
     shard(NodeFolder(folder / "a").shards(KEY))
     try:
         cluster.start("a", (), *SETTINGS, *settings, environment=environment)

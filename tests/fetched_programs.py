@@ -7,7 +7,7 @@ from pathlib import Path
 from tests.skips import DEBIAN_TOOLS, skip_missing
 
 
-def fetched_program(name: str) -> str:
+def require_program(name: str) -> str:
     """The path of promtool or prometheus; without it the test fails in CI, and is skipped elsewhere."""
     found = shutil.which(name, path=str(Path(sys.executable).parent)) or shutil.which(name)
     if found is None:

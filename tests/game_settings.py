@@ -6,6 +6,6 @@ from config.schema import Settings
 from tests.commanded import GAME
 
 
-def settings_of(*games: str, **sections: Mapping[str, object]) -> Settings:
+def build_settings(*games: str, **sections: Mapping[str, object]) -> Settings:
     """Settings of some games, sections as plain data."""
     return Settings.model_validate({"games": games or (GAME,), **sections})

@@ -18,7 +18,7 @@ from p2p.api.node_api import build_node_app
 from p2p.api.request_metrics import RequestMetrics
 from p2p.net.credentials import ADMIN_VARIABLE
 from p2p.node.node_server import NodeServer
-from tests.node_parts import resting_node
+from tests.node_parts import unstarted_node
 from tests.unit.p2p.node.test_node import FakeDisplay
 
 Json = dict[str, Any]
@@ -41,7 +41,7 @@ class GamesClient:
             assert response.status == status, found
             return found
 
-    async def play_out(self, state: Json, choose: Callable[[Json], str]) -> Json:
+    async def play_to_end(self, state: Json, choose: Callable[[Json], str]) -> Json:
         """Play a game to its end; returns its last state, with all plies."""
         path, until = f"/play/{state['id']}", time.monotonic() + THINK_S
         while state["to_move"] is not None:
@@ -59,7 +59,7 @@ class GamesClient:
 async def games_node(folder: Path, name: str = "n1", *, as_admin: bool = False) -> AsyncIterator[GamesClient]:
     """The node, until the block ends."""
     settings = Settings(node=NodeSettings(node_id=name, data_dir=folder))
-    async with resting_node(settings) as found:
+    async with unstarted_node(settings) as found:
         access = load_listener_security(settings.node, {ADMIN_VARIABLE: ADMIN_TOKEN} if as_admin else {})
         server = NodeServer(found, access, FakeDisplay(), {})
         gate = access.build_auth_context(time.time, time.monotonic)

@@ -45,20 +45,20 @@ WALL, EPOCH = 1_700_000_000.0, 5
 BODY_BYTES_MAX = 4096
 TIMEOUT_S = 20.0
 LIMITS = ConnectionLimits(total=8, per_site=4)
-SOON = ConnectionLimits(total=8, per_site=4, headers_s=1.0)  # for what waits for the limit
+SHORT_LIMITS = ConnectionLimits(total=8, per_site=4, headers_s=1.0)  # for what waits for the limit
 
 
-def key_of(name: str) -> NodeKey:
+def node_key(name: str) -> NodeKey:
     """The key of a node of the tests."""
     return NodeKey(hashlib.sha256(name.encode()).digest())
 
 
-class Members:
+class FakeMembers:
     """Who is known."""
 
     def known(self, node_id: str) -> MemberIdentity | None:
         principal = {WORKER: Principal.WORKER, GUEST: Principal.WORKER, VOTER: Principal.VOTER}.get(node_id)
-        return None if principal is None else MemberIdentity(key_of(node_id).public, principal, node_id == GUEST)
+        return None if principal is None else MemberIdentity(node_key(node_id).public, principal, node_id == GUEST)
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +75,7 @@ class RawResponse:
 
 
 @dataclass
-class Node:
+class GuardedNode:
     """The node, its clocks, and what reached its handlers."""
 
     credentials: Credentials
@@ -95,7 +95,7 @@ class Node:
             names=list_allowed_hosts(NodeSettings(node_id="node.example", public_url=self.public_url)),
             wall=lambda: self.wall_s,
             monotonic=lambda: self.monotonic_s,
-            verifier=RequestVerifier(CLUSTER, NODE, Members(), since=WALL - 3600),
+            verifier=RequestVerifier(CLUSTER, NODE, FakeMembers(), since=WALL - 3600),
             epoch=lambda: EPOCH,
             body_s=self.body_s,
             cluster=self.cluster,
@@ -118,7 +118,7 @@ class Node:
         app.add_routes(build_route_defs(session_handlers(gate, secrets.token_bytes)))
         return app
 
-    def envelope(
+    def signed_header(
         self,
         method: str,
         target: str,
@@ -136,7 +136,7 @@ class Node:
         nonce = secrets.token_bytes(NONCE_BYTES)
         return {
             ENVELOPE_HEADER: sign_request(
-                call, sender, address, key or key_of(sender), now=self.wall_s - late_s, nonce=nonce
+                call, sender, address, key or node_key(sender), now=self.wall_s - late_s, nonce=nonce
             )
         }
 
@@ -162,7 +162,7 @@ class Node:
         content = bytearray()
         try:
             async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as tasks:
-                reading = tasks.create_task(_read(reader, content))
+                reading = tasks.create_task(_read_to_end(reader, content))
                 for number, part in enumerate(parts):
                     if number:
                         await asyncio.wait([reading], timeout=gap_s)
@@ -174,7 +174,7 @@ class Node:
         return _parse_response(bytes(content))
 
 
-def tokens(admin: str | None = ADMIN_TOKEN, cluster: str | None = CLUSTER_TOKEN) -> Credentials:
+def build_credentials(admin: str | None = ADMIN_TOKEN, cluster: str | None = CLUSTER_TOKEN) -> Credentials:
     """The tokens of a node."""
     return Credentials(*(None if text is None else SecretToken(text, "a test") for text in (admin, cluster)))
 
@@ -187,9 +187,11 @@ async def guarded_node(
     take_voter: ConnectionHandler | None = None,
     cluster: ClusterTokenVerifier | None = None,
     public_url: str | None = None,
-) -> AsyncIterator[Node]:
+) -> AsyncIterator[GuardedNode]:
     """A node that answers on loopback until the block ends."""
-    node = Node(tokens() if credentials is None else credentials, body_s=limits.headers_s, public_url=public_url)
+    node = GuardedNode(
+        build_credentials() if credentials is None else credentials, body_s=limits.headers_s, public_url=public_url
+    )
     node.cluster = cluster or node.cluster
     gate = node.gate()
     runner = create_limited_runner(node.app(gate), limits, gate.refusals)
@@ -203,12 +205,12 @@ async def guarded_node(
         await runner.cleanup()
 
 
-def bearer(token: str) -> dict[str, str]:
+def bearer_header(token: str) -> dict[str, str]:
     """The header that shows a token."""
     return {"Authorization": f"Bearer {token}"}
 
 
-async def _read(reader: asyncio.StreamReader, content: bytearray) -> None:
+async def _read_to_end(reader: asyncio.StreamReader, content: bytearray) -> None:
     with suppress(ConnectionError):
         while part := await reader.read(1 << 16):
             content += part

@@ -49,7 +49,7 @@ from p2p.net.json_answer import Handlers
 from p2p.net.node_calls import CallRefusedError, UnreachableError
 from ringrift_core.errors import RulesError
 from ringrift_core.registry import ModelRegistry
-from tests.commanded import GAME, NODE, Commanded, alone
+from tests.commanded import GAME, NODE, StateBuilder, single_node
 
 Client = TestClient[web.Request, web.Application]
 SETTINGS = Settings(node=NodeSettings(node_id=NODE), games=(GAME,))
@@ -59,33 +59,33 @@ class FakeFacade:
     """A NodeFacade, with its LocalNode and its StatusCache, that remembers its orders."""
 
     def __init__(
-        self, loop: Commanded | None = None, models: Path = Path("/nonexistent"), folder: Path = Path("/nonexistent")
+        self, loop: StateBuilder | None = None, models: Path = Path("/nonexistent"), folder: Path = Path("/nonexistent")
     ) -> None:
         self.local = self.board = self.rollback = self
-        self.loop = loop or alone()
+        self.loop = loop or single_node()
         self.settings = SETTINGS
-        self.provenance: Mapping[str, str] = {"games": "command line"}
+        self.setting_sources: Mapping[str, str] = {"games": "command line"}
         self.registry = ModelRegistry(models)
         self.journal = EventJournal()
-        self.work: Mapping[str, JobActivity] = {}
-        self.silent: Mapping[str, str] = {}
-        self.unfit: Mapping[str, str] = {}
+        self.job_activity: Mapping[str, JobActivity] = {}
+        self.silent_nodes: Mapping[str, str] = {}
+        self.unfit_nodes: Mapping[str, str] = {}
         self.membership = SimpleNamespace(reliability=SimpleNamespace(quarantined={}))
         self.machines: Mapping[str, ReportedCapacity] = {}
         self.seen = EMPTY_SNAPSHOT
         self.uptime_s = 12.5
-        self.waits: tuple[Condition, ...] = ()
+        self.wait_conditions: tuple[Condition, ...] = ()
         self.folder = NodeFolder(folder)
         self.running: set[str] = set()
         self.jobs = SimpleNamespace(running=self.running)
         self.asked: list[tuple[str, str]] = []  # other nodes, and the paths that they were asked for
-        self.elsewhere: dict[tuple[str, str], object] = {}  # what other nodes answer, by node and path
+        self.peer_responses: dict[tuple[str, str], object] = {}  # what other nodes answer, by node and path
         self.files: dict[str, tuple[str, ...]] = {}  # nodes that hold a file, by its digest or stem
         self.status: NodeStatus = build_node_status(
             StatusInputs(self.loop.state, SETTINGS, self.loop.now, (GAME,), session=1, running=True)
         )
         self.content = encode_status(self.status)
-        self.is_well = Health(status="ok")
+        self.health_report = Health(status="ok")
         self.actions: list[str] = []
         self.states = {"JOB_REAPER": ServiceState.RUNNING}
 
@@ -93,10 +93,10 @@ class FakeFacade:
     def state(self) -> ClusterState:
         return self.loop.state
 
-    async def freshen(self) -> None:
+    async def refresh_if_stale(self) -> None:
         """The status is as the test has set it."""
 
-    def samples(self, _game: str) -> tuple[()]:
+    def curve_samples(self, _game: str) -> tuple[()]:
         return ()
 
     def baseline_elo(self, _game: str) -> None:
@@ -111,7 +111,7 @@ class FakeFacade:
         """Another node: it answers what was recorded, and refuses anything else."""
         assert (method, body) == ("GET", b"")
         self.asked.append((node, path))
-        if (found := self.elsewhere.get((node, path))) is None:
+        if (found := self.peer_responses.get((node, path))) is None:
             raise UnreachableError(node, "it is down")
         if isinstance(found, CallRefusedError):
             raise found
@@ -131,7 +131,7 @@ class FakeFacade:
         return self.status.conditions
 
     def health(self) -> Health:
-        return self.is_well
+        return self.health_report
 
     async def write(self, body: CommandPayload) -> CommandResult:
         if isinstance(body, ResumeAll):
@@ -150,18 +150,18 @@ class FakeFacade:
             name: ServiceStatus(name, state, False, 0, None, 1.0, 1.0, False, ()) for name, state in self.states.items()
         }
 
-    async def start(self, name: str) -> None:
+    async def start_service(self, name: str) -> None:
         if self.states[name] is ServiceState.RUNNING and "broken" in self.actions:
             raise RulesError(f"{name} cannot be started")
         self.actions.append(f"start {name}")
         self.states[name] = ServiceState.RUNNING
 
-    async def stop(self, name: str) -> None:
+    async def stop_service(self, name: str) -> None:
         self.actions.append(f"stop {name}")
         self.states[name] = ServiceState.STOPPED
 
 
-def answering(
+def build_server_parts(
     door: FakeFacade, more: Handlers | None = None, credentials: Credentials | None = None, *, heartbeat_s: float = 0.05
 ) -> ServerDependencies:
     """What listeners need, with as much of a node behind it as the door has."""

@@ -3,21 +3,21 @@
 from managers.state.commands import Complete
 from managers.state.members import CLOCK_SESSION_MIN
 from ringrift_core.game.config_key import CONFIG_KEYS
-from tests.commanded import GAME, Commanded, alone, digest, training_outcome
+from tests.commanded import GAME, StateBuilder, digest, single_node, training_outcome
 
 HUGE_BYTES = 196_000_000
 GAMES = tuple(map(str, CONFIG_KEYS))
 RENTED = tuple(f"guest.aa{number:06x}" for number in range(100))
 
 
-def train_huge(cluster: Commanded, net: str, game: str = GAME, node: str = RENTED[0]) -> None:
-    job = cluster.queued_training(game, gate=None)
+def train_huge(cluster: StateBuilder, net: str, game: str = GAME, node: str = RENTED[0]) -> None:
+    job = cluster.enqueue_training(game, gate=None)
     outcome = training_outcome(net).model_copy(update={"size_bytes": HUGE_BYTES, "arch": "huge"})
-    cluster.do(Complete(job=job, fence=cluster.running(job, node), outcome=outcome))
+    cluster.do(Complete(job=job, fence=cluster.start_job(job, node), outcome=outcome))
 
 
-def rented_cluster(games: tuple[str, ...] = (GAME,), nets: int = 1, machines: int = 2) -> Commanded:
-    cluster = alone()
+def rented_cluster(games: tuple[str, ...] = (GAME,), nets: int = 1, machines: int = 2) -> StateBuilder:
+    cluster = single_node()
     for node in RENTED[:machines]:
         cluster.join(node, session=CLOCK_SESSION_MIN, raft_address="")
     for number, game in enumerate(games * nets, 1):

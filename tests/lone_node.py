@@ -25,19 +25,19 @@ class NoSharedFiles:
 
     def __init__(self, node: LocalNode) -> None:
         self.inputs, self.counter = NO_INPUTS, GameCounter(node.name, node.folder, ShardTable(node.folder))
-        self.accused, self.champions, self.all_awaited, self.lost = {}, {}, {}, frozenset[str]()
+        self.accused, self.champions, self.awaited_nets, self.lost = {}, {}, {}, frozenset[str]()
         self.conditions, self.all_receipts = (), {}
 
     def withdrawn_since(self) -> dict[str, float]:
         return {}
 
 
-class StandIn:
+class StubNode:
     """Stands for a LocalNode or NodeFacade over the state of a test's cluster; `more` are what else a part reads."""
 
     def __init__(self, cluster: Any, name: str = "a", session: int = 1, **more: Any) -> None:
         self._cluster, self.name, self.session = cluster, name, session
-        self.silent: dict[str, str] = {}
+        self.silent_nodes: dict[str, str] = {}
         self.local = self
         self.duties = DutyRegistry(ConditionRegistry(self.clock), self.clock, name)
         vars(self).update(more)
@@ -69,6 +69,6 @@ def lone_pipeline(
     return Pipeline(node, NoSharedFiles(node), duty)
 
 
-def facade_of(pipeline: Pipeline) -> NodeFacade:
+def build_facade(pipeline: Pipeline) -> NodeFacade:
     """What handlers see of a pipeline whose node keeps no status."""
     return NodeFacade(pipeline, None, {})  # type: ignore[arg-type]

@@ -24,7 +24,7 @@ def manifest(
     return ShardManifest(BlobRef(digest, 1000, digest), shard_metadata(key, **given), rules, counts)
 
 
-def put(folder: Path, made: ShardManifest, name: str = "") -> Path:
+def write_manifest(folder: Path, made: ShardManifest, name: str = "") -> Path:
     """Write a manifest where a shard's would be."""
     folder.mkdir(parents=True, exist_ok=True)
     path = folder / f"{name or made.stem}.json"

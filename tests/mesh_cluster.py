@@ -29,7 +29,7 @@ SETTINGS = (
 JsonResponse = dict[str, object]
 
 
-class Cluster:
+class ProcessCluster:
     """Nodes by name; a port and the one after it belong to each."""
 
     def __init__(
@@ -44,7 +44,7 @@ class Cluster:
         self.module = module
         self.ports = dict(zip(names, free_ports(len(names)), strict=True))
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
-        self.still: set[str] = set()
+        self.frozen: set[str] = set()
         self.wait_s = WAIT_S
         self.trust: ssl.SSLContext | None = None  # verifies the certificate of the nodes; None: plain HTTP
 
@@ -86,19 +86,19 @@ class Cluster:
         process.send_signal(signal.SIGTERM)
         process.wait(WAIT_S)
 
-    def stand_still(self, name: str) -> None:
+    def freeze(self, name: str) -> None:
         """Stop a node and its children, as a machine that hangs: its connections stay, it says nothing."""
         node = psutil.Process(self.processes[name].pid)
         for process in (node, *node.children(recursive=True)):
             process.send_signal(signal.SIGSTOP)
-        self.still.add(name)
+        self.frozen.add(name)
 
-    def go_on(self, name: str) -> None:
+    def unfreeze(self, name: str) -> None:
         """Let a node that stands still go on."""
         node = psutil.Process(self.processes[name].pid)
         for process in (*node.children(recursive=True), node):
             process.send_signal(signal.SIGCONT)
-        self.still.discard(name)
+        self.frozen.discard(name)
 
     def command(self, *words: str, typed: str = "") -> "subprocess.CompletedProcess[str]":
         """What a person does in a terminal."""
@@ -131,18 +131,18 @@ class Cluster:
             if all(found) and what(found):
                 return found
             waited_s = monotonic() - start
-            assert waited_s < self.wait_s, [self.short(it) for it in found]
+            assert waited_s < self.wait_s, [self.summarize_status(it) for it in found]
             sleep(poll_interval(waited_s))
 
-    def short(self, status: JsonResponse) -> JsonResponse:
+    def summarize_status(self, status: JsonResponse) -> JsonResponse:
         """The part of a status that says where a node stands."""
         names = ("node_id", "role", "leader_id", "epoch", "voters", "seq", "health", "waits_for")
         return {name: status[name] for name in names if name in status}
 
     def end(self) -> None:
         """End all that live."""
-        for name in list(self.still):
-            self.go_on(name)
+        for name in list(self.frozen):
+            self.unfreeze(name)
         for process in self.processes.values():
             process.send_signal(signal.SIGTERM)
         for process in self.processes.values():
@@ -153,7 +153,7 @@ class Cluster:
                 process.wait()
 
 
-def agreed(found: Sequence[JsonResponse]) -> bool:
+def is_converged(found: Sequence[JsonResponse]) -> bool:
     """Whether all say the same of their cluster, and one of them leads."""
     names = ("cluster_id", "leader_id", "epoch", "seq", "voters")
     same = {str([it.get(name) for name in names]) for it in found}
@@ -161,6 +161,6 @@ def agreed(found: Sequence[JsonResponse]) -> bool:
     return len(same) == 1 and roles == ["follower"] * (len(found) - 1) + ["leader"]
 
 
-def at_work(status: Mapping[str, Any]) -> bool:
+def has_active_jobs(status: Mapping[str, Any]) -> bool:
     """Whether somebody has a job, as far as this node knows; jobs that are ended take a while to be given back."""
     return any(job["status"] in {"leased", "running"} for job in status.get("jobs", ()))

@@ -23,22 +23,22 @@ from p2p.net.node_calls import CallerIdentity, SignedClient
 from p2p.net.node_key import NodeKey
 from p2p.net.refusal_log import RefusalLog
 from p2p.net.sessions import BrowserSessions
-from tests.commanded import Commanded
+from tests.commanded import StateBuilder
 
 CLUSTER = "c" * 32
 WALL = 1_700_000_000.0
 
 
-def key_of(name: str) -> NodeKey:
+def node_key(name: str) -> NodeKey:
     """The key of a node of the tests."""
     return NodeKey(hashlib.sha256(name.encode()).digest())
 
 
 @dataclass
-class Mesh:
+class InProcessMesh:
     """What the nodes have in common, and where they answer."""
 
-    cluster: Commanded = field(default_factory=Commanded)
+    cluster: StateBuilder = field(default_factory=StateBuilder)
     addresses: dict[str, tuple[str, ...]] = field(default_factory=dict)
     ahead_s: dict[str, float] = field(default_factory=dict)  # of a node's clock
     epoch: int = 0
@@ -54,7 +54,7 @@ class Mesh:
     def join(self, *names: str, spot: bool = False) -> None:
         """New members."""
         for name in names:
-            fields = {"public_key": key_of(name).text, "spot": spot, "addresses": (f"{name}:8770",)}
+            fields = {"public_key": node_key(name).text, "spot": spot, "addresses": (f"{name}:8770",)}
             self.cluster.join(name, cores=1, raft_address="", **fields)
 
     def wall(self, name: str) -> float:
@@ -79,11 +79,11 @@ class Mesh:
     async def serving(self, name: str, handlers: Handlers) -> AsyncIterator[TestServer]:
         """A member that answers until the block ends, and is known by its address for good."""
         metrics = RequestMetrics({})
-        async with self.raw(name, build_node_app(handlers, self.gate(name), metrics)) as server:
+        async with self.serving_app(name, build_node_app(handlers, self.gate(name), metrics)) as server:
             yield server
 
     @asynccontextmanager
-    async def raw(self, name: str, app: web.Application) -> AsyncIterator[TestServer]:
+    async def serving_app(self, name: str, app: web.Application) -> AsyncIterator[TestServer]:
         """A server of one's own in the place of a member."""
         server = TestServer(app)
         async with server:
@@ -93,7 +93,7 @@ class Mesh:
     @asynccontextmanager
     async def calls(self, name: str, breaker: CircuitBreaker | None = None) -> AsyncIterator[SignedClient]:
         """The calls of a member."""
-        caller = CallerIdentity(name, lambda: CLUSTER, key_of(name), lambda: self.epoch, lambda: self.wall(name))
+        caller = CallerIdentity(name, lambda: CLUSTER, node_key(name), lambda: self.epoch, lambda: self.wall(name))
         async with SignedClient(
             caller, lambda node: self.addresses.get(node, ()), breaker or CircuitBreaker()
         ) as calls:

@@ -21,7 +21,7 @@ from p2p.node.orchestrator import Node
 
 
 @asynccontextmanager
-async def resting_node(settings: Settings) -> AsyncIterator[Node]:
+async def unstarted_node(settings: Settings) -> AsyncIterator[Node]:
     """A node alone in its first session; `async with node.pipeline` starts those services that serve requests."""
     folder = NodeFolder(settings.node.data_dir)
     basics = NodeContext(settings, folder, StateManager(folder.node_state, wall_clock), NodeKey(b"k" * 32))

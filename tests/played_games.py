@@ -88,13 +88,13 @@ def played_games(key: str = "hex8_2p", count: int = 8, seed: int = 1) -> list[Pl
     ]
 
 
-def tampered(folder: Path, path: Path, head: dict[str, Any] | None = None, **columns: Any) -> Path:
+def tamper_shard(folder: Path, path: Path, head: dict[str, Any] | None = None, **columns: Any) -> Path:
     """A copy of a shard with other arrays or another head, its digest, name and counts made to fit."""
     shard = read_shard(path)
     return write_columns(folder, replace(shard.columns, **columns), replace(shard.manifest.header, **(head or {})))
 
 
-def edited_manifest(path: Path, edit: Callable[[dict[str, Any]], object]) -> Path:
+def edit_manifest(path: Path, edit: Callable[[dict[str, Any]], object]) -> Path:
     """Change the manifest of a shard in place."""
     manifest = path.with_suffix(".json")
     fields = json.loads(manifest.read_text())
@@ -103,7 +103,7 @@ def edited_manifest(path: Path, edit: Callable[[dict[str, Any]], object]) -> Pat
     return path
 
 
-def with_content(path: Path, content: bytes) -> Path:
+def replace_shard_content(path: Path, content: bytes) -> Path:
     """Replace the arrays of a shard and let its manifest name the new content."""
     path.write_bytes(content)
-    return edited_manifest(path, lambda form: form.update(blob=asdict(BlobRef.from_bytes(content))))
+    return edit_manifest(path, lambda form: form.update(blob=asdict(BlobRef.from_bytes(content))))

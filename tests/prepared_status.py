@@ -4,16 +4,16 @@ from config.node_section import NodeSettings
 from config.schema import Settings
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import ChampionStatus, GameStatus, NodeRow, NodeStatus
-from tests.commanded import GAME, alone, digest
+from tests.commanded import GAME, digest, single_node
 
 HOUR_S = 3600.0
 NOW = 1_766_205_480.0  # 20 December 2025, 04:38 UTC
 PLAIN = build_node_status(
-    StatusInputs(alone().state, Settings(node=NodeSettings(node_id="gpu-1")), NOW, (GAME,), running=True)
+    StatusInputs(single_node().state, Settings(node=NodeSettings(node_id="gpu-1")), NOW, (GAME,), running=True)
 )
 
 
-def champion(hours: float, **more: object) -> ChampionStatus:
+def champion_status(hours: float, **more: object) -> ChampionStatus:
     """A champion that has been there for so many hours."""
     fields: dict[str, object] = {
         "sha256": digest(4), "version": 4, "kind": "gate", "since": NOW - hours * HOUR_S, "reason": "it passed",
@@ -22,13 +22,13 @@ def champion(hours: float, **more: object) -> ChampionStatus:
     return ChampionStatus.model_validate({**fields, **more})
 
 
-def board(name: str = GAME, hours: float | None = None, **more: object) -> GameStatus:
+def game_status(name: str = GAME, hours: float | None = None, **more: object) -> GameStatus:
     """A configuration with a champion that is so old, or with none."""
-    found = None if hours is None else champion(hours)
+    found = None if hours is None else champion_status(hours)
     return PLAIN.games[0].model_copy(update={"game": name, "champion": found, "selfplay_share": None, **more})
 
 
-def machine(name: str, **more: object) -> NodeRow:
+def node_row(name: str, **more: object) -> NodeRow:
     """Another node, which works."""
     fields: dict[str, object] = {
         "node_id": name, "self": False, "session": int(1000 * (NOW - 100 * HOUR_S)), "cores": 4, "gpus": 0,
@@ -43,7 +43,7 @@ def status(*games: GameStatus, **more: object) -> NodeStatus:
     assert isinstance(peers, tuple)
     own = PLAIN.self.model_copy(update={"cores": 4})
     fields = {
-        "self": own, "games": games or (board(),), "uptime_s": 100 * HOUR_S, "peers": peers,
+        "self": own, "games": games or (game_status(),), "uptime_s": 100 * HOUR_S, "peers": peers,
         "alive_peer_count": sum(it.alive for it in peers),
     }  # fmt: skip
     return PLAIN.model_copy(update={**fields, **more})

@@ -13,7 +13,7 @@ from p2p.consensus.pipe import RaftPeer
 from p2p.consensus.raft_consensus import RaftConsensus, VoterConfig
 from p2p.net.node_key import NodeKey, encode_key
 from tests import waiting
-from tests.accepting import DialledConsensus
+from tests.accepting import StandaloneVoter
 from tests.ports import free_ports
 
 State = tuple[bytes, ...]
@@ -21,7 +21,7 @@ WAIT_S = 30.0
 CLUSTER = "c-1"
 
 
-class History:
+class HistoryMachine:
     """The state is every body; the result is how many came before."""
 
     def initial(self) -> State:
@@ -44,7 +44,7 @@ class History:
 Consensus = RaftConsensus[State, int]
 
 
-class Group:
+class RaftGroup:
     """The voters of a test; they outlive their control sides only on the disk."""
 
     def __init__(self, folder: Path, nodes: Iterable[str]) -> None:
@@ -53,7 +53,7 @@ class Group:
         self.ports = dict(zip(self.nodes, free_ports(len(self.nodes)), strict=True))
         self.dialled = dict(self.ports)  # where others dial; a relay may stand there
         self.keys = {node: os.urandom(32) for node in self.nodes}
-        self.served: dict[str, Consensus] = {}
+        self.voters: dict[str, Consensus] = {}
         for node, private in self.keys.items():
             path = self.key_path(node)
             path.write_bytes(encode_key(private))
@@ -64,7 +64,7 @@ class Group:
         return self.folder / f"{node}.key"
 
     @contextmanager
-    def other_key(self, node: str) -> Iterator[None]:
+    def wrong_key(self, node: str) -> Iterator[None]:
         """A node comes with another key than the one that the others know."""
         path = self.key_path(node)
         right = path.read_bytes()
@@ -90,18 +90,18 @@ class Group:
         store, key = self.folder / node / "raft", self.key_path(node)
         voter = VoterConfig(CLUSTER, node, key, store, tuple(voters))
         made = None if base is None else (base[0], partial(bytes, base[1]))
-        served = DialledConsensus(History(), voter, base=made, read_back=read_back)
+        served = StandaloneVoter(HistoryMachine(), voter, base=made, read_back=read_back)
         served.port = self.ports[node]
         served.set_peers(self.peers())
-        self.served[node] = served
+        self.voters[node] = served
         return served
 
     async def leader(self, among: Iterable[str] | None = None) -> str:
         """The voter that all of some nodes follow, in one term."""
-        names = sorted(self.served if among is None else among)
+        names = sorted(self.voters if among is None else among)
 
         def followed() -> set[tuple[str | None, int]]:
-            stands = [self.served[node].voter_status for node in names]
+            stands = [self.voters[node].voter_status for node in names]
             return {("", 0) if it is None else (it.leader, it.term) for it in stands}
 
         await until(lambda: len(followed()) == 1 and all(leader for leader, _ in followed()))
@@ -109,7 +109,7 @@ class Group:
 
     def pid(self, node: str) -> int:
         """Of its raft process."""
-        pid = self.served[node].pid
+        pid = self.voters[node].pid
         assert pid is not None
         return pid
 
@@ -119,9 +119,9 @@ class Group:
 
 
 @asynccontextmanager
-async def running(group: Group, *, base: tuple[int, bytes] | None = (0, b"")) -> AsyncIterator[Group]:
+async def running_voters(group: RaftGroup, *, base: tuple[int, bytes] | None = (0, b"")) -> AsyncIterator[RaftGroup]:
     """All nodes of a group as its voters."""
-    group.served.clear()
+    group.voters.clear()
     async with AsyncExitStack() as stack:
         await asyncio.gather(
             *(stack.enter_async_context(group.consensus(node, group.nodes, base)) for node in group.nodes)
@@ -132,10 +132,10 @@ async def running(group: Group, *, base: tuple[int, bytes] | None = (0, b"")) ->
 until = partial(waiting.until, limit_s=WAIT_S)
 
 
-async def same(group: Group, nodes: Iterable[str] | None = None) -> State:
+async def await_same_state(group: RaftGroup, nodes: Iterable[str] | None = None) -> State:
     """The state of all of them, once it is the same."""
-    names = list(group.served if nodes is None else nodes)
-    await until(lambda: len({group.served[node].version for node in names}) == 1)
-    states = {group.served[node].state for node in names}
+    names = list(group.voters if nodes is None else nodes)
+    await until(lambda: len({group.voters[node].version for node in names}) == 1)
+    states = {group.voters[node].state for node in names}
     assert len(states) == 1, states
     return states.pop()

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any, Self
 from urllib.parse import parse_qsl, urlsplit
 
-Given = Any  # JSON, or (status, JSON), or bytes as they are, or a list of these, one per question
-NOTHING = (404, {"error": {"code": "not_found", "message": "there is no such path"}})
+CannedResponse = Any  # JSON, or (status, JSON), or bytes as they are, or a list of these, one per question
+NOT_FOUND = (404, {"error": {"code": "not_found", "message": "there is no such path"}})
 STREAM_S = 20.0  # that a stream stays open at most
 
 
@@ -30,7 +30,7 @@ class ReceivedRequest:
 class RecordedNode:
     """The answers by "METHOD /path"; `streams` are what GET /events sends as server-sent events, one after another."""
 
-    responses: Mapping[str, Given] = field(default_factory=dict)
+    responses: Mapping[str, CannedResponse] = field(default_factory=dict)
     streams: Sequence[bytes] = ()
     tls: tuple[Path, Path] | None = None  # certificate and key, PEM
 
@@ -64,21 +64,21 @@ class RecordedNode:
         """Those that asked "METHOD /path"."""
         return [it for it in self.requests if f"{it.method} {it.path}" == question]
 
-    def given(self, question: str) -> Given:
+    def next_response(self, question: str) -> CannedResponse:
         """The answer to a question, now."""
-        given = self.responses.get(question, NOTHING)
-        return given[min(self._turn(question), len(given) - 1)] if isinstance(given, list) else given
+        given = self.responses.get(question, NOT_FOUND)
+        return given[min(self._count_call(question), len(given) - 1)] if isinstance(given, list) else given
 
     def stream(self) -> bytes:
         """What the next stream sends before it breaks off; without more of them it waits for the end."""
         self.released.wait(STREAM_S)
-        turn = self._turn("stream")
+        turn = self._count_call("stream")
         if turn < len(self.streams):
             return self.streams[turn]
         self._ended.wait(STREAM_S)
         return b""
 
-    def _turn(self, what: str) -> int:
+    def _count_call(self, what: str) -> int:
         with self._lock:
             turn = self._turns.get(what, 0)
             self._turns[what] = turn + 1
@@ -109,7 +109,7 @@ class _Handler(BaseHTTPRequestHandler):
             self.end_headers()
             self.wfile.write(self.node.stream())
             return
-        given = self.node.given(f"{request.method} {request.path}")
+        given = self.node.next_response(f"{request.method} {request.path}")
         status, content = given if isinstance(given, tuple) else (200, given)
         data = content if isinstance(content, bytes) else json.dumps(content).encode()
         self.send_response(status)

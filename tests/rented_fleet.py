@@ -11,18 +11,18 @@ from managers.report.status_records import NodeStatus
 from managers.state.commands import ReportDataCount
 from managers.state.learners import DataCount
 from managers.state.members import CLOCK_SESSION_MIN
-from tests.commanded import GAME, A, Commanded, digest, selfplay, training, training_outcome
+from tests.commanded import GAME, A, StateBuilder, digest, selfplay, training, training_outcome
 
 GAMES_PER_S, SAMPLES_PER_GAME = 2.0, 10
 
 
-class Fleet:
+class MeteredFleet:
     """Tests plant a fault by changing an attribute."""
 
     def __init__(self, machines: int = 4) -> None:
-        self.cluster, self.meter = Commanded("owner"), EfficiencyMeter()
+        self.cluster, self.estimator = StateBuilder("owner"), EfficiencyMeter()
         self.cluster.join()
-        self.cluster.trained(A, rows_made=1)
+        self.cluster.train_net(A, rows_made=1)
         self.nodes = [f"guest.aa{number:06x}" for number in range(machines)]
         self.reports, self.games, self.silent, self.withdrawn = {}, {}, set(), set()
         self.at, self.counted_share, self.count_every_s, self.train_every_s, self.passes = 0.0, 1.0, 60, 300, 2.0
@@ -37,7 +37,7 @@ class Fleet:
         self.cluster.join(node, session=CLOCK_SESSION_MIN, gpus=gpus, raft_address="")
         jobs = ()
         if job is not None:
-            name = self.cluster.queued(selfplay(model=A))
+            name = self.cluster.enqueue(selfplay(model=A))
             progress = JobProgress(gauge=ProgressMetrics(per_s=GAMES_PER_S))
             jobs = (RunningJob(job=name, fence=getattr(self.cluster, job)(name, node), word=progress),)
         if job == "running":
@@ -49,7 +49,7 @@ class Fleet:
         devices = NodeGpus(devices=(gpu,) * gpus)
         self.reports[node] = NodeReport(session=CLOCK_SESSION_MIN, versions=OWN_VERSIONS, jobs=jobs, gpus=devices)
 
-    def start_all(self, **how) -> "Fleet":
+    def start_all(self, **how) -> "MeteredFleet":
         for node in self.nodes:
             self.start(node, **how)
         return self
@@ -65,9 +65,9 @@ class Fleet:
                     count = DataCount(games=int(self.games[node]), rows=SAMPLES_PER_GAME * int(self.games[node]))
                     self.cluster.submit(ReportDataCount(game=GAME, node=node, count=count))
             if self.at % self.train_every_s == 0 and self.cluster.learner().untrained_data.rows:
-                self._train()
-            self.meter.record(self.at, self.cluster.state, self.reports, self.silent, self.withdrawn)
-            measured += filter(None, [self.meter.efficiency])
+                self._train_generation()
+            self.estimator.record(self.at, self.cluster.state, self.reports, self.silent, self.withdrawn)
+            measured += filter(None, [self.estimator.efficiency])
         return measured
 
     def status_after(self, minutes: float) -> NodeStatus:
@@ -76,8 +76,8 @@ class Fleet:
             StatusInputs(self.cluster.state, Settings(), self.cluster.now, (GAME,), gpu_efficiency=efficiency)
         )
 
-    def _train(self) -> None:
+    def _train_generation(self) -> None:
         learner = self.cluster.learner()
         task = training(parent=learner.current, rows_made=learner.total_data.rows)
         task = task.model_copy(update={"steps": round(self.passes * learner.untrained_data.rows / task.batch)})
-        self.cluster.done(self.cluster.queued(task), training_outcome(digest(int(self.at))))
+        self.cluster.complete(self.cluster.enqueue(task), training_outcome(digest(int(self.at))))

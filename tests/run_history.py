@@ -7,7 +7,7 @@ from managers.report.learning_curves import build_learning_curves
 from managers.state.commands import Complete
 from managers.state.run_history import LossSample
 from managers.state.tasks import AgentRating, GateOptions
-from tests.commanded import GAME, Commanded, digest, gauntlet_outcome, training, training_outcome
+from tests.commanded import GAME, StateBuilder, digest, gauntlet_outcome, training, training_outcome
 
 STEPS, BATCH, RUN_S = 1600, 256, 600
 
@@ -20,7 +20,7 @@ def compute_losses(progress):
 def train_with_curve(cluster, number, *, is_rated=False, learning_rate=0.002, steps=STEPS):
     """`steps` is what the trainer claims."""
     task = training(gate=GateOptions() if is_rated else None)
-    job = cluster.queued(task.model_copy(update={"steps": STEPS, "batch": BATCH, "learning_rate": learning_rate}))
+    job = cluster.enqueue(task.model_copy(update={"steps": STEPS, "batch": BATCH, "learning_rate": learning_rate}))
     curve = [
         LossSample(
             step=steps * part // 32,
@@ -31,16 +31,16 @@ def train_with_curve(cluster, number, *, is_rated=False, learning_rate=0.002, st
     ]
     changes = {"steps": steps, "losses": compute_losses(number * 0.8)}
     outcome = training_outcome(digest(number), number).model_copy(update=changes)
-    cluster.do(Complete(job=job, fence=cluster.running(job), outcome=outcome, curve=curve), after_s=RUN_S)
+    cluster.do(Complete(job=job, fence=cluster.start_job(job), outcome=outcome, curve=curve), after_s=RUN_S)
     if is_rated:
         rating = AgentRating(sha256=digest(number), sims=64, elo=2200 - 4000 / (number + 3), margin=40)
-        cluster.done(cluster.gauntlet().id, gauntlet_outcome("failed", ratings=(rating,)))
+        cluster.complete(cluster.gauntlet().id, gauntlet_outcome("failed", ratings=(rating,)))
 
 
 @cache
 def build_example_curves(runs):
     """Every second net is rated, and each run costs two dollars."""
-    cluster = Commanded()
+    cluster = StateBuilder()
     spending = SpendingHistory().record("a", 0, cluster.now)
     for number in range(1, runs + 1):
         train_with_curve(cluster, number, is_rated=number % 2 == 0, learning_rate=0.002 if number == 1 else 0.001)

@@ -70,21 +70,21 @@ class SlurmCluster:
         run = self._folder / "run"
         files = [f"--{name}={run / f'munged.{name}'}" for name in ("pid-file", "log-file", "seed-file")]
         try:
-            call("runuser", "-u", "munge", "--", "munged", f"--socket={run / 'munge.socket'}", *files)
+            run_command("runuser", "-u", "munge", "--", "munged", f"--socket={run / 'munge.socket'}", *files)
             self.start_controller()
             self.start_machine()
             until = monotonic() + START_S
-            while "idle" not in call("sinfo", "-h", "-o", "%T", check=False):
+            while "idle" not in run_command("sinfo", "-h", "-o", "%T", check=False):
                 assert monotonic() < until, (self._folder / "log" / "slurmctld.log").read_text()[-1000:]
                 sleep(0.5)
-            call("timeout", str(START_S), "sbatch", "--wait", "--output=/dev/null", "--wrap=true")
+            run_command("timeout", str(START_S), "sbatch", "--wait", "--output=/dev/null", "--wrap=true")
         except AssertionError as error:
             self.__exit__()
             pytest.skip(f"no job of Slurm runs on this machine: {error}")
         return self
 
     def __exit__(self, *_: object) -> None:
-        call("scancel", "--me", check=False)
+        run_command("scancel", "--me", check=False)
         sleep(1.0)
         for name in ("slurmd.pid", "slurmctld.pid", "munged.pid-file"):
             self._end(name)
@@ -92,7 +92,7 @@ class SlurmCluster:
 
     def start_controller(self) -> None:
         """Start the controller, which takes up what it did before."""
-        call("slurmctld")
+        run_command("slurmctld")
 
     def stop_controller(self) -> None:
         """Stop it; jobs go on."""
@@ -100,7 +100,7 @@ class SlurmCluster:
 
     def start_machine(self) -> None:
         """Start the service of the machine."""
-        call("slurmd", "-N", "n1")
+        run_command("slurmd", "-N", "n1")
 
     def lose_machine(self) -> None:
         """Kill the service of the machine and all that it has started, as a power cut does."""
@@ -132,7 +132,7 @@ def free_ports(count: int) -> list[int]:
     return ports
 
 
-def call(*words: str, check: bool = True) -> str:
+def run_command(*words: str, check: bool = True) -> str:
     """The output of a command."""
     path = f"{os.environ['PATH']}:/usr/sbin"
     done = subprocess.run(words, capture_output=True, text=True, check=False, env={**os.environ, "PATH": path})

@@ -15,7 +15,7 @@ STAT = ("st_mode", "st_ino", "st_nlink", "st_uid", "st_gid", "st_size", "st_bloc
 STATFS = ("f_bavail", "f_bfree", "f_blocks", "f_bsize", "f_favail", "f_ffree", "f_files", "f_frsize", "f_namemax")
 
 
-class StaleFolder(Operations):
+class FakeNfsMount(Operations):
     """Passes everything through to the working directory, except for the lists of directories."""
 
     use_ns = True
@@ -108,4 +108,4 @@ if __name__ == "__main__":
     source, mount, seconds = sys.argv[1:]
     os.chdir(source)
     options = {"negative_timeout": seconds, "attr_timeout": "3", "entry_timeout": "3", "use_ino": True}
-    FUSE(StaleFolder(float(seconds)), mount, foreground=True, nothreads=True, **options)
+    FUSE(FakeNfsMount(float(seconds)), mount, foreground=True, nothreads=True, **options)

@@ -41,20 +41,20 @@ def count_samples(*paths: Path) -> int:
     return sum(read_manifest(path).counts.samples for path in paths)
 
 
-def window_of(*folders: Path, key: str = KEY) -> ReplayWindow:
+def build_window(*folders: Path, key: str = KEY) -> ReplayWindow:
     """The window of some folders, of any age."""
     return build_replay_window(ShardReader(folders), ConfigKey.parse(key), NOON, None)
 
 
-def stream_of(*folders: Path, key: str = KEY, **changes: Any) -> SampleStream:
+def build_stream(*folders: Path, key: str = KEY, **changes: Any) -> SampleStream:
     """The stream of the window of some folders."""
     given: dict[str, Any] = {"batch": 32, "seed": 5, "root_share": 0.2, **changes}
-    return SampleStream(ShardReader(folders), window_of(*folders, key=key), **given)
+    return SampleStream(ShardReader(folders), build_window(*folders, key=key), **given)
 
 
 def all_samples(*folders: Path, key: str = KEY) -> TrainingSamples:
     """A whole pass over the rows for training, each once and in no drawn order."""
-    stream = stream_of(*folders, key=key)
+    stream = build_stream(*folders, key=key)
     return stream._load_training_samples(stream._segments)
 
 
@@ -85,7 +85,7 @@ def train(asked: TrainingSpec, stop_at: int | None = None) -> list[dict[str, Any
     return reports
 
 
-def bare(game: PlayedGame) -> PlayedGame:
+def strip_policy_targets(game: PlayedGame) -> PlayedGame:
     """A game without policy targets."""
     seats = game.root_values.shape[1]
     no_rows: dict[str, Any] = {"root_values": np.zeros((0, seats), np.float32), "surprise": np.zeros(0, np.float32)}

@@ -12,18 +12,18 @@ import pytest
 from p2p.cli.main import main
 
 
-def typed(*words: object, command: Callable[[], object] = main) -> CompletedProcess[str]:
+def run_cli(*words: object, command: Callable[[], object] = main) -> CompletedProcess[str]:
     """What a command prints, and its exit code; an error that it does not expect is raised here."""
-    said, errors = (TextIOWrapper(BytesIO(), "utf-8", write_through=True) for _ in range(2))  # bytes are written, too
+    output, errors = (TextIOWrapper(BytesIO(), "utf-8", write_through=True) for _ in range(2))  # bytes are written, too
     line = ["ringrift", *map(str, words)]
     with (
         patch.object(sys, "argv", line),
-        redirect_stdout(said),
+        redirect_stdout(output),
         redirect_stderr(errors),
         pytest.raises(SystemExit) as ended,
     ):
         command()
     assert isinstance(ended.value.code, int)
-    for stream in (said, errors):
+    for stream in (output, errors):
         stream.seek(0)
-    return CompletedProcess(line, ended.value.code, said.read(), errors.read())
+    return CompletedProcess(line, ended.value.code, output.read(), errors.read())

@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 Result = TypeVar("Result")
 
 
-class _Jumping(selectors.DefaultSelector):
+class _VirtualTimeSelector(selectors.DefaultSelector):
     """A selector that takes what is there; where the loop would wait, it moves the loop's time."""
 
     def __init__(self) -> None:
@@ -33,7 +33,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     """A loop that starts at time 0."""
 
     def __init__(self) -> None:
-        self._jumping = _Jumping()
+        self._jumping = _VirtualTimeSelector()
         super().__init__(self._jumping)
 
     def time(self) -> float:

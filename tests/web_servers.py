@@ -53,7 +53,7 @@ OPTIONS = {
 }
 
 
-def program(name: str) -> str | None:
+def find_program(name: str) -> str | None:
     """The path of a web server; None if it is not here."""
     return shutil.which(name, path=f"{UNPACKED}:{os.environ['PATH']}:/usr/sbin")
 
@@ -74,7 +74,7 @@ def guide_block(name: str, *, tls: bool, node_certificate: Path | None = None) -
 @contextmanager
 def web_server(name: str, block: str, folder: Path, port: int, node_port: int) -> Iterator[None]:
     """Run a server on `port` until the block ends; without it the test fails in CI, and is skipped elsewhere."""
-    if (path := program(name)) is None:
+    if (path := find_program(name)) is None:
         skip_missing(name, DEBIAN_TOOLS)
     folder.mkdir()
     cert, key = write_certificate(folder, HOST)
@@ -89,7 +89,7 @@ def web_server(name: str, block: str, folder: Path, port: int, node_port: int) -
         process = subprocess.Popen(words, cwd=folder, env=environment, stdout=log, stderr=log)
     try:
         until = monotonic() + START_S
-        while not _listens(port):
+        while not _is_listening(port):
             assert process.poll() is None, (folder / "log").read_text()
             assert monotonic() < until, f"{name} does not start"
             sleep(0.05)
@@ -99,6 +99,6 @@ def web_server(name: str, block: str, folder: Path, port: int, node_port: int) -
         process.wait()
 
 
-def _listens(port: int) -> bool:
+def _is_listening(port: int) -> bool:
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0

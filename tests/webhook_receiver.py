@@ -9,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 SECRET = "a-secret-path"
 
 
-class Receiver(ThreadingHTTPServer):
+class WebhookReceiver(ThreadingHTTPServer):
     """Records each payload and sends `response`; None hangs."""
 
     def __init__(self, response: bytes | None) -> None:
@@ -33,9 +33,9 @@ class _Handler(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def receiving(response: bytes | None = b"HTTP/1.0 204 No Content\r\n\r\n") -> Iterator[Receiver]:
+def running_receiver(response: bytes | None = b"HTTP/1.0 204 No Content\r\n\r\n") -> Iterator[WebhookReceiver]:
     """Run a receiver until the block ends."""
-    with Receiver(response) as receiver:
+    with WebhookReceiver(response) as receiver:
         threading.Thread(target=receiver.serve_forever, args=(0.02,), daemon=True).start()
         try:
             yield receiver

@@ -5,15 +5,15 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.browser.prepared import Cluster
-from tests.browser.server import prepared_server
+from tests.browser.prepared import FakeCluster
+from tests.browser.server import fake_server
 
 
 async def main() -> None:
     """Serve until Ctrl-C."""
     with TemporaryDirectory() as folder:
-        async with prepared_server(Path(folder), 8771, keep=False) as prepared:
-            prepared.cluster = Cluster(machines=int((sys.argv[1:] or ["50"])[0]))
+        async with fake_server(Path(folder), 8771, keep=False) as prepared:
+            prepared.cluster = FakeCluster(machines=int((sys.argv[1:] or ["50"])[0]))
             print(prepared.url)
             await asyncio.Event().wait()
 

@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 
 from p2p.cli.report import report
 from tests.browser.chromium import Page, chromium
-from tests.browser.server import prepared_server
+from tests.browser.server import fake_server
 
 IMAGES = Path(__file__).parents[2] / "docs" / "images"
 SIZE = (1280, 900)
@@ -44,7 +44,7 @@ async def main(url: str) -> None:
     with TemporaryDirectory(ignore_cleanup_errors=True) as folder:
         page_file = Path(folder) / "run.html"
         await asyncio.to_thread(report, page_file, url)
-        async with prepared_server(Path(folder)) as prepared, chromium(Path(folder) / "profile") as page:
+        async with fake_server(Path(folder)) as prepared, chromium(Path(folder) / "profile") as page:
             await page.look(*SIZE)
             await page.open(page_file.as_uri())
             place = await page.js(PLY)

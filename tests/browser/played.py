@@ -56,7 +56,7 @@ class RandomSearcher:
     def __init__(self, seed: int = 1) -> None:
         self._rng = np.random.default_rng(seed)
 
-    def choose(
+    def choose_move(
         self, position: PositionSnapshot, _who: str, _sims: int | None, _seconds: float | None = None
     ) -> EngineMove:
         """A legal decision with made-up findings."""
@@ -75,7 +75,7 @@ def recording(game: str) -> GameRecording:
         tape.play_forced()
         if tape.game.over:
             break
-        found = chance.choose(PositionSnapshot.from_game(tape.game), "", None)
+        found = chance.choose_move(PositionSnapshot.from_game(tape.game), "", None)
         tape.decide(found.decision, found.findings)
     return recorded(tape, f"{game}-recorded")
 
@@ -92,7 +92,7 @@ def recorded(tape: GameReplay, name: str) -> GameRecording:
     )  # fmt: skip
 
 
-class Played:
+class FakeGameRoutes:
     """The routes about games, without a node."""
 
     def __init__(self, folder: Path) -> None:
@@ -103,8 +103,8 @@ class Played:
         self._archive = GameArchive(
             GameFolders("node-004", folder, folder, folder, folder), time.time
         )  # has the saved games
-        self._tables = PlaySessions("node-004", folder, 1 << 30, RandomSearcher(), time.time)
-        threading.Thread(target=self._tables.run_computer_players, daemon=True).start()
+        self._sessions = PlaySessions("node-004", folder, 1 << 30, RandomSearcher(), time.time)
+        threading.Thread(target=self._sessions.run_computer_players, daemon=True).start()
 
     def answer(
         self, method: str, path: str, query: Mapping[str, str], body: dict, *, is_empty: bool
@@ -125,7 +125,7 @@ class Played:
             return None
 
     def _table(self, method: str, rest: list[str], since: int, body: dict) -> BaseModel:
-        tables = self._tables
+        tables = self._sessions
         match method, rest:
             case "GET", ["players"]:
                 return PlayersResponse(players=PLAYERS, games=GAMES)
@@ -150,7 +150,7 @@ class Played:
         ]
         start = body["from"]
         plies = self._recording(start["id"]).plies[: start["ply"]] if start else ()
-        return self._tables.start_game(body["game"], agents, [ply.text for ply in plies], "champion")
+        return self._sessions.start_game(body["game"], agents, [ply.text for ply in plies], "champion")
 
     def _recorded(self, rest: list[str], query: Mapping[str, str], *, is_empty: bool) -> BaseModel | None:
         running = recording(GAMES[0]).model_copy(

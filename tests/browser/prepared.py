@@ -122,7 +122,7 @@ def digest(game: str, number: int) -> str:
 
 
 @dataclass
-class Cluster:
+class FakeCluster:
     """What the server answers."""
 
     machines: int = 50
@@ -385,7 +385,7 @@ class Cluster:
         if found is None:
             return None
         claimed = {"type": "WORK_CLAIMED", "weight": "step", "text": f"{name} was assigned to node-020"}
-        event = self._event(1).model_copy(update=claimed)
+        event = self._build_event(1).model_copy(update=claimed)
         return JobResponse(
             **dict(found), priority=1, cores=4, attempts_max=3, losses=1, fence=7, spec={}, outcome=None,
             history=(event,), why="runs on node-020, the fastest that was free",
@@ -464,16 +464,16 @@ class Cluster:
         """Forty events, and what has happened since."""
         wanted = query.get("weight", ",".join(get_args(Importance))).split(",")
         end = 0 if self.is_empty else 40 + self.happened
-        some = [self._event(number) for number in range(int(query.get("since", 0)), end)]
+        some = [self._build_event(number) for number in range(int(query.get("since", 0)), end)]
         some = [event for event in some if event.type in query.get("types", event.type).split(",")]
         return EventsResponse(events=tuple(it for it in some if it.weight in wanted), next=str(end), gap=False)
 
     def next_event(self) -> EventRow:
         """Let something happen."""
         self.happened += 1
-        return self._event(39 + self.happened)
+        return self._build_event(39 + self.happened)
 
-    def _event(self, number: int) -> EventRow:
+    def _build_event(self, number: int) -> EventRow:
         kind, weight, text = EVENTS[number % 4 if number % 5 else 0]
         at = self.now - max(0, 40 - number) * 1100
         return EventRow(

@@ -12,16 +12,16 @@ from pydantic import BaseModel
 
 from p2p.api.dashboard_api import dashboard_handlers
 from p2p.net.errors import error_middleware, error_response
-from tests.browser.played import ROUTES, Played
-from tests.browser.prepared import Cluster
+from tests.browser.played import ROUTES, FakeGameRoutes
+from tests.browser.prepared import FakeCluster
 
 
-class Prepared:
+class FakeDashboardApi:
     """Answers for a cluster that tests may exchange at any time."""
 
     def __init__(self, folder: Path) -> None:
-        self.cluster = Cluster()
-        self.played = Played(folder)
+        self.cluster = FakeCluster()
+        self.played = FakeGameRoutes(folder)
         self.is_silent = False
         self.events_per_s = 0.0  # in the stream of events
         self.answered = Counter[str]()  # requests by path
@@ -63,9 +63,9 @@ class Prepared:
 
 
 @asynccontextmanager
-async def prepared_server(folder: Path, port: int = 0, *, keep: bool = True) -> AsyncIterator[Prepared]:
+async def fake_server(folder: Path, port: int = 0, *, keep: bool = True) -> AsyncIterator[FakeDashboardApi]:
     """The server, until the block ends; the folder gets the games that are saved. `keep`: as `dashboard_handlers`."""
-    prepared = Prepared(folder)
+    prepared = FakeDashboardApi(folder)
     app = web.Application(middlewares=[error_middleware])
     for name, handler in dashboard_handlers(keep=keep).items():
         app.router.add_route(*name.split(), handler)

@@ -4,7 +4,7 @@ import sys
 from pathlib import Path
 
 from tests.browser.chromium import Page
-from tests.browser.server import Prepared
+from tests.browser.server import FakeDashboardApi
 from tests.browser.test_dashboard import ONE_BOARD, browse, go
 from tests.skips import NPM_TOOLS, skip_missing
 
@@ -19,7 +19,7 @@ def test_no_view_has_a_serious_barrier():
     if not AXE.exists():
         skip_missing("axe-core", NPM_TOOLS)
 
-    async def use(page: Page, prepared: Prepared) -> None:
+    async def use(page: Page, prepared: FakeDashboardApi) -> None:
         await page.look(1280)
         await page.open(prepared.url)
         await page.js(AXE.read_text())

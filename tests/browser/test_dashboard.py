@@ -9,8 +9,8 @@ from pydantic import BaseModel
 
 from tests.browser.chromium import Page, chromium, program
 from tests.browser.playing import PLY, play_by_keys
-from tests.browser.prepared import Cluster
-from tests.browser.server import Prepared, prepared_server
+from tests.browser.prepared import FakeCluster
+from tests.browser.server import FakeDashboardApi, fake_server
 from tests.skips import skip_missing
 
 WIDTHS = (390, 768, 1280, 1920)
@@ -53,14 +53,14 @@ TOO_FAINT = """(() => {  // texts with less than 4.5:1 against what is behind th
 })()"""
 
 
-def browse(use: Callable[[Page, Prepared], Awaitable[None]]) -> None:
+def browse(use: Callable[[Page, FakeDashboardApi], Awaitable[None]]) -> None:
     """Run a test with a browser and a server; nothing may be an error on the page's console."""
     if program() is None:
         skip_missing("Chromium")
 
     async def run() -> None:
         with TemporaryDirectory(ignore_cleanup_errors=True) as folder:
-            async with prepared_server(Path(folder)) as prepared, chromium(Path(folder) / "profile") as page:
+            async with fake_server(Path(folder)) as prepared, chromium(Path(folder) / "profile") as page:
                 await use(page, prepared)
                 assert page.errors == [], page.errors
 
@@ -74,8 +74,8 @@ async def go(page: Page, place: str) -> None:
 
 
 def test_nothing_is_cut_off_and_all_can_be_read_in_every_size_light_and_dark():
-    async def use(page: Page, prepared: Prepared) -> None:
-        prepared.cluster = Cluster(stranger=STRANGER)
+    async def use(page: Page, prepared: FakeDashboardApi) -> None:
+        prepared.cluster = FakeCluster(stranger=STRANGER)
         await page.open(prepared.url)
         for place in PLACES:
             await go(page, place)
@@ -105,7 +105,7 @@ async def change_budget(page: Page) -> None:
 
 
 def test_every_action_has_its_keys():
-    async def use(page: Page, prepared: Prepared) -> None:
+    async def use(page: Page, prepared: FakeDashboardApi) -> None:
         orders = prepared.cluster.orders
         await page.look(1280)
         await page.open(prepared.url)
@@ -156,7 +156,7 @@ def test_every_action_has_its_keys():
 
 
 def test_a_machine_that_its_owner_has_paused_needs_no_look_and_can_be_resumed():
-    async def use(page: Page, prepared: Prepared) -> None:
+    async def use(page: Page, prepared: FakeDashboardApi) -> None:
         await page.look(1280)
         await page.open(f"{prepared.url}#machines")
         await page.until("document.querySelector('.rows')")
@@ -177,7 +177,7 @@ def test_a_machine_that_its_owner_has_paused_needs_no_look_and_can_be_resumed():
 
 
 def test_a_whole_game_is_played_by_keyboard_alone():
-    async def use(page: Page, prepared: Prepared) -> None:
+    async def use(page: Page, prepared: FakeDashboardApi) -> None:
         await page.look(1280)
         await page.open(f"{prepared.url}#games/new")
         await page.until("document.querySelector('.newgame button')")
@@ -205,7 +205,7 @@ def test_an_answer_that_comes_late_takes_back_no_ply():
             state["before"] = answer
         return answer
 
-    async def use(page: Page, prepared: Prepared) -> None:
+    async def use(page: Page, prepared: FakeDashboardApi) -> None:
         prepared.changed = late
         await page.open(f"{prepared.url}#games/new")
         await page.click("document.querySelector('.newgame .b.p:not(:disabled)')")
@@ -224,22 +224,22 @@ def test_an_answer_that_comes_late_takes_back_no_ply():
 
 
 def test_old_missing_and_refused_answers_are_said():
-    async def use(page: Page, prepared: Prepared) -> None:
+    async def use(page: Page, prepared: FakeDashboardApi) -> None:
         cases = [
-            (Cluster(machines=1, state="empty", games=("hex8_2p",)), "overview", "No champion yet"),
-            (Cluster(machines=1, state="empty"), "machines", "Add another machine"),
-            (Cluster(machines=3), "machines", "Three machines are"),
-            (Cluster(machines=1000), "machines", "1,000 machines are"),
-            (Cluster(state="empty"), "events", "No results yet"),
-            (Cluster(state="split"), "jobs", "No majority: 2 of 5 voters responding."),
-            (Cluster(may=()), "jobs", "Sign in"),
-            (Cluster(state="failing"), "machines", "Retry"),
+            (FakeCluster(machines=1, state="empty", games=("hex8_2p",)), "overview", "No champion yet"),
+            (FakeCluster(machines=1, state="empty"), "machines", "Add another machine"),
+            (FakeCluster(machines=3), "machines", "Three machines are"),
+            (FakeCluster(machines=1000), "machines", "1,000 machines are"),
+            (FakeCluster(state="empty"), "events", "No results yet"),
+            (FakeCluster(state="split"), "jobs", "No majority: 2 of 5 voters responding."),
+            (FakeCluster(may=()), "jobs", "Sign in"),
+            (FakeCluster(state="failing"), "machines", "Retry"),
         ]
         for prepared.cluster, place, text in cases:
             await page.open(f"{prepared.url}#{place}")
             await page.until(f"document.body.innerText.includes('{text}')")
         page.errors = [it for it in page.errors if "status of 503" not in it]
-        prepared.cluster = Cluster()
+        prepared.cluster = FakeCluster()
         await page.open(f"{prepared.url}#overview")
         await page.until("document.querySelector('.game')")
         prepared.is_silent = True
@@ -262,7 +262,7 @@ def test_a_running_game_that_ends_breaks_no_view():
     def gone(found: BaseModel, path: str) -> object:
         return None if path.startswith("/games/live/") else found.model_dump(mode="json", by_alias=True)
 
-    async def use(page: Page, prepared: Prepared) -> None:
+    async def use(page: Page, prepared: FakeDashboardApi) -> None:
         await page.open(prepared.url)
         title = "document.querySelector('.small:has(.board) h2')?.innerText"
         await page.until(f"{title} === 'Live game'")
@@ -278,10 +278,10 @@ def test_a_running_game_that_ends_breaks_no_view():
 
 
 def test_stopping_the_node_is_not_suggested_while_the_quorum_needs_it():
-    async def use(page: Page, prepared: Prepared) -> None:
+    async def use(page: Page, prepared: FakeDashboardApi) -> None:
         for missing, text in (((), "stop the node at any time"), (("a",), "keep this node running")):
             fields = {"voters": ("a", "b", "node-004"), "missing_voters": missing}
-            prepared.cluster = Cluster(state="empty", status_fields=fields)
+            prepared.cluster = FakeCluster(state="empty", status_fields=fields)
             await page.open(f"{prepared.url}#overview")
             await page.until(f"document.body.innerText.includes('{text}')")
 

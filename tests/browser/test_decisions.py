@@ -9,7 +9,7 @@ from ringrift_core.play.tape import GameReplay
 from tests.browser.chromium import Page
 from tests.browser.played import recorded
 from tests.browser.playing import PLY
-from tests.browser.server import Prepared
+from tests.browser.server import FakeDashboardApi
 from tests.browser.test_dashboard import browse, go
 
 GAME = "hex8_2p"
@@ -56,7 +56,7 @@ def test_every_kind_of_decision_is_explained_and_made_with_the_mouse():
     games = reached()
     assert games.keys() == DECISIONS.keys()
 
-    async def use(page: Page, prepared: Prepared) -> None:
+    async def use(page: Page, prepared: FakeDashboardApi) -> None:
         prepared.played.more = {letter: recorded(tape, letter) for letter, tape in games.items()}
         await page.look(1280)
         await page.open(prepared.url)

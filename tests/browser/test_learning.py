@@ -14,8 +14,8 @@ from ringrift_core.play.tape import GameReplay
 from tests.browser.chromium import Page
 from tests.browser.played import recorded, recording
 from tests.browser.playing import PLY
-from tests.browser.prepared import Cluster
-from tests.browser.server import Prepared
+from tests.browser.prepared import FakeCluster
+from tests.browser.server import FakeDashboardApi
 from tests.browser.test_dashboard import browse, go
 
 GAME = "hex8_2p"
@@ -53,7 +53,7 @@ async def choose(page: Page, game: Game, text: str) -> None:
 
 
 def test_all_lessons_are_solved_with_the_mouse_and_lead_to_a_game_with_the_same_rules_beside_it():
-    async def use(page: Page, prepared: Prepared) -> None:
+    async def use(page: Page, prepared: FakeDashboardApi) -> None:
         await page.look(1280)
         await page.open(f"{prepared.url}#games")
         await page.until(button("Learn the game"))
@@ -98,7 +98,7 @@ async def play_and_resign(page: Page) -> None:
 
 
 def test_a_game_has_hints_takebacks_resignation_downloads_a_review_and_a_rematch_from_the_other_seat():
-    async def use(page: Page, prepared: Prepared) -> None:
+    async def use(page: Page, prepared: FakeDashboardApi) -> None:
         await page.look(1280)
         await page.open(f"{prepared.url}#games/new/against/square8_3p/champion")
         chosen = "[...document.querySelectorAll('.newgame select')].map(it => it.value).join()"
@@ -128,7 +128,7 @@ def test_a_game_has_hints_takebacks_resignation_downloads_a_review_and_a_rematch
     browse(use)
 
 
-def studied(prepared: Prepared) -> None:
+def studied(prepared: FakeDashboardApi) -> None:
     """A short game with a mistake in its last ply, and a puzzle there."""
     tape, name = GameReplay(GAME), f"{GAME}-recorded"
     for text in OPENING:
@@ -153,7 +153,7 @@ def studied(prepared: Prepared) -> None:
 
 
 def test_a_review_leads_to_the_better_move_a_puzzle_is_solved_and_games_are_filtered():
-    async def use(page: Page, prepared: Prepared) -> None:
+    async def use(page: Page, prepared: FakeDashboardApi) -> None:
         studied(prepared)
         await page.look(1280)
         await page.open(f"{prepared.url}#games/short")
@@ -190,9 +190,9 @@ def test_a_review_leads_to_the_better_move_a_puzzle_is_solved_and_games_are_filt
 
 
 def test_a_phone_shows_coordinates_steps_through_a_better_turn_and_offers_the_trained_game():
-    async def use(page: Page, prepared: Prepared) -> None:
+    async def use(page: Page, prepared: FakeDashboardApi) -> None:
         studied(prepared)
-        prepared.cluster = Cluster(games=("square8_2p",))
+        prepared.cluster = FakeCluster(games=("square8_2p",))
         await page.look(390, 844)
         await page.open(f"{prepared.url}#games/short")
         await page.click(button("Review this game"))
@@ -212,8 +212,8 @@ def test_a_phone_shows_coordinates_steps_through_a_better_turn_and_offers_the_tr
 
 
 def test_a_failing_node_is_not_called_live_and_still_shows_its_games():
-    async def use(page: Page, prepared: Prepared) -> None:
-        prepared.cluster = Cluster(state="failing")
+    async def use(page: Page, prepared: FakeDashboardApi) -> None:
+        prepared.cluster = FakeCluster(state="failing")
         await page.open(f"{prepared.url}#games")
         await page.until(f"document.querySelector('.middle .board') && {shows('node is failing', 'header')}")
         page.errors = [it for it in page.errors if "status of 503" not in it]

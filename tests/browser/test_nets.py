@@ -18,7 +18,7 @@ from ringrift_core.errors import RingriftError
 from ringrift_core.registry.model_files import SIZE_MAX, file_sha256
 from tests.browser.test_dashboard import STRANGER, browse, go
 from tests.browser.test_settings import ADMIN_TOKEN, check_layout, open_dialog, post, submit, wait_for_text
-from tests.mesh_cluster import Cluster, agreed
+from tests.mesh_cluster import ProcessCluster, is_converged
 from tests.ports import free_ports
 from tests.waiting import wait_until
 from tests.web_servers import HOST, SHORTEST, guide_block, web_server
@@ -31,13 +31,13 @@ BUTTON = "[...document.querySelectorAll('main button')].find(button => /%s/.test
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     """`a` leads. The only game is paused, so `a` runs only the jobs that a test requests."""
-    cluster = Cluster(tmp_path_factory.mktemp("nodes"), "ab")
+    cluster = ProcessCluster(tmp_path_factory.mktemp("nodes"), "ab")
     settings = (f"games=[{GAME}]", f"paused_games=[{GAME}]", "evaluation.games=2", "evaluation.games_max=2")
     try:
         cluster.start("a", (), *settings, "node.disable_local_tasks=false", "node.cores=1", environment=TOKENS)
-        cluster.until(agreed)
+        cluster.until(is_converged)
         cluster.start("b", "a", *settings, environment=TOKENS)
-        cluster.until(agreed)
+        cluster.until(is_converged)
         yield cluster
     finally:
         cluster.end()

@@ -3,8 +3,8 @@
 from pydantic import BaseModel
 
 from tests.browser.chromium import Page
-from tests.browser.prepared import SEED, Cluster, digest
-from tests.browser.server import Prepared
+from tests.browser.prepared import SEED, FakeCluster, digest
+from tests.browser.server import FakeDashboardApi
 from tests.browser.test_dashboard import browse, go
 
 MAIN = "document.querySelector('main').innerText"
@@ -87,7 +87,7 @@ async def charts_answer(page: Page) -> None:
 
 
 def test_jobs_nets_and_machines_have_their_numbers_and_lead_to_each_other():
-    async def use(page: Page, prepared: Prepared) -> None:
+    async def use(page: Page, prepared: FakeDashboardApi) -> None:
         await page.look(1280)
         await page.open(prepared.url)
         await jobs_have_a_bar_their_end_and_filters(page)
@@ -110,8 +110,8 @@ def after_the_demo(found: BaseModel, path: str) -> object:
 
 
 def test_a_small_cluster_claims_nothing_that_it_does_not_know():
-    async def use(page: Page, prepared: Prepared) -> None:
-        prepared.cluster, prepared.changed = Cluster(machines=3), after_the_demo
+    async def use(page: Page, prepared: FakeDashboardApi) -> None:
+        prepared.cluster, prepared.changed = FakeCluster(machines=3), after_the_demo
         await page.open(prepared.url)
         await shows(page, "hex8_2p: v6 became champion")
         for text in ("of the paid GPU time reached training", "Games not counted (bottleneck)\t28%"):

@@ -3,7 +3,7 @@
 import time
 
 from managers.cluster.versions import OWN_VERSIONS
-from tests.browser.prepared import Cluster
+from tests.browser.prepared import FakeCluster
 from tests.browser.test_dashboard import browse, go
 from tests.browser.test_numbers import shows
 
@@ -52,7 +52,7 @@ def add_outage(body, path):
 
 
 async def overview_has_incidents_rollbacks_and_duties(page, prepared):
-    prepared.cluster, prepared.changed = Cluster(state="empty"), add_outage
+    prepared.cluster, prepared.changed = FakeCluster(state="empty"), add_outage
     await page.open(prepared.url)
     for text in ("gpu-1 is down. (2 more like this)", "Back to v1", "Training of hex8_2p\n2 hours ago", "overdue"):
         await shows(page, text)

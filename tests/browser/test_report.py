@@ -6,8 +6,8 @@ from tempfile import TemporaryDirectory
 
 from p2p.cli.report import BYTES_MAX, report
 from tests.browser.chromium import Page
-from tests.browser.prepared import Cluster
-from tests.browser.server import Prepared
+from tests.browser.prepared import FakeCluster
+from tests.browser.server import FakeDashboardApi
 from tests.browser.test_dashboard import browse, go
 
 STRANGER = "</script><script>document.title='harmed'</script><img src=x onerror=\"document.title='harmed'\">"
@@ -25,8 +25,8 @@ RINGS = "document.querySelectorAll('.board ellipse').length"
 
 
 def test_a_report_shows_every_view_from_the_disk_without_a_node():
-    async def use(page: Page, prepared: Prepared) -> None:
-        prepared.cluster = Cluster(stranger=STRANGER, games=("hex8_2p", "square8_2p"))
+    async def use(page: Page, prepared: FakeDashboardApi) -> None:
+        prepared.cluster = FakeCluster(stranger=STRANGER, games=("hex8_2p", "square8_2p"))
         with TemporaryDirectory() as folder:
             file = Path(folder) / "run.html"
             await asyncio.to_thread(report, file, prepared.url.removesuffix("/dashboard"))

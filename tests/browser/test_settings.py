@@ -6,7 +6,7 @@ import pytest
 
 from p2p.api.settings_records import ClusterConfig, ConfigHistory
 from tests.browser.test_dashboard import STRANGER, TOO_FAINT, WIDTHS, browse, go
-from tests.mesh_cluster import Cluster
+from tests.mesh_cluster import ProcessCluster
 
 ADMIN_TOKEN = "an-admin-token-that-is-long-enough-0123456789"
 CHANGE_BUTTONS = "document.querySelectorAll('main button[aria-label]').length"
@@ -14,7 +14,7 @@ CHANGE_BUTTONS = "document.querySelectorAll('main button[aria-label]').length"
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
-    cluster = Cluster(tmp_path_factory.mktemp("node"), ["a"])
+    cluster = ProcessCluster(tmp_path_factory.mktemp("node"), ["a"])
     try:
         cluster.start("a", (), "games=[square8_2p]", environment={"RINGRIFT_ADMIN_TOKEN": ADMIN_TOKEN})
         cluster.until(lambda _: cluster.request("a", path="/config/cluster").get("writable"))

@@ -10,7 +10,7 @@ import pytest
 from pydantic import BaseModel
 
 from tests.browser.chromium import Page
-from tests.browser.server import Prepared
+from tests.browser.server import FakeDashboardApi
 from tests.browser.test_dashboard import ONE_BOARD, browse, go
 
 TEXTS = (
@@ -58,7 +58,7 @@ def bare(found: object, _path: str = "") -> object:
 
 @pytest.mark.parametrize("changed", [hostile, bare])
 def test_whatever_is_told_is_shown_as_text_and_breaks_nothing(changed: Callable[[BaseModel, str], object]):
-    async def use(page: Page, prepared: Prepared) -> None:
+    async def use(page: Page, prepared: FakeDashboardApi) -> None:
         prepared.changed = changed
         await page.open(prepared.url)
         shown = ""

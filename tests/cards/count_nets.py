@@ -18,7 +18,7 @@ from tests.cards.card_speed import SEARCH_S, TABLE, NetCost
 POSITIONS = 64
 
 
-class Counter(TorchDispatchMode):
+class KernelCounter(TorchDispatchMode):
     """Counts kernels, the bytes that they move, and the peak of the memory that they allocate."""
 
     def __init__(self) -> None:
@@ -47,9 +47,9 @@ def count_net(board: str, size: str) -> NetCost:
     inputs = NetInputs.of(NetEvaluator(nano).encode(random_positions(nano, POSITIONS)), torch.device("meta"))
     net = Net(key, size, version=2).to("meta", torch.bfloat16)
     net.grid.folded = True  # masked weights do not grow with the batch
-    with Counter() as training:
+    with KernelCounter() as training:
         net(inputs, auxiliary=True)
-    with torch.no_grad(), Counter() as inference:
+    with torch.no_grad(), KernelCounter() as inference:
         net(inputs)
     with torch.no_grad(), FlopCounterMode(display=False) as flops:
         net(inputs)

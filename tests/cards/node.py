@@ -23,7 +23,7 @@ from ringrift_core.registry import ModelRegistry
 from tests.cards.driver import FOLDER
 from tests.cards.nvml import SimulatedNvml
 from tests.cards.simulated_gpu import SimulatedGpu
-from tests.e2e.test_loop_faults import World, node
+from tests.e2e.test_loop_faults import LoopFaults, node
 from tests.unit.registry.nets import saved_net
 
 GRANT_DEFAULTS = GpuAllocator.__init__.__defaults__ or ()
@@ -52,7 +52,7 @@ async def playing_node(
     """A node with this GPU and a champion of this size; `program` is the module of its jobs."""
     base = {"games": (game,), "node.node_id": "a", "node.data_dir": str(folder / "node"), "node.disk_floor_gb": 0}
     idle = load_settings(environment={}, overrides={**base, "node.disable_local_tasks": True}).settings
-    async with node(idle, World()) as pipeline:
+    async with node(idle, LoopFaults()) as pipeline:
         champion = await add_net(pipeline, folder, game, size, 1)
         promotion = Promote(game=game, candidate=champion, expected=None, how="manual", reason="first")
         assert (await pipeline.node.proposer("person").propose(promotion)).accepted
@@ -60,7 +60,7 @@ async def playing_node(
     cache.mkdir()  # the tuner measures this GPU anew
     (cache / "kernels").symlink_to(cache_dir() / "kernels")
     environment = {**process_environment(), FOLDER: str(gpu.folder), "RINGRIFT_CACHE_DIR": str(cache)}
-    world = World(command=(sys.executable, "-m", program), environment=environment)
+    world = LoopFaults(command=(sys.executable, "-m", program), environment=environment)
     clocked = [(lambda: gpu.device.now) if default is time.monotonic else default for default in GRANT_DEFAULTS]
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("CUDA_VISIBLE_DEVICES", gpu.uuid)

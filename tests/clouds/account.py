@@ -18,7 +18,7 @@ from managers.rental.provider import (
 )
 from managers.rental.requirements import meets_requirements
 from p2p.rental import vast
-from tests.clouds.market import Fault, Host, Market, MarketError, Rented, State
+from tests.clouds.market import CallFault, Host, Market, MarketError, RentedMachine, State
 
 STATUSES = {
     State.MAKING: MachineStatus.STARTING,
@@ -29,7 +29,7 @@ STATUSES = {
     State.FAILED: MachineStatus.FAILED,
     State.LOST: MachineStatus.UNKNOWN,
 }
-REFUSALS = {Fault.BUSY: OrderRefusedError, Fault.TAKEN: OfferGoneError, Fault.CLOSED: AccountBlockedError}
+REFUSALS = {CallFault.BUSY: OrderRefusedError, CallFault.TAKEN: OfferGoneError, CallFault.CLOSED: AccountBlockedError}
 
 
 async def no_time(_seconds: float) -> None:
@@ -49,7 +49,7 @@ class Account:
         self._wait = wait
         self._ends = ends
 
-    async def offers(self, wish: OfferSearch) -> list[MachineOffer]:
+    async def search_offers(self, wish: OfferSearch) -> list[MachineOffer]:
         hosts = await self._ask(self.market.offers)
         fitting = [it for it in hosts if it.gpus == wish.gpus and wish.gpu in {"", it.gpu}]
         offers = [self._offer(it, wish) for it in fitting if not wish.spot or it.spot_dollars_per_hour]
@@ -57,7 +57,7 @@ class Account:
             (offer for offer in offers if meets_requirements(offer, wish)), key=lambda it: it.dollars_per_hour
         )
 
-    async def machines(self) -> list[ListedMachine]:
+    async def list_machines(self) -> list[ListedMachine]:
         return [self._machine(it) for it in await self._ask(self.market.machines)]
 
     async def rent(self, offer: MachineOffer, order: MachineOrder) -> str:
@@ -68,7 +68,7 @@ class Account:
         try:
             await self._ask(lambda: self.market.destroy(machine_id))
         except ProviderError as error:
-            if str(error) != Fault.UNKNOWN:
+            if str(error) != CallFault.UNKNOWN:
                 raise
 
     async def schedule_shutdown(self, machine_id: str, until: float) -> None:
@@ -80,7 +80,7 @@ class Account:
         try:
             found = call()
         except MarketError as error:
-            if error.fault in {Fault.LOST, Fault.CUT}:
+            if error.fault in {CallFault.LOST, CallFault.CUT}:
                 await self._wait(30.0)
             raise REFUSALS.get(error.fault, ProviderError)(str(error.fault)) from None
         await self._wait(1.0)
@@ -101,7 +101,7 @@ class Account:
             hardware=host.hardware,
         )
 
-    def _machine(self, it: Rented) -> ListedMachine:
+    def _machine(self, it: RentedMachine) -> ListedMachine:
         starts = STATUSES[it.state] is MachineStatus.STARTING  # providers list the full price of these
         return ListedMachine(
             provider=self.name,
@@ -123,29 +123,29 @@ class RateLimitedAccount(Account):
         super().__init__(market, ends=False)
         self._turns = defaultdict(asyncio.Lock)
 
-    async def offers(self, wish: OfferSearch) -> list[MachineOffer]:
-        await self._take_turn(vast.OFFERS)
-        return (await super().offers(wish))[: vast.OFFERS_MAX]
+    async def search_offers(self, wish: OfferSearch) -> list[MachineOffer]:
+        await self._try_lock_turn(vast.OFFERS)
+        return (await super().search_offers(wish))[: vast.OFFERS_MAX]
 
-    async def machines(self) -> list[ListedMachine]:
-        machines = await super().machines()
+    async def list_machines(self) -> list[ListedMachine]:
+        machines = await super().list_machines()
         for _ in range(0, len(machines) or 1, vast.PAGE):
-            await self._take_turn(vast.MACHINES)
+            await self._try_lock_turn(vast.MACHINES)
         return machines
 
     async def rent(self, offer: MachineOffer, order: MachineOrder) -> str:
-        await self._take_turn(vast.RENT)
+        await self._try_lock_turn(vast.RENT)
         return await super().rent(offer, order)
 
     async def destroy(self, machine_id: str) -> None:
-        await self._take_turn(vast.DESTROY)
+        await self._try_lock_turn(vast.DESTROY)
         await super().destroy(machine_id)
 
     async def destroy_many(self, machine_ids: Sequence[str]) -> None:
         for first in range(0, len(machine_ids), vast.DESTROY_BATCH):
-            await self._take_turn(vast.DESTROY_MANY)
+            await self._try_lock_turn(vast.DESTROY_MANY)
             await self._ask(partial(self.market.destroy_many, machine_ids[first : first + vast.DESTROY_BATCH]))
 
-    async def _take_turn(self, endpoint) -> None:
+    async def _try_lock_turn(self, endpoint) -> None:
         async with self._turns[endpoint]:
             await asyncio.sleep(endpoint.pause_s + 1.0)  # and a second for the response

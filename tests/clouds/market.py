@@ -41,7 +41,7 @@ class State(StrEnum):
     LOST = "lost"  # its host does not answer
 
 
-class Start(StrEnum):
+class StartBehavior(StrEnum):
     """How machines of a host start."""
 
     WELL = "well"
@@ -49,7 +49,7 @@ class Start(StrEnum):
     FAILS = "fails"
 
 
-class Fault(StrEnum):
+class CallFault(StrEnum):
     """What is wrong with one call."""
 
     BUSY = "busy"  # too many calls; nothing was done
@@ -64,18 +64,18 @@ class Fault(StrEnum):
     IGNORED = "ignored"  # the answer says that it was done, and it was not; raises nothing
 
 
-ANYWHERE = (Fault.BUSY, Fault.BROKEN, Fault.CUT)
+ANYWHERE = (CallFault.BUSY, CallFault.BROKEN, CallFault.CUT)
 OTHERS = {  # which random faults a call has besides
-    "machines": (Fault.RETIRED,),
-    "rent": (Fault.LOST, Fault.TAKEN, Fault.HALF_MADE),
-    "destroy": (Fault.LOST, Fault.IGNORED),
+    "machines": (CallFault.RETIRED,),
+    "rent": (CallFault.LOST, CallFault.TAKEN, CallFault.HALF_MADE),
+    "destroy": (CallFault.LOST, CallFault.IGNORED),
 }
 
 
 class MarketError(Exception):
     """A call fails; `machine_id` names the machine that an order has left behind where the answer names it."""
 
-    def __init__(self, fault: Fault, machine_id: str = ""):
+    def __init__(self, fault: CallFault, machine_id: str = ""):
         super().__init__(f"{fault} {machine_id}".strip())
         self.fault = fault
         self.machine_id = machine_id
@@ -91,14 +91,14 @@ class Host:
     gpu: str = "RTX 4090"
     gpus: int = 1
     cores: int = 16
-    start: Start = Start.WELL
+    start: StartBehavior = StartBehavior.WELL
     dearer: float = 1.0  # factor between the price that is offered and the one that is charged
     hardware: OfferHardware = MODERN
     traffic_price: TrafficPrice = FREE
 
 
 @dataclass(frozen=True, slots=True)
-class Habits:
+class MarketTimings:
     """Delays in seconds, each drawn between two bounds, and how often what happens by itself."""
 
     making_s: tuple[float, float] = (2.0, 20.0)
@@ -113,7 +113,7 @@ class Habits:
 
 
 @dataclass(slots=True)
-class Rented:
+class RentedMachine:
     """A rented machine, as it truly is."""
 
     machine_id: str
@@ -139,16 +139,18 @@ class Rented:
 class Market:
     """One account. Everything that was due by the clock has happened whenever it is asked."""
 
-    def __init__(self, hosts: Sequence[Host], clock: Callable[[], float], habits: Habits = Habits(), seed: int = 0):
+    def __init__(
+        self, hosts: Sequence[Host], clock: Callable[[], float], habits: MarketTimings = MarketTimings(), seed: int = 0
+    ):
         self.hosts = {it.host: it for it in hosts}
         self.habits = habits
-        self.every: dict[str, Rented] = {}  # all machines ever, for the bill
+        self.every: dict[str, RentedMachine] = {}  # all machines ever, for the bill
         self.closed = False  # no order succeeds: there is no money
         self._clock = clock
-        self._by_host: dict[str, Rented] = {}  # machines that have not been destroyed
+        self._by_host: dict[str, RentedMachine] = {}  # machines that have not been destroyed
         self._rng = random.Random(seed)
         self._numbers = count(1000)
-        self._scripted: defaultdict[str, deque[Fault | None]] = defaultdict(deque)
+        self._scripted: defaultdict[str, deque[CallFault | None]] = defaultdict(deque)
 
     # -- what the user of the account can do: every call may raise MarketError
 
@@ -157,22 +159,22 @@ class Market:
         self._fault("offers")
         return [it for it in self.hosts.values() if it.host not in self._by_host]
 
-    def rent(self, host: str, order: MachineOrder, *, spot: bool = False) -> Rented:
+    def rent(self, host: str, order: MachineOrder, *, spot: bool = False) -> RentedMachine:
         """Rent the machine of a host."""
         fault = self._fault("rent")
         if self.closed:
-            raise MarketError(Fault.CLOSED)
+            raise MarketError(CallFault.CLOSED)
         if host not in self.hosts or host in self._by_host:
-            raise MarketError(Fault.TAKEN)
-        machine = self._make(self.hosts[host], order, spot=spot, late=fault is Fault.LOST)
-        if fault is Fault.HALF_MADE:
+            raise MarketError(CallFault.TAKEN)
+        machine = self._make(self.hosts[host], order, spot=spot, late=fault is CallFault.LOST)
+        if fault is CallFault.HALF_MADE:
             machine.state, machine.to_come = State.STOPPED, []
             raise MarketError(fault, machine.machine_id)
-        if fault is Fault.LOST:
+        if fault is CallFault.LOST:
             raise MarketError(fault)
         return machine
 
-    def machines(self) -> list[Rented]:
+    def machines(self) -> list[RentedMachine]:
         """The machines as the provider lists them: new ones are missing for a while, destroyed ones still there."""
         self._fault("machines")
         now = self._clock()
@@ -183,11 +185,11 @@ class Market:
         """End a machine and its costs."""
         fault = self._fault("destroy")
         machine = self._existing(machine_id)
-        if fault is not Fault.IGNORED:
+        if fault is not CallFault.IGNORED:
             machine.ended_at = self._clock()
             del self._by_host[machine.host.host]
             machine.forgotten_at = max(machine.listed_at, machine.ended_at + self._draw(self.habits.listed_s))
-        if fault is Fault.LOST:
+        if fault is CallFault.LOST:
             raise MarketError(fault)
 
     def destroy_many(self, machine_ids: Sequence[str]) -> None:
@@ -197,7 +199,7 @@ class Market:
             try:
                 self.destroy(machine_id)
             except MarketError as error:
-                if error.fault is not Fault.UNKNOWN:
+                if error.fault is not CallFault.UNKNOWN:
                     raise
 
     def stop(self, machine_id: str) -> None:
@@ -219,11 +221,11 @@ class Market:
 
     # -- what tests decide and may know
 
-    def script(self, call: str, *faults: Fault | None) -> None:
+    def script(self, call: str, *faults: CallFault | None) -> None:
         """Set the faults of the next calls of a kind, by the name of the method; None: no fault."""
         self._scripted[call] += faults
 
-    def transfer(self, machine_id: str, received_bytes: float = 0, sent_bytes: float = 0) -> None:
+    def transfer_leadership(self, machine_id: str, received_bytes: float = 0, sent_bytes: float = 0) -> None:
         """Bill a machine for traffic."""
         machine = self.every[machine_id]
         price = machine.host.traffic_price
@@ -244,12 +246,12 @@ class Market:
         machine = self._existing(machine_id)
         machine.state, machine.to_come = State.LOST, []
 
-    def existing(self) -> list[Rented]:
+    def existing(self) -> list[RentedMachine]:
         """All machines that truly exist, or will without another order: each costs money."""
         self._catch_up()
         return list(self._by_host.values())
 
-    def computing(self) -> list[Rented]:
+    def computing(self) -> list[RentedMachine]:
         """The machines whose container runs now."""
         return [it for it in self.existing() if it.state is State.RUNNING]
 
@@ -258,13 +260,13 @@ class Market:
         self._catch_up()
         return sum(it.dollars for it in self.every.values())
 
-    def rate(self, machine: Rented) -> float:
+    def rate(self, machine: RentedMachine) -> float:
         """Dollars per hour of a machine in its present state."""
         return machine.dollars_per_hour * (1.0 if machine.state is State.RUNNING else self.habits.disk)
 
     # -- how it works
 
-    def _fault(self, call: str) -> Fault | None:
+    def _fault(self, call: str) -> CallFault | None:
         """The fault of this call; raises those before which nothing is done."""
         scripted = self._scripted[call]
         fault = None
@@ -272,14 +274,14 @@ class Market:
             fault = scripted.popleft()
         elif self._rng.random() < self.habits.trouble:
             fault = self._rng.choice(ANYWHERE + OTHERS.get(call, ()))
-        if fault not in (None, Fault.LOST, Fault.HALF_MADE, Fault.IGNORED):
+        if fault not in (None, CallFault.LOST, CallFault.HALF_MADE, CallFault.IGNORED):
             raise MarketError(fault)
         return fault
 
-    def _make(self, host: Host, order: MachineOrder, *, spot: bool, late: bool) -> Rented:
+    def _make(self, host: Host, order: MachineOrder, *, spot: bool, late: bool) -> RentedMachine:
         made_at = self._clock() + (self._draw(self.habits.late_s) if late else 0.0)
         price = host.spot_dollars_per_hour if spot and host.spot_dollars_per_hour else host.dollars_per_hour
-        machine = Rented(
+        machine = RentedMachine(
             machine_id=str(next(self._numbers)),
             order=order,
             host=host,
@@ -293,12 +295,12 @@ class Market:
         self.every[machine.machine_id] = self._by_host[host.host] = machine
         return machine
 
-    def _future(self, machine: Rented, loading_at: float) -> list[tuple[float, State]]:
+    def _future(self, machine: RentedMachine, loading_at: float) -> list[tuple[float, State]]:
         """What will happen to a machine that starts, unless somebody interferes."""
-        if machine.host.start is Start.HANGS:
+        if machine.host.start is StartBehavior.HANGS:
             return [(loading_at, State.LOADING)]
         started_at = loading_at + self._draw(self.habits.loading_s)
-        if machine.host.start is Start.FAILS:
+        if machine.host.start is StartBehavior.FAILS:
             return [(loading_at, State.LOADING), (started_at, State.FAILED)]
         future = [(loading_at, State.LOADING), (started_at, State.RUNNING)]
         outbid_at = started_at + self._after(self.habits.outbid_h if machine.spot else inf)
@@ -310,29 +312,29 @@ class Market:
             future.append((lost_at, State.LOST))
         return future
 
-    def _catch_up(self, *only: Rented) -> None:
+    def _catch_up(self, *only: RentedMachine) -> None:
         """Let happen and charge what was due by now."""
         now = self._clock()
         for machine in only or self._by_host.values():
             end = min(now, machine.ended_at)
             while machine.to_come and machine.to_come[0][0] <= min(end, machine.stop_at):
                 at, state = machine.to_come.pop(0)
-                self._charge(machine, at)
+                self._charge_gpu_time(machine, at)
                 machine.state = state
             if machine.stop_at <= end:
-                self._charge(machine, machine.stop_at)
+                self._charge_gpu_time(machine, machine.stop_at)
                 machine.state, machine.to_come, machine.stop_at = State.STOPPED, [], inf
-            self._charge(machine, end)
+            self._charge_gpu_time(machine, end)
 
-    def _charge(self, machine: Rented, until: float) -> None:
+    def _charge_gpu_time(self, machine: RentedMachine, until: float) -> None:
         if until > machine.charged_at:
             machine.dollars += self.rate(machine) * (until - machine.charged_at) / HOUR
             machine.charged_at = until
 
-    def _existing(self, machine_id: str) -> Rented:
+    def _existing(self, machine_id: str) -> RentedMachine:
         machine = self.every.get(machine_id)
         if machine is None or machine.ended_at < inf or machine.made_at > self._clock():
-            raise MarketError(Fault.UNKNOWN)
+            raise MarketError(CallFault.UNKNOWN)
         self._catch_up(machine)
         return machine
 

@@ -8,7 +8,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer, get_port_socket
 
 from managers.rental.provider import MachineOrder
-from tests.clouds.market import Fault, Market, MarketError, Rented, State
+from tests.clouds.market import CallFault, Market, MarketError, RentedMachine, State
 
 KEY = "account-key-0123456789"
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
@@ -29,7 +29,7 @@ class ProviderServer:
         self.market = market
         self.clock = clock
         self.pause_s = pause_s
-        self.odd: deque[Callable[[], web.Response]] = deque()  # answers to the next calls, whatever they ask
+        self.mismatches: deque[Callable[[], web.Response]] = deque()  # answers to the next calls, whatever they ask
         self.calls: list[str] = []  # method and path of every call
         self._latest: dict[str, float] = {}
 
@@ -49,18 +49,18 @@ class ProviderServer:
     def _guarded(self, route: str, handler: Handler) -> Handler:
         async def guarded(request: web.Request) -> web.StreamResponse:
             self.calls.append(f"{request.method} {request.path}")
-            if self.odd:
-                return self.odd.popleft()()
+            if self.mismatches:
+                return self.mismatches.popleft()()
             machine, key = request.match_info.get("machine", ""), request.headers.get("Authorization", "")
             if key != f"Bearer {KEY}" and not (machine and key == f"Bearer {own_key(machine)}"):
-                return self.refusal(Fault.CLOSED, "")
+                return self.refusal(CallFault.CLOSED, "")
             latest, self._latest[route] = self._latest.get(route, -self.pause_s), self.clock()
             if self.clock() - latest < self.pause_s:
-                return self.refusal(Fault.BUSY, "")
+                return self.refusal(CallFault.BUSY, "")
             try:
                 return await handler(request)
             except MarketError as error:
-                if error.fault in {Fault.CUT, Fault.LOST}:
+                if error.fault in {CallFault.CUT, CallFault.LOST}:
                     request.transport.abort()
                 return self.refusal(error.fault, error.machine_id)
 
@@ -70,11 +70,11 @@ class ProviderServer:
         """The handlers, by method and path."""
         raise NotImplementedError
 
-    def refusal(self, fault: Fault, machine_id: str) -> web.Response:
+    def refusal(self, fault: CallFault, machine_id: str) -> web.Response:
         """How the provider words a fault."""
         raise NotImplementedError
 
-    def existing(self, request: web.Request) -> Rented | None:
+    def existing(self, request: web.Request) -> RentedMachine | None:
         """The machine in the path."""
         found = (it for it in self.market.existing() if it.machine_id == request.match_info["machine"])
         return next(found, None)
@@ -85,7 +85,7 @@ def own_key(machine_id: str) -> str:
     return f"machine-key-{machine_id}-0123456789"
 
 
-def doors(machine: Rented) -> dict[int, tuple[str, int]]:
+def doors(machine: RentedMachine) -> dict[int, tuple[str, int]]:
     """Outer addresses and ports by inner port, while the container runs."""
     if machine.state is not State.RUNNING:
         return {}

@@ -8,20 +8,20 @@ from datetime import UTC, datetime
 
 from aiohttp import web
 
-from tests.clouds.market import Fault, MarketError, Rented, State
+from tests.clouds.market import CallFault, MarketError, RentedMachine, State
 from tests.clouds.provider_server import KEY, Handler, ProviderServer, doors, order_of
 
 FIELDS = {
     "name", "image", "gpu", "cloud", "dataCenterIds", "disk", "mounts", "ports", "env", "args", "startSsh", "stopAt",
 }  # fmt: skip
 REFUSALS = {  # status, title
-    Fault.BUSY: (429, "Too many requests"),
-    Fault.BROKEN: (500, "Internal error"),
-    Fault.RETIRED: (410, "Gone"),
-    Fault.TAKEN: (400, "There are no longer any instances available with the requested specifications"),
-    Fault.HALF_MADE: (500, "Internal error"),
-    Fault.CLOSED: (402, "Insufficient balance"),
-    Fault.UNKNOWN: (404, "Not found"),
+    CallFault.BUSY: (429, "Too many requests"),
+    CallFault.BROKEN: (500, "Internal error"),
+    CallFault.RETIRED: (410, "Gone"),
+    CallFault.TAKEN: (400, "There are no longer any instances available with the requested specifications"),
+    CallFault.HALF_MADE: (500, "Internal error"),
+    CallFault.CLOSED: (402, "Insufficient balance"),
+    CallFault.UNKNOWN: (404, "Not found"),
 }
 STATES = {
     State.MAKING: "PROVISIONING",
@@ -38,7 +38,7 @@ class RunpodServer(ProviderServer):
     """One account."""
 
     PREFIX = "/v2"
-    page = 0  # machines in a part of the list; 0: all
+    list_games = 0  # machines in a part of the list; 0: all
 
     def routes(self) -> Mapping[str, Handler]:
         return {
@@ -48,12 +48,12 @@ class RunpodServer(ProviderServer):
             "GET /v2/pods/{machine}": self._show,
             "PATCH /v2/pods/{machine}": self._change,
             "DELETE /v2/pods/{machine}": self._destroy,
-            "POST /v2/pods/{machine}/action": self._act,
+            "POST /v2/pods/{machine}/action": self._handle_mismatch,
         }
 
-    def refusal(self, fault: Fault, machine_id: str) -> web.Response:
+    def refusal(self, fault: CallFault, machine_id: str) -> web.Response:
         status, title = REFUSALS.get(fault, (500, "Internal error"))
-        return problem(status, title, **({"Retry-After": "7"} if fault is Fault.BUSY else {}))
+        return problem(status, title, **({"Retry-After": "7"} if fault is CallFault.BUSY else {}))
 
     async def _catalogue(self, request: web.Request) -> web.Response:
         free = {it.host for it in self.market.offers()}
@@ -95,21 +95,21 @@ class RunpodServer(ProviderServer):
             rented = self.market.rent(place, order)
             rented.stop_at = until.timestamp()
             return web.json_response(self._row(rented), status=201)
-        raise MarketError(Fault.TAKEN)
+        raise MarketError(CallFault.TAKEN)
 
     async def _list(self, request: web.Request) -> web.Response:
         rows = [self._row(it) for it in self.market.machines()]
-        if not self.page:
+        if not self.list_games:
             return web.json_response({"pods": rows})
         begin = int(request.query.get("cursor", 0))
-        end = begin + self.page
+        end = begin + self.list_games
         more = {"nextCursor": str(end) if end < len(rows) else None, "hasNextPage": end < len(rows)}
         return web.json_response({"pods": rows[begin:end], "pagination": more})
 
     async def _show(self, request: web.Request) -> web.Response:
         machine = self.existing(request)
         if machine is None:
-            return self.refusal(Fault.UNKNOWN, "")
+            return self.refusal(CallFault.UNKNOWN, "")
         ports = [
             {"private": port, "public": outer, "type": "tcp", "ip": host}
             for port, (host, outer) in doors(machine).items()
@@ -130,12 +130,12 @@ class RunpodServer(ProviderServer):
         self.market.destroy(request.match_info["machine"])
         return web.Response(status=204)
 
-    async def _act(self, request: web.Request) -> web.Response:
+    async def _handle_mismatch(self, request: web.Request) -> web.Response:
         action = (await request.json())["action"]
         {"start": self.market.start, "stop": self.market.stop}[action](request.match_info["machine"])
         return await self._show(request)
 
-    def _row(self, machine: Rented) -> dict[str, object]:
+    def _row(self, machine: RentedMachine) -> dict[str, object]:
         """A machine in the list, which says nothing of its ports."""
         return {
             "id": machine.machine_id,

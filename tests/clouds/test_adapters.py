@@ -29,7 +29,7 @@ from p2p.rental.provider_calls import ProviderClient
 from p2p.rental.renter import Renter
 from p2p.rental.runpod import RunpodProvider
 from p2p.rental.vast import VastProvider
-from tests.clouds.market import MODERN, Fault, Habits, Host, Market
+from tests.clouds.market import MODERN, CallFault, Host, Market, MarketTimings
 from tests.clouds.provider_server import KEY, ProviderServer, own_key
 from tests.clouds.runpod_server import RunpodServer
 from tests.clouds.vast_server import VastServer
@@ -48,7 +48,7 @@ class Cloud:
         self.name = name
         known = {"listed_s": (0.0, 0.0), "late_s": (60.0, 60.0), **habits}
         every = [Host(f"h{it}", 0.4 + it / 1000, spot_dollars_per_hour=0.2) for it in range(1, hosts + 1)]
-        self.market = Market(every, lambda: self.now, Habits(**known))
+        self.market = Market(every, lambda: self.now, MarketTimings(**known))
         self.server: ProviderServer = SERVERS[name](self.market, lambda: self.now, PAUSES_S[name])
 
     async def pass_time(self, seconds: float) -> None:
@@ -108,12 +108,12 @@ def test_a_machine_is_rented_found_by_its_name_reached_and_destroyed(cloud: Clou
 @pytest.mark.parametrize(
     ("fault", "error", "left"),
     [
-        (Fault.TAKEN, OfferGoneError, 0),
-        (Fault.BUSY, OrderRefusedError, 0),
-        (Fault.CLOSED, AccountBlockedError, 0),
-        (Fault.BROKEN, ProviderError, 0),
-        (Fault.CUT, ProviderError, 0),
-        (Fault.LOST, ProviderError, 1),
+        (CallFault.TAKEN, OfferGoneError, 0),
+        (CallFault.BUSY, OrderRefusedError, 0),
+        (CallFault.CLOSED, AccountBlockedError, 0),
+        (CallFault.BROKEN, ProviderError, 0),
+        (CallFault.CUT, ProviderError, 0),
+        (CallFault.LOST, ProviderError, 1),
     ],
 )
 def test_an_order_that_fails_is_sent_once_and_says_whether_there_may_be_a_machine(cloud: Cloud, fault, error, left):
@@ -131,7 +131,7 @@ def test_an_order_that_fails_is_sent_once_and_says_whether_there_may_be_a_machin
     cloud.use(work)
 
 
-@pytest.mark.parametrize("fault", [Fault.BUSY, Fault.BROKEN, Fault.CUT])
+@pytest.mark.parametrize("fault", [CallFault.BUSY, CallFault.BROKEN, CallFault.CUT])
 def test_a_list_that_fails_is_asked_for_again(cloud: Cloud, fault):
     async def work(provider: Provider) -> None:
         await provider.rent((await provider.search_offers(WISH))[0], ORDER)
@@ -143,13 +143,13 @@ def test_a_list_that_fails_is_asked_for_again(cloud: Cloud, fault):
 
 def test_a_list_that_cannot_be_read_is_no_empty_list(cloud: Cloud):
     async def work(provider: Provider) -> None:
-        cloud.market.script("machines", Fault.RETIRED)
+        cloud.market.script("machines", CallFault.RETIRED)
         with pytest.raises(ProviderError, match="410"):
             await provider.list_machines()
-        cloud.server.odd.append(lambda: web.Response(text="<html>maintenance</html>"))
+        cloud.server.mismatches.append(lambda: web.Response(text="<html>maintenance</html>"))
         with pytest.raises(ProviderError, match="not valid JSON"):
             await provider.list_machines()
-        cloud.market.script("machines", *[Fault.BROKEN] * 10)
+        cloud.market.script("machines", *[CallFault.BROKEN] * 10)
         with pytest.raises(ProviderError, match=r"50[02]"):
             await provider.list_machines()
 
@@ -173,7 +173,7 @@ def test_many_machines_are_listed_in_pages(name):
 def test_a_deletion_that_did_not_happen_shows_in_the_list(cloud: Cloud):
     async def work(provider: Provider) -> None:
         machine = await cloud.rented(provider)
-        cloud.market.script("destroy", Fault.IGNORED, Fault.BROKEN, Fault.LOST)
+        cloud.market.script("destroy", CallFault.IGNORED, CallFault.BROKEN, CallFault.LOST)
         await provider.destroy(machine.machine_id)
         assert len(await provider.list_machines()) == 1
         for _ in range(2):
@@ -211,7 +211,7 @@ def test_a_bid_that_is_too_low_leaves_no_machine():
 
     async def work(provider: Provider) -> None:
         offer = (await provider.search_offers(OfferSearch(spot=True)))[0]
-        cloud.market.script("rent", Fault.HALF_MADE)
+        cloud.market.script("rent", CallFault.HALF_MADE)
         with pytest.raises(OfferGoneError):
             await provider.rent(offer, ORDER)
         assert len(cloud.market.every) == 1
@@ -279,7 +279,7 @@ class Busy:
         self.invited += 1
         return f"guest.{self.invited:08x}", "token"
 
-    async def forget(self, _node: str) -> None:
+    async def remove_node(self, _node: str) -> None:
         """It has no members."""
 
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from aiohttp import web
 
-from tests.clouds.market import Fault, Host, MarketError, Rented, State
+from tests.clouds.market import CallFault, Host, MarketError, RentedMachine, State
 from tests.clouds.provider_server import Handler, ProviderServer, doors, order_of
 
 PAGE_MAX = 25
@@ -23,13 +23,13 @@ FILTERS = {
 }
 OPTIONS = {"order", "limit", "allocated_storage", "type"}  # of a search; everything else is a filter
 REFUSALS = {  # status, and code or text
-    Fault.BUSY: (429, ""),
-    Fault.BROKEN: (502, ""),
-    Fault.RETIRED: (410, "deprecated_endpoint"),
-    Fault.TAKEN: (404, "no_such_ask"),
-    Fault.HALF_MADE: (400, "invalid_price"),
-    Fault.CLOSED: (401, "auth_error"),
-    Fault.UNKNOWN: (404, "no_such_instance"),
+    CallFault.BUSY: (429, ""),
+    CallFault.BROKEN: (502, ""),
+    CallFault.RETIRED: (410, "deprecated_endpoint"),
+    CallFault.TAKEN: (404, "no_such_ask"),
+    CallFault.HALF_MADE: (400, "invalid_price"),
+    CallFault.CLOSED: (401, "auth_error"),
+    CallFault.UNKNOWN: (404, "no_such_instance"),
 }
 STATES = {  # actual_status, intended_status, cur_state, next_state, status_msg
     State.MAKING: (None, "running", "unloaded", "running", None),
@@ -57,12 +57,14 @@ class VastServer(ProviderServer):
             "DELETE /api/v0/instances/": self._destroy_many,
         }
 
-    def refusal(self, fault: Fault, machine_id: str) -> web.Response:
+    def refusal(self, fault: CallFault, machine_id: str) -> web.Response:
         status, code = REFUSALS.get(fault, (500, ""))
         if not code:
-            text = "API requests too frequent: endpoint threshold=4.5" if fault is Fault.BUSY else "<html>Bad Gateway"
+            text = (
+                "API requests too frequent: endpoint threshold=4.5" if fault is CallFault.BUSY else "<html>Bad Gateway"
+            )
             return web.Response(status=status, text=text)
-        left = {"new_contract": int(machine_id)} if fault is Fault.HALF_MADE else {}
+        left = {"new_contract": int(machine_id)} if fault is CallFault.HALF_MADE else {}
         return web.json_response({"success": False, "error": code, "msg": f"refused: {code}", **left}, status=status)
 
     async def _search(self, request: web.Request) -> web.Response:
@@ -87,12 +89,12 @@ class VastServer(ProviderServer):
         if not isinstance(form.get("env", {}), dict) or len(form.get("onstart", "").encode()) > START_BYTES_MAX:
             return web.json_response({"success": False, "error": "invalid_args", "msg": "invalid"}, status=400)
         if number > len(hosts):
-            raise MarketError(Fault.TAKEN)
+            raise MarketError(CallFault.TAKEN)
         host = hosts[number - 1]
         if price is not None and price < (host.spot_dollars_per_hour or 0.0):
             if form.get("cancel_unavail"):
                 return web.json_response({"success": False, "error": "invalid_price", "msg": "too low"}, status=400)
-            self.market.script("rent", Fault.HALF_MADE)
+            self.market.script("rent", CallFault.HALF_MADE)
         environment = {name: value for name, value in form["env"].items() if not name.startswith("-")}
         ports = [int(name.rpartition(":")[2]) for name in form["env"] if name.startswith("-p ")]
         order = order_of(form["label"], form["image"], form["onstart"], environment, ports, form["disk"])
@@ -102,7 +104,7 @@ class VastServer(ProviderServer):
         return web.json_response({"success": True, "new_contract": int(rented.machine_id)})
 
     async def _old_list(self, _: web.Request) -> web.Response:
-        return self.refusal(Fault.RETIRED, "")
+        return self.refusal(CallFault.RETIRED, "")
 
     async def _list(self, request: web.Request) -> web.Response:
         machines, after = self.market.machines(), request.query.get("after_token", "after-0")
@@ -170,7 +172,7 @@ class VastServer(ProviderServer):
             "external": False,
         }
 
-    def _row(self, machine: Rented) -> dict[str, object]:
+    def _row(self, machine: RentedMachine) -> dict[str, object]:
         actual, intended, current, following, message = STATES[machine.state]
         address, found = None, {}
         for port, (host, outer) in doors(machine).items():

@@ -23,7 +23,7 @@ from managers.promotion.promotion_ticket import PromotionRequest
 from p2p.node.promotion import promote
 from ringrift_core.game.config_key import ConfigKey
 from tests.conformance.snippets import Snippet, find_snippet
-from tests.mesh_cluster import Cluster, agreed
+from tests.mesh_cluster import ProcessCluster, is_converged
 from tests.ports import free_ports
 from tests.skips import skip_missing
 from tests.tidy import ROOT
@@ -38,7 +38,7 @@ COMMAND_TIMEOUT_S = 600.0  # a whole gauntlet on a busy machine
 UNFILLED = re.compile(r"localhost:\d{4}\b|--port \d{4}\b|\w@[\w-]+:|<[a-z_-]+>|\"/(?:etc|data)/")
 
 
-class DocumentedCluster(Cluster):
+class DocumentedCluster(ProcessCluster):
     """Snippets run in the owner's checkout. Only that node runs jobs, and only on request: its games are paused."""
 
     def __init__(self, folder: Path) -> None:
@@ -57,10 +57,10 @@ class DocumentedCluster(Cluster):
             create_checkout(self.folder / name)
         self._edit_settings()
         self.processes[OWNER] = self.spawn(find_snippet(START_LOOP), self.folder / f"{OWNER}.log")
-        self.until(agreed)
+        self.until(is_converged)
         for name in PEERS:
             self.processes[name] = self.spawn(find_snippet(START_PEER), self.folder / f"{name}.log", name)
-        self.until(lambda statuses: agreed(statuses) and all(is_complete(status) for status in statuses))
+        self.until(lambda statuses: is_converged(statuses) and all(is_complete(status) for status in statuses))
 
     def _edit_settings(self) -> None:
         path = self.checkout / "config/unified_loop.yaml"

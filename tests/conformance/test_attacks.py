@@ -15,20 +15,20 @@ from tests.guarded_node import (
     BODY_BYTES_MAX,
     CLUSTER_TOKEN,
     LIMITS,
-    SOON,
+    SHORT_LIMITS,
     VOTER,
     WORKER,
-    Node,
+    GuardedNode,
     RawResponse,
-    bearer,
+    bearer_header,
+    build_credentials,
     guarded_node,
-    key_of,
-    tokens,
+    node_key,
 )
 
-Attack = Callable[[Node], Awaitable[RawResponse]]
+Attack = Callable[[GuardedNode], Awaitable[RawResponse]]
 FAR = {"X-Forwarded-For": "203.0.113.9"}
-ADMIN = bearer(ADMIN_TOKEN)
+ADMIN = bearer_header(ADMIN_TOKEN)
 REASON = b'{"reason": "x"}'
 
 
@@ -40,7 +40,7 @@ def ask(method: str, target: str, *headers: dict[str, str], body: bytes = b"", h
 
 def sealed(method: str = "GET", target: str = "/status", body: bytes = b"", **wrong) -> Attack:
     """A signed call in which something is wrong."""
-    return lambda node: node.request(method, target, FAR | node.envelope(method, target, body, **wrong), body)
+    return lambda node: node.request(method, target, FAR | node.signed_header(method, target, body, **wrong), body)
 
 
 def send(*parts: bytes) -> Attack:
@@ -48,56 +48,56 @@ def send(*parts: bytes) -> Attack:
     return lambda node: node.send(*(part.replace(b"PORT", str(node.port).encode()) for part in parts))
 
 
-async def session(node: Node, token: str = ADMIN_TOKEN) -> dict[str, str]:
+async def session(node: GuardedNode, token: str = ADMIN_TOKEN) -> dict[str, str]:
     """The cookie of a new session."""
     answer = await node.request("POST", "/session", {}, json.dumps({"token": token}).encode())
     assert answer.status == 200, answer
     return {"Cookie": answer.headers["Set-Cookie"].partition(";")[0]}
 
 
-async def replayed(node: Node) -> RawResponse:
-    header = node.envelope("GET", "/status")
+async def replayed(node: GuardedNode) -> RawResponse:
+    header = node.signed_header("GET", "/status")
     first = await node.request("GET", "/status", FAR | header)
     assert first.status == 200
     node.reached.clear()
     return await node.request("GET", "/status", FAR | header)
 
 
-async def replayed_after_others(node: Node) -> RawResponse:
-    old, new = node.envelope("GET", "/status", late_s=3), node.envelope("GET", "/status")
+async def replayed_after_others(node: GuardedNode) -> RawResponse:
+    old, new = node.signed_header("GET", "/status", late_s=3), node.signed_header("GET", "/status")
     for header in (new, old):  # another order is fine
         assert (await node.request("GET", "/status", FAR | header)).status == 200
     node.reached.clear()
     return await node.request("GET", "/status", FAR | old)
 
 
-async def other_body(node: Node) -> RawResponse:
-    header = node.envelope("POST", "/admin/halt", b"{}", sender=VOTER)
+async def other_body(node: GuardedNode) -> RawResponse:
+    header = node.signed_header("POST", "/admin/halt", b"{}", sender=VOTER)
     return await node.request("POST", "/admin/halt", FAR | header, b"{ }")
 
 
-async def other_path(node: Node) -> RawResponse:
-    return await node.request("GET", "/status?peers=full", FAR | node.envelope("GET", "/status"))
+async def other_path(node: GuardedNode) -> RawResponse:
+    return await node.request("GET", "/status?peers=full", FAR | node.signed_header("GET", "/status"))
 
 
-async def other_method(node: Node) -> RawResponse:
-    return await node.request("HEAD", "/status", FAR | node.envelope("GET", "/status"))
+async def other_method(node: GuardedNode) -> RawResponse:
+    return await node.request("HEAD", "/status", FAR | node.signed_header("GET", "/status"))
 
 
-async def expired_session(node: Node) -> RawResponse:
+async def expired_session(node: GuardedNode) -> RawResponse:
     cookie = await session(node)
     node.monotonic_s += TTL_S
     return await node.request("GET", "/status", cookie)
 
 
-async def ended_session(node: Node) -> RawResponse:
+async def ended_session(node: GuardedNode) -> RawResponse:
     cookie = await session(node)
     origin = {"Origin": f"http://localhost:{node.port}"}
     assert (await node.request("DELETE", "/session", cookie | origin)).status == 200
     return await node.request("GET", "/status", cookie)
 
 
-async def broken_off(node: Node) -> RawResponse:
+async def broken_off(node: GuardedNode) -> RawResponse:
     _, writer = await asyncio.open_connection("127.0.0.1", node.port)
     writer.write(HEAD.replace(b"PORT", str(node.port).encode()) + b"Content-Length: 10\r\n\r\n[")
     await writer.drain()
@@ -113,20 +113,20 @@ async def broken_off(node: Node) -> RawResponse:
 def with_session(method: str, target: str, *headers: dict[str, str], token: str = ADMIN_TOKEN) -> Attack:
     """A request with the cookie of a session."""
 
-    async def attack(node: Node) -> RawResponse:
+    async def attack(node: GuardedNode) -> RawResponse:
         merged = {name: value for header in headers for name, value in header.items()}
         return await node.request(method, target, merged | await session(node, token))
 
     return attack
 
 
-async def same_host_other_port(node: Node) -> RawResponse:
+async def same_host_other_port(node: GuardedNode) -> RawResponse:
     return await node.request(
         "POST", "/admin/halt", await session(node) | {"Origin": f"http://localhost:{node.port + 1}"}
     )
 
 
-async def other_scheme(node: Node) -> RawResponse:
+async def other_scheme(node: GuardedNode) -> RawResponse:
     return await node.request("POST", "/admin/halt", await session(node) | {"Origin": f"https://localhost:{node.port}"})
 
 
@@ -148,16 +148,16 @@ ATTACKS: dict[str, tuple[Attack, int, str]] = {
     "no token for an order from outside": (ask("POST", "/admin/halt", FAR), 401, "no_credential"),
     "forwarded by a proxy": (ask("GET", "/status", {"Via": "1.1 tunnel"}), 401, "no_credential"),
     "forwarded, said in the new way": (ask("GET", "/status", {"Forwarded": "for=127.0.0.1"}), 401, "no_credential"),
-    "wrong token": (ask("GET", "/status", bearer("x" * 24)), 401, "wrong_token"),
-    "wrong token where anybody may ask": (ask("GET", "/health", bearer("x" * 24)), 401, "wrong_token"),
-    "wrong token for an order": (ask("POST", "/admin/halt", bearer("x" * 24)), 401, "wrong_token"),
-    "token in other letters": (ask("GET", "/status", bearer(ADMIN_TOKEN.upper())), 401, "wrong_token"),
-    "beginning of the token": (ask("GET", "/status", bearer(ADMIN_TOKEN[:-1])), 401, "wrong_token"),
+    "wrong token": (ask("GET", "/status", bearer_header("x" * 24)), 401, "wrong_token"),
+    "wrong token where anybody may ask": (ask("GET", "/health", bearer_header("x" * 24)), 401, "wrong_token"),
+    "wrong token for an order": (ask("POST", "/admin/halt", bearer_header("x" * 24)), 401, "wrong_token"),
+    "token in other letters": (ask("GET", "/status", bearer_header(ADMIN_TOKEN.upper())), 401, "wrong_token"),
+    "beginning of the token": (ask("GET", "/status", bearer_header(ADMIN_TOKEN[:-1])), 401, "wrong_token"),
     "another scheme": (ask("GET", "/status", {"Authorization": "Basic YTpi"}), 401, "wrong_token"),
     "empty credential": (ask("GET", "/status", {"Authorization": ""}), 401, "wrong_token"),
-    "cluster token for an order": (ask("POST", "/admin/halt", bearer(CLUSTER_TOKEN)), 403, "not_allowed"),
+    "cluster token for an order": (ask("POST", "/admin/halt", bearer_header(CLUSTER_TOKEN)), 403, "not_allowed"),
     "two credentials": (
-        lambda node: node.request("GET", "/status", ADMIN | node.envelope("GET", "/status")), 400, "several_credentials",
+        lambda node: node.request("GET", "/status", ADMIN | node.signed_header("GET", "/status")), 400, "several_credentials",
     ),
     "the same header twice": (
         send(HEAD + b"Authorization: Bearer x\r\nConnection: close\r\n\r\n"), 400, "several_credentials",
@@ -171,7 +171,7 @@ ATTACKS: dict[str, tuple[Attack, int, str]] = {
     "old clock": (sealed(late_s=61), 401, "clock_off"),
     "clock ahead": (sealed(late_s=-61), 401, "clock_off"),
     "unknown sender": (sealed(sender="worker-8"), 401, "unknown_sender"),
-    "key of another node": (sealed(sender=VOTER, key=key_of(WORKER)), 401, "bad_signature"),
+    "key of another node": (sealed(sender=VOTER, key=node_key(WORKER)), 401, "bad_signature"),
     "tampered body": (other_body, 401, "bad_signature"),
     "tampered query": (other_path, 401, "bad_signature"),
     "tampered method": (other_method, 401, ""),
@@ -255,7 +255,7 @@ def test_an_attack_is_refused_told_once_and_reaches_nobody(name: str, caplog: py
     attack, status, code = ATTACKS[name]
 
     async def run() -> None:
-        async with guarded_node(limits=SOON if "slow" in code or "broken" in name else LIMITS) as node:
+        async with guarded_node(limits=SHORT_LIMITS if "slow" in code or "broken" in name else LIMITS) as node:
             answer = await attack(node)
             assert answer.status == status
             if answer.body and code not in {"", "no_http"}:
@@ -284,7 +284,7 @@ GOOD: dict[str, tuple[Attack, Principal]] = {
     "the scheme in other letters": (
         ask("POST", "/admin/halt", {"Authorization": f"bearer {ADMIN_TOKEN}"}), Principal.ADMIN,
     ),
-    "the cluster token reads": (ask("GET", "/jobs/17", FAR, bearer(CLUSTER_TOKEN)), Principal.OBSERVER),
+    "the cluster token reads": (ask("GET", "/jobs/17", FAR, bearer_header(CLUSTER_TOKEN)), Principal.OBSERVER),
     "a worker": (sealed(), Principal.WORKER),
     "a worker that is ahead by an epoch": (sealed(epoch=6), Principal.WORKER),
     "a worker whose clock is a minute late": (sealed(late_s=59), Principal.WORKER),
@@ -315,7 +315,7 @@ def test_what_is_right_is_let_in_and_told_nowhere(name: str, caplog: pytest.LogC
 
 def test_without_an_admin_token_loopback_may_order_and_a_foreign_page_may_not():
     async def run() -> None:
-        async with guarded_node(tokens(admin=None)) as node:
+        async with guarded_node(build_credentials(admin=None)) as node:
             assert (await node.request("POST", "/admin/halt")).status == 200
             assert (await node.request("POST", "/admin/halt", FAR)).status == 401
             assert (await node.request("POST", "/admin/halt", EVIL)).status == 403
@@ -342,9 +342,11 @@ def test_a_page_of_the_node_may_order_with_its_session_and_cannot_read_its_cooki
 def test_a_wrong_clock_is_answered_with_the_right_time_and_the_next_call_is_taken():
     async def run() -> None:
         async with guarded_node() as node:
-            refused = await node.request("GET", "/status", FAR | node.envelope("GET", "/status", late_s=3600))
+            refused = await node.request("GET", "/status", FAR | node.signed_header("GET", "/status", late_s=3600))
             offset = json.loads(refused.body)["error"]["details"]["server_time"] - (node.wall_s - 3600)
-            taken = await node.request("GET", "/status", FAR | node.envelope("GET", "/status", late_s=3600 - offset))
+            taken = await node.request(
+                "GET", "/status", FAR | node.signed_header("GET", "/status", late_s=3600 - offset)
+            )
             assert taken.status == 200
 
     asyncio.run(run())
@@ -365,7 +367,7 @@ def test_a_browser_whose_session_is_over_forgets_its_cookie_and_may_begin_anothe
 
 def test_idle_connections_make_room_and_are_closed_in_time(caplog: pytest.LogCaptureFixture):
     async def run() -> None:
-        async with guarded_node(limits=SOON) as node:
+        async with guarded_node(limits=SHORT_LIMITS) as node:
             held = [await asyncio.open_connection("127.0.0.1", node.port) for _ in range(4)]
             assert (await node.request("GET", "/health")).status == 200
             assert await held[0][0].read() == b"", "the oldest"

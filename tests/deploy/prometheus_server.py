@@ -16,7 +16,7 @@ from urllib.request import urlopen
 import yaml
 
 from p2p.api.request_metrics import METRICS_TYPE
-from tests.fetched_programs import fetched_program
+from tests.fetched_programs import require_program
 from tests.ports import free_port
 
 JOB = "ringrift"
@@ -79,7 +79,7 @@ def prometheus(folder: Path, targets: Sequence[Target], rules: Path) -> Iterator
     }
     (folder / "prometheus.yml").write_text(yaml.safe_dump(config))
     address = f"127.0.0.1:{free_port()}"
-    command = [fetched_program("prometheus"), "--config.file=prometheus.yml", "--storage.tsdb.path=data"]
+    command = [require_program("prometheus"), "--config.file=prometheus.yml", "--storage.tsdb.path=data"]
     command += [f"--web.listen-address={address}", "--log.level=warn"]
     with (folder / "log").open("w") as log:
         process = subprocess.Popen(command, cwd=folder, stdout=log, stderr=log)

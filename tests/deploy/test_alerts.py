@@ -8,14 +8,14 @@ import pytest
 import yaml
 
 from ringrift_core.registry.alert_rules import create_rollback_alert_rules
-from tests.fetched_programs import fetched_program
+from tests.fetched_programs import require_program
 from tests.tidy import ROOT
 
 ALERTS = ROOT / "deploy" / "grafana" / "ringrift-alerts.yaml"
 
 
 def promtool(folder: Path, *words: str) -> "subprocess.CompletedProcess[str]":
-    command = [fetched_program("promtool"), *words]
+    command = [require_program("promtool"), *words]
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False, timeout=60)
 
 
@@ -70,4 +70,4 @@ def test_a_missing_program_fails_in_ci_and_is_named_elsewhere(
 ):
     monkeypatch.setenv("CI", ci)
     with pytest.raises(outcome, match="no-such-program is not here"):
-        fetched_program("no-such-program")
+        require_program("no-such-program")

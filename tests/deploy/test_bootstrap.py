@@ -21,7 +21,7 @@ from p2p.rental import own_machine
 from p2p.rental.accounts import open_account
 from p2p.rental.order import build_machine_order
 from tests.clouds.container import Container
-from tests.clouds.market import Habits, Host, Market
+from tests.clouds.market import Host, Market, MarketTimings
 from tests.clouds.provider_server import KEY, ProviderServer, own_key
 from tests.clouds.runpod_server import RunpodServer
 from tests.clouds.vast_server import VastServer
@@ -100,7 +100,7 @@ def use(provider: str, folder: Path, order: MachineOrder, work: Callable[[Contai
     """Rent a machine at a provider on loopback, and do something with its container."""
 
     async def run() -> None:
-        market = Market([Host("h1")], monotonic, Habits(making_s=(0, 0), loading_s=(0, 0)))
+        market = Market([Host("h1")], monotonic, MarketTimings(making_s=(0, 0), loading_s=(0, 0)))
         async with SERVERS[provider](market, monotonic) as server:
             more = {"PIP_NO_INDEX": "1", "TORCH_BUILD": "cuda", own_machine.URL: server.url}
             sent = replace(order, environment={**order.environment, **more})

@@ -13,7 +13,7 @@ from typer.main import get_command
 from p2p.cli import main, node
 from tests.containers import specs
 from tests.containers.api_server import run_api_server
-from tests.fetched_programs import fetched_program
+from tests.fetched_programs import require_program
 from tests.tidy import ROOT
 
 GUIDE = (ROOT / "docs/guide/containers.md").read_text()
@@ -73,7 +73,7 @@ def test_the_monitoring_profile_mounts_valid_files(project):
     assert files[f"{provider['options']['path']}/ringrift.json"]["panels"]
     config = "/etc/prometheus/prometheus.yml"
     assert files[f"/etc/prometheus/{files[config]['rule_files'][0]}"]["groups"]
-    subprocess.run([fetched_program("promtool"), "check", "config", "--syntax-only", sources[config]], check=True)
+    subprocess.run([require_program("promtool"), "check", "config", "--syntax-only", sources[config]], check=True)
 
 
 def test_the_api_server_accepts_the_manifests_and_their_pods_without_warnings(kubectl, resources):

@@ -21,7 +21,7 @@ from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from p2p.api.metrics import render_metrics
 from tests.deploy.prometheus_server import JOB, Prometheus, prometheus, recorded_targets, rules_of
-from tests.rented_fleet import Fleet
+from tests.rented_fleet import MeteredFleet
 from tests.tidy import ROOT
 from tests.unit.p2p.api.test_metrics import DOCUMENTED
 
@@ -35,7 +35,7 @@ CONDITION = re.compile(r" (?:[<>]=?|==) [\d.]+")
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Prometheus]:
     folder = tmp_path_factory.mktemp("prometheus")
-    scraped, fleet = shutil.copytree(RECORDED, folder / "scraped"), Fleet().start_all()
+    scraped, fleet = shutil.copytree(RECORDED, folder / "scraped"), MeteredFleet().start_all()
     conditions = [Condition(type=ConditionType.BACKUP_STALLED, severity=level, message="") for level in Severity]
     status = fleet.status_after(6).model_copy(update={"conditions": conditions})
     lines = render_metrics(status, fleet.cluster.state).decode().splitlines(keepends=True)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from config.environment import VARIABLES
 from tests.deploy.copy_of_system import run_in_copy
-from tests.driver_files import driver, write
+from tests.driver_files import write_driver, write_files
 from tests.skips import skip_missing, slow
 from tests.tidy import ROOT
 
@@ -40,9 +40,10 @@ def test_units_set_variables_that_there_are_and_nodes_outlive_a_greedy_job():
 
 def test_nodes_have_the_device_files_of_gpus_before_they_start(tmp_path: Path):
     """The helper that the driver calls for them has no rights in a hardened service."""
-    driver(tmp_path, 2)
+    write_driver(tmp_path, 2)
     helper = (
-        write(tmp_path, {"bin/nvidia-modprobe": f'#!/bin/sh\necho "$@" >> {tmp_path}/calls\n'}) / "bin/nvidia-modprobe"
+        write_files(tmp_path, {"bin/nvidia-modprobe": f'#!/bin/sh\necho "$@" >> {tmp_path}/calls\n'})
+        / "bin/nvidia-modprobe"
     )
     helper.chmod(0o755)
     nodes = [path for path in UNITS if "\nConflicts=" in path.read_text()]

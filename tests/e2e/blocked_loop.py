@@ -36,7 +36,7 @@ QUESTIONS = ("execute", "executemany", "executescript", "commit")  # of a connec
 
 
 @dataclass(slots=True)
-class Watch:
+class BlockingCallLog:
     """The calls on one thread while it is watched."""
 
     calls: list[str] = field(default_factory=list)  # each with where it came from
@@ -58,9 +58,9 @@ class Watch:
 
 
 @contextmanager
-def watched_calls() -> Iterator[Watch]:
+def watched_calls() -> Iterator[BlockingCallLog]:
     """The wrappers, until the block ends."""
-    watch = Watch()
+    watch = BlockingCallLog()
     patches = [patch.object(place, name, wrapped(watch, place, name)) for place, name in PLACES]
     patches.append(patch.object(sqlite3, "connect", connecting(watch)))
     for it in patches:
@@ -73,7 +73,7 @@ def watched_calls() -> Iterator[Watch]:
             it.stop()
 
 
-def wrapped(watch: Watch, place: object, name: str) -> Callable[..., Any]:
+def wrapped(watch: BlockingCallLog, place: object, name: str) -> Callable[..., Any]:
     """A function that is written down before it does what it did."""
     plain = getattr(place, name)
     said = f"{getattr(place, '__name__', place)}.{name}"
@@ -85,7 +85,7 @@ def wrapped(watch: Watch, place: object, name: str) -> Callable[..., Any]:
     return noted
 
 
-def connecting(watch: Watch) -> Callable[..., sqlite3.Connection]:
+def connecting(watch: BlockingCallLog) -> Callable[..., sqlite3.Connection]:
     """`sqlite3.connect`, whose connections are watched: their own class is C and takes no wrappers."""
     plain = sqlite3.connect
     methods = {name: wrapped_method(watch, name) for name in QUESTIONS}
@@ -99,7 +99,7 @@ def connecting(watch: Watch) -> Callable[..., sqlite3.Connection]:
     return connect
 
 
-def wrapped_method(watch: Watch, name: str) -> Callable[..., Any]:
+def wrapped_method(watch: BlockingCallLog, name: str) -> Callable[..., Any]:
     """A method of a connection."""
 
     def noted(self: sqlite3.Connection, *arguments: Any) -> Any:

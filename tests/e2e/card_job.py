@@ -92,7 +92,7 @@ def choose_device(name: str) -> torch.device:
     return torch.device("cpu") if name == "cpu" else torch.device(TYPE, 0)
 
 
-def plug_in() -> None:
+def install_fake_gpus() -> None:
     """Give this process the cards that it may see."""
     asked = os.environ.get("CUDA_VISIBLE_DEVICES")
     names = [f"GPU-{it}" for it in UUIDS] if asked is None else asked.split(",")
@@ -120,5 +120,5 @@ def plug_in() -> None:
 
 
 if __name__ == "__main__":
-    plug_in()
+    install_fake_gpus()
     sys.exit(main())

@@ -27,15 +27,23 @@ from p2p.exchange.node_files import current_leader
 from p2p.net.json_answer import Handlers
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import make_folder
-from tests.exchange_files import GAME, NOON, content_of, fresh, intake_of, put_shard, version_of
-from tests.mesh_nodes import Mesh
+from tests.exchange_files import (
+    GAME,
+    NOON,
+    advancing_clock,
+    build_model_version,
+    fake_net_admitter,
+    random_content,
+    write_fake_shard,
+)
+from tests.mesh_nodes import InProcessMesh
 
 NAMES = ("n1", "n2", "n3")
-Test = Callable[["World"], Awaitable[None]]
+Test = Callable[["ExchangeCluster"], Awaitable[None]]
 
 
 @dataclass
-class Node:
+class ExchangeNode:
     """One node's folder, settings and exchange."""
 
     settings: Settings
@@ -58,7 +66,9 @@ class Node:
 
     def make(self, number: int, *, rows: int = 10, chunks: float = 0.1) -> str:
         """A shard of its own, of two games; its stem."""
-        manifest = put_shard(self.folder.shards(GAME), content_of(chunks, seed=number), hour=number, rows=rows)
+        manifest = write_fake_shard(
+            self.folder.shards(GAME), random_content(chunks, seed=number), hour=number, rows=rows
+        )
         return manifest.stem
 
     def put_net(self, content: bytes) -> str:
@@ -67,7 +77,7 @@ class Node:
         make_folder(self.folder.net(sha256).parent)
         self.folder.net(sha256).write_bytes(content)
         with ModelRegistry(self.folder.models)._index.write() as rows:
-            rows.add_version(version_of(sha256, len(content)), "a test")
+            rows.add_version(build_model_version(sha256, len(content)), "a test")
         return sha256
 
     def shards(self) -> set[str]:
@@ -75,26 +85,26 @@ class Node:
         return {path.stem for path in self.folder.root.glob(f"data/*/{GAME}/*.json")}
 
 
-class World:
+class ExchangeCluster:
     """Nodes that share a state."""
 
     def __init__(self, root: Path, exchange: ExchangeSettings) -> None:
-        self.mesh = Mesh()
+        self.mesh = InProcessMesh()
         self.root = root
         self.settings = exchange
         self.silent: set[str] = set()
-        self.nodes: dict[str, Node] = {}
+        self.nodes: dict[str, ExchangeNode] = {}
         self.reading = False
         self.elapsed_s = 0.0
 
-    def __getitem__(self, name: str) -> Node:
+    def __getitem__(self, name: str) -> ExchangeNode:
         return self.nodes[name]
 
-    def join(self, name: str) -> Node:
+    def join(self, name: str) -> ExchangeNode:
         """A member with an empty folder."""
         self.mesh.join(name)
         settings = NodeSettings(node_id=name, data_dir=self.root / name)
-        node = self.nodes[name] = Node(Settings(games=(GAME,), node=settings, exchange=self.settings))
+        node = self.nodes[name] = ExchangeNode(Settings(games=(GAME,), node=settings, exchange=self.settings))
         return node
 
     @asynccontextmanager
@@ -103,7 +113,9 @@ class World:
             for name in names:
                 calls = await stack.enter_async_context(self.mesh.calls(name))
                 self[name].serve(
-                    PeerFileExchange(Local(self, self[name]), calls, intake_of(self[name].folder), fresh())
+                    PeerFileExchange(
+                        StubLocalNode(self, self[name]), calls, fake_net_admitter(self[name].folder), advancing_clock()
+                    )
                 )
                 stack.push_async_callback(self[name].exchange.reader.close)
                 await stack.enter_async_context(self.mesh.serving(name, self[name].handlers))
@@ -120,10 +132,10 @@ class World:
         return told[0] if told else None
 
 
-class Local:
+class StubLocalNode:
     """What the exchange of a node reads of its LocalNode."""
 
-    def __init__(self, world: World, node: Node) -> None:
+    def __init__(self, world: ExchangeCluster, node: ExchangeNode) -> None:
         self.world, self.node = world, node
         self.name, self.settings, self.folder = node.settings.node.node_id, node.settings, node.folder
         self.live_settings = LiveSettings(node.settings, self)
@@ -139,11 +151,11 @@ class Local:
         return self.world.mesh.state
 
     @property
-    def leads(self) -> bool:
+    def is_leader(self) -> bool:
         return current_leader(self.state) == self.name
 
     @property
-    def silent(self) -> set[str]:
+    def silent_nodes(self) -> set[str]:
         return self.world.silent
 
     @property
@@ -168,7 +180,7 @@ def only_replay(monkeypatch) -> None:
 
 def run(tmp_path: Path, test: Test, names: tuple[str, ...] = NAMES, **exchange: float | str) -> None:
     async def inside() -> None:
-        world = World(tmp_path, ExchangeSettings(**exchange))
+        world = ExchangeCluster(tmp_path, ExchangeSettings(**exchange))
         for name in names:
             world.join(name)
         async with world.running(*names):

@@ -19,7 +19,7 @@ from time import sleep
 
 from managers.runtime.node_folder import NodeFolder
 from p2p.net.node_socket import read_socket_record
-from tests.mesh_cluster import Cluster, agreed
+from tests.mesh_cluster import ProcessCluster, is_converged
 from tests.unit.registry.nets import saved_net
 
 TOKENS = {"RINGRIFT_ADMIN_TOKEN": "admin-token-of-a-test", "RINGRIFT_CLUSTER_AUTH_TOKEN": "cluster-token-of-a-test"}
@@ -48,28 +48,28 @@ LINES = (
 
 
 @contextmanager
-def three_nodes(folder: Path) -> Iterator[Cluster]:
+def three_nodes(folder: Path) -> Iterator[ProcessCluster]:
     """Nodes that have tokens and promote without games."""
-    cluster = Cluster(folder, "abc")
+    cluster = ProcessCluster(folder, "abc")
     try:
         for name, peers in (("a", ""), ("b", "a"), ("c", "ab")):
             cluster.start(name, peers, *SETTINGS, environment=TOKENS)
-        cluster.until(lambda found: agreed(found) and found[0]["voters"] == ["a", "b", "c"])
+        cluster.until(lambda found: is_converged(found) and found[0]["voters"] == ["a", "b", "c"])
         yield cluster
     finally:
         cluster.end()
 
 
 @dataclass
-class Follower:
+class FollowerConsole:
     """A node that does not lead, as people use it."""
 
-    cluster: Cluster
+    cluster: ProcessCluster
     name: str
     nets: int = 0
 
     @classmethod
-    def of(cls, cluster: Cluster) -> "Follower":
+    def of(cls, cluster: ProcessCluster) -> "FollowerConsole":
         """The first one."""
         leader = cluster.request("a")["leader_id"]
         return cls(cluster, next(name for name in cluster.processes if name != leader))
@@ -125,7 +125,7 @@ def environment(tokens: Mapping[str, str]) -> dict[str, str]:
     return {**{name: value for name, value in os.environ.items() if name not in TOKENS}, **tokens}
 
 
-def results(follower: Follower, way: str) -> Iterator[str]:
+def results(follower: FollowerConsole, way: str) -> Iterator[str]:
     """What comes of each line."""
     (first_net, _), (second_net, _) = follower.new_net(), follower.new_net()
     number = "1"
@@ -160,7 +160,7 @@ def main() -> None:
     folder.mkdir(parents=True)
     found: dict[str, list[str]] = {way: [] for way in WAYS}
     with three_nodes(folder) as cluster:
-        follower = Follower.of(cluster)
+        follower = FollowerConsole.of(cluster)
         for way in WAYS:
             for line, text in zip(LINES, results(follower, way), strict=True):
                 print(f"{way}: {line}\n  {text}", file=sys.stderr, flush=True)

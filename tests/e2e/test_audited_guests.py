@@ -21,8 +21,8 @@ from ringrift_core.selfplay.reader import handle_request
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import write_columns
 from ringrift_core.selfplay.suspicion import LAST_SAMPLES
-from tests.commanded import added, training
-from tests.e2e.exchange_world import World, run
+from tests.commanded import add_net_command, training
+from tests.e2e.exchange_world import ExchangeCluster, run
 from tests.exchange_files import GAME, NOON
 from tests.unit.selfplay.test_second_search import CheatingPlayer, played
 from tests.unit.selfplay.test_takeovers import NET_DIGEST
@@ -46,16 +46,16 @@ def questions(monkeypatch):
     return asked
 
 
-def begin(world: World) -> None:
+def begin(world: ExchangeCluster) -> None:
     """The owner leads, and every guest has been playing for an hour."""
     cluster = world.mesh.cluster
     cluster.now = NOON.timestamp() - 3600
     for guest in world.nodes.keys() - {OWNER}:
-        cluster.running(cluster.queued(SelfplayTask(game=GAME, model="heuristic", sims=0)), guest)
+        cluster.start_job(cluster.enqueue(SelfplayTask(game=GAME, model="heuristic", sims=0)), guest)
     cluster.do(TakeRole(role=LEADER, node=OWNER, session=1, lease_s=86_400), after_s=3601)
 
 
-def play(world: World, guest: str, games=4, fault="", seed=0) -> str:
+def play(world: ExchangeCluster, guest: str, games=4, fault="", seed=0) -> str:
     evaluator = UniformEvaluator() if fault == "targets" else HeuristicEvaluator()
     kind, seed = CheatingPlayer if fault == "moves" else Selfplay, 100 * seed + int(guest[-1], 16)
     made = played(world.root / "aside", evaluator, kind, seed=seed, games=games, settings=FAST)
@@ -72,21 +72,21 @@ def play(world: World, guest: str, games=4, fault="", seed=0) -> str:
     return write_columns(world[guest].folder.shards(GAME), columns, head, parts).stem
 
 
-async def count(world: World) -> None:
+async def count(world: ExchangeCluster) -> None:
     await world.look()
     for node in world.nodes.values():
-        world.mesh.cluster.follow(node.counter.decide(world.mesh.state))
+        world.mesh.cluster.apply_decision(node.counter.decide(world.mesh.state))
 
 
-async def fetch_for_training(world: World, node: str) -> set[str]:
+async def fetch_for_training(world: ExchangeCluster, node: str) -> set[str]:
     cluster = world.mesh.cluster
-    (job,) = cluster.state.jobs.for_game(GAME, "training") or [cluster.job(cluster.queued(training()))]
+    (job,) = cluster.state.jobs.for_game(GAME, "training") or [cluster.job(cluster.enqueue(training()))]
     await world[node].exchange.inputs.fetch(job)
     return world[node].shards()
 
 
 def test_games_count_and_reach_a_trainer_without_the_owner(tmp_path, questions):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         begin(world)
         await world.look()
         stems = {play(world, guest) for guest in (A, B)}
@@ -99,7 +99,7 @@ def test_games_count_and_reach_a_trainer_without_the_owner(tmp_path, questions):
 
 
 def test_the_games_of_a_reclaimed_machine_are_trained_on_from_their_second_copy(tmp_path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         begin(world)
         stems = {play(world, A, seed=seed) for seed in range(3)}
         await count(world)
@@ -114,7 +114,7 @@ def test_the_games_of_a_reclaimed_machine_are_trained_on_from_their_second_copy(
 
 @pytest.mark.parametrize(("burst", "archived"), [(100, 5), (3, 3)])
 def test_the_last_machine_hands_over_as_much_as_the_archive_takes(tmp_path, monkeypatch, burst, archived):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         begin(world)
         for seed in range(5):
             play(world, A, seed=seed)
@@ -133,7 +133,7 @@ def test_the_last_machine_hands_over_as_much_as_the_archive_takes(tmp_path, monk
 
 
 def test_other_guests_find_the_three_kinds_of_fault_and_the_games_are_retracted(tmp_path, questions):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         begin(world)
         honest = {play(world, guest, 40) for guest in (A, B)}
         faulty = {play(world, C, 200, "moves"), play(world, D, 200, "targets"), play(world, E, 4, "winners")}
@@ -151,7 +151,7 @@ def test_other_guests_find_the_three_kinds_of_fault_and_the_games_are_retracted(
 
 
 def test_a_screening_has_a_fixed_size(tmp_path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         begin(world)
         auditor, request = world[B].exchange.auditor, AuditRequest(guest=A, after=0)
         play(world, A, 10 * SCREENED_GAMES, seed=1)
@@ -167,10 +167,10 @@ def test_a_guest_that_leaves_nothing_to_search_again_is_named_but_not_accused(tm
     async def fetch_player(*_arguments) -> str:
         return "heuristic"
 
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         begin(world)
-        world.mesh.cluster.do(added(NET_DIGEST))
-        world.mesh.cluster.queued(SelfplayTask(game=GAME, model=NET_DIGEST, sims=0))
+        world.mesh.cluster.do(add_net_command(NET_DIGEST))
+        world.mesh.cluster.enqueue(SelfplayTask(game=GAME, model=NET_DIGEST, sims=0))
         for seed, guest in enumerate((A, INVITED)):
             evaluator = HeuristicEvaluator() if kept else UniformEvaluator()
             made = played(tmp_path / "aside", evaluator, seed=seed, games=110, settings=FAST)
@@ -193,7 +193,7 @@ def test_a_guest_that_leaves_nothing_to_search_again_is_named_but_not_accused(tm
 
 @pytest.mark.parametrize("fault", ["merged", "player", "sims"])
 def test_shards_from_unknown_parts_or_without_a_job_are_never_used(tmp_path, fault):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         begin(world)
         for guest in (A, INVITED):
             play(world, guest, fault=fault)
@@ -210,7 +210,7 @@ def test_shards_from_unknown_parts_or_without_a_job_are_never_used(tmp_path, fau
 
 
 def test_beside_a_node_of_an_earlier_release_the_owner_verifies_and_counts_each_game_once(tmp_path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         begin(world)
         play(world, A)
         await count(world)
@@ -230,7 +230,7 @@ def test_beside_a_node_of_an_earlier_release_the_owner_verifies_and_counts_each_
 
 
 def test_a_leader_of_an_earlier_release_is_asked_for_its_policy_once(tmp_path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         begin(world)
         policy, address = world[A].exchange.policy, world.mesh.addresses[OWNER]
         async with world.mesh.serving(OWNER, world[OWNER].exchange.handlers):
@@ -246,7 +246,7 @@ def test_a_leader_of_an_earlier_release_is_asked_for_its_policy_once(tmp_path):
 
 
 def test_a_guest_cannot_order_audits(tmp_path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         body = AuditRequest(guest=A, after=0).model_dump_json().encode()
         with pytest.raises(CallRefusedError, match="403"):
             await world[A].exchange.calls.request(OWNER, "POST", "/cluster/audits", body, timeout_s=10, bytes_max=1000)
@@ -255,7 +255,7 @@ def test_a_guest_cannot_order_audits(tmp_path):
 
 
 def test_all_nodes_take_who_is_audited_from_the_cluster_settings(tmp_path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         begin(world)
         policies = [node.exchange.policy for node in world.nodes.values()]
         for trusted, expected in (("own", False), ("rented", True)):

@@ -25,7 +25,7 @@ from p2p.node.running import running_node
 from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX
 from tests.training_shards import shard
-from tests.typed import typed
+from tests.typed import run_cli
 from tests.unpacking import unpack
 
 PACK = Path(__file__).parents[1] / "released" / "folders.tar.gz"
@@ -43,7 +43,7 @@ def old(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def backed_up(folder: Path, target: Path, *options: object) -> dict[str, Any]:
-    done = typed("backup", target, "--data-dir", folder, "--json", *options)
+    done = run_cli("backup", target, "--data-dir", folder, "--json", *options)
     assert done.returncode == 0, done.stderr
     found: dict[str, Any] = json.loads(done.stdout)
     return found
@@ -57,11 +57,11 @@ def test_a_new_cluster_goes_on_with_what_the_old_one_had(old: Path, tmp_path: Pa
     again = backed_up(old, backup)
     assert (again["copied"], again["present"]) == (0, first["copied"])
 
-    done = typed("restore", backup, "--data-dir", new)
+    done = run_cli("restore", backup, "--data-dir", new)
     assert done.returncode == 0, done.stderr
     assert f"ringrift-p2p --data-dir {new}" in done.stdout
     assert f"ringrift-p2p --data-dir {new} --game square8_2p" in done.stdout
-    assert typed("restore", backup, "--data-dir", new).returncode != 0, "a node's folder is never overwritten"
+    assert run_cli("restore", backup, "--data-dir", new).returncode != 0, "a node's folder is never overwritten"
 
     old_state = json.loads((backup / "state.json").read_text())
     os.utime(backup / "backup.json", (0, 0))  # so that the next automatic backup is due
@@ -105,7 +105,7 @@ def test_stopped_voters_and_non_voters_are_backed_up_even_after_a_recovery(old: 
 
     non_voter.node_state.parent.mkdir(parents=True)
     write_node_facts(non_voter, {NON_VOTER_FACT: True})
-    assert "start its node" in typed("backup", backup, "--data-dir", non_voter.root).stderr
+    assert "start its node" in run_cli("backup", backup, "--data-dir", non_voter.root).stderr
     write_state_copy(non_voter.state_copy, 1, (backup / "state.json").read_bytes(), ("node-1",))
     assert backed_up(non_voter.root, backup, "--verify")["cluster_id"] == first["cluster_id"]
 
@@ -126,7 +126,7 @@ def test_damaged_files_of_a_backup_are_left_out(old: Path, tmp_path: Path):
 
 
 def test_a_folder_without_a_backup_is_refused(tmp_path: Path):
-    done = typed("restore", tmp_path, "--data-dir", tmp_path / "new")
+    done = run_cli("restore", tmp_path, "--data-dir", tmp_path / "new")
     assert done.returncode != 0
     assert "backup.json" in done.stderr
     assert not (tmp_path / "new").exists()

@@ -12,8 +12,8 @@ import pytest
 from p2p.backup.contents import read_verified_contents, verify_backup
 from p2p.backup.restore import build_new_cluster_state
 from ringrift_core.errors import StorageError
-from tests.container import _unshare, need_mounts
-from tests.exchange_files import put_shard
+from tests.container import _unshare_command, require_mount_namespace
+from tests.exchange_files import write_fake_shard
 from tests.soak.backups import check_backups
 from tests.unit.p2p.backup.test_backup import NEW_ID, OLD_ID, Source
 
@@ -27,8 +27,10 @@ def test_a_backup_that_is_killed_at_any_write_leaves_a_usable_one(tmp_path: Path
 
 
 def test_a_full_or_unmounted_drive_fails_the_backup_and_keeps_the_previous_one(tmp_path: Path):
-    need_mounts()
-    subprocess.run([*_unshare(), sys.executable, "-m", __spec__.name, "break_drive", tmp_path], check=True, timeout=300)
+    require_mount_namespace()
+    subprocess.run(
+        [*_unshare_command(), sys.executable, "-m", __spec__.name, "break_drive", tmp_path], check=True, timeout=300
+    )
 
 
 def is_killed(source: Source, sync_number: int) -> bool:
@@ -47,7 +49,7 @@ def kill_at_each_write(root: Path) -> None:
     for number in count():
         source = Source(root / str(number))
         source.back_up()
-        put_shard(source.shards, b"new")
+        write_fake_shard(source.shards, b"new")
         source.cluster.state = build_new_cluster_state(source.cluster.state, NEW_ID)  # the backup with the most steps
         if not is_killed(source, number):
             break
@@ -68,7 +70,7 @@ def break_drive(root: Path) -> None:
     subprocess.run(["mount", "--bind", device, source.target], check=True)
     source.back_up()
     previous = verify_backup(device)
-    put_shard(source.shards, bytes(2 << 20))
+    write_fake_shard(source.shards, bytes(2 << 20))
     with pytest.raises(StorageError, match="the disk is full"):
         source.back_up()
     with pytest.raises(StorageError, match="unmounted or removed"):

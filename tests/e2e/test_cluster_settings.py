@@ -5,7 +5,7 @@ import time
 from p2p.doctor.node_checks import check_settings_conflicts
 from p2p.doctor.node_probe import probe_running_node
 from p2p.doctor.peer_probe import probe_peers
-from tests.mesh_cluster import Cluster
+from tests.mesh_cluster import ProcessCluster
 from tests.soak.settings_elections import await_leader, change_at_follower, found_cluster, read_effective, start
 from tests.waiting import wait_until
 
@@ -13,7 +13,7 @@ CONFLICT = "games is [hex8_3p] (cluster: [square8_2p])"
 
 
 def test_settings_outlast_the_founder_and_a_changed_flag_reaches_all_nodes(tmp_path):
-    cluster = Cluster(tmp_path, "abc")
+    cluster = ProcessCluster(tmp_path, "abc")
     try:
         expected = found_cluster(cluster)
         change_at_follower(cluster, expected)

@@ -26,9 +26,9 @@ from p2p.membership.reach import DialBackService
 from p2p.net.credentials import Credentials, SecretToken
 from p2p.node.cluster_link import wall_clock
 from p2p.node.joining import JoinContext, join_or_found_cluster
-from tests.admitting import admission_of
-from tests.commanded import Commanded
-from tests.mesh_nodes import key_of
+from tests.admitting import build_admission
+from tests.commanded import StateBuilder
+from tests.mesh_nodes import node_key
 from tests.ports import free_port
 
 TOKEN = "cluster-token-of-a-test"
@@ -48,7 +48,7 @@ def settings(folder: Path, name: str, port: int, *peers: int) -> NodeSettings:
 
 
 async def entering(node: NodeSettings, said: list[str], token: str | None = TOKEN) -> BootstrapResult:
-    key = key_of(node.node_id)
+    key = node_key(node.node_id)
 
     async def record(session: int) -> Join:
         text, rules = key.text, OWN_VERSIONS.rules
@@ -67,16 +67,16 @@ async def reached(node: NodeSettings) -> tuple[str, ...] | None:
         return await load_own_addresses(facts)
 
 
-async def member(stack: AsyncExitStack, node: NodeSettings, cluster_id: str, *, tries: bool = False) -> Commanded:
+async def member(stack: AsyncExitStack, node: NodeSettings, cluster_id: str, *, tries: bool = False) -> StateBuilder:
     """A member that lets others in, at its port; one of an earlier version does not try where they are reached."""
-    cluster = Commanded()
+    cluster = StateBuilder()
     cluster.do(FoundCluster(cluster_id=cluster_id))
-    cluster.do(Join(node=node.node_id, session=1, cores=1, public_key=key_of(node.node_id).text))
+    cluster.do(Join(node=node.node_id, session=1, cores=1, public_key=node_key(node.node_id).text))
     gate = access().build_auth_context(wall_clock, time.monotonic)
-    handlers = join_handlers(admission_of(cluster, node.node_id, wall_clock))
+    handlers = join_handlers(build_admission(cluster, node.node_id, wall_clock))
     if tries:
         trials = DialBackService(KeyProofClient(), lambda _key: (), time.monotonic)
-        handlers = {**handlers, **reachability_handlers(key_of(node.node_id), trials)}
+        handlers = {**handlers, **reachability_handlers(node_key(node.node_id), trials)}
     node.data_dir.mkdir(exist_ok=True)
     answering = ServerDependencies(handlers, access(), gate, RequestMetrics(gate.refusals.counts))
     await stack.enter_async_context(open_listeners(answering, node, lambda _text: None, must_listen=True))

@@ -4,7 +4,7 @@ import json
 import socket
 from contextlib import closing
 
-from tests.mesh_cluster import REQUEST_S, SETTINGS, Cluster
+from tests.mesh_cluster import REQUEST_S, SETTINGS, ProcessCluster
 
 TYPE = "PortUnavailable"
 
@@ -22,7 +22,7 @@ def get(cluster, node, path):
 
 
 def test_a_members_condition_reaches_every_view_and_clears(tmp_path):
-    cluster = Cluster(tmp_path, ["owner", "worker"], (*SETTINGS, "jobs.lease_seconds=10"))
+    cluster = ProcessCluster(tmp_path, ["owner", "worker"], (*SETTINGS, "jobs.lease_seconds=10"))
     try:
         cluster.start("owner")
         cluster.until(lambda statuses: statuses[0]["role"] == "leader")

@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from tests.container import KINDS, MEMORY_BYTES, USED_BYTES, need_mounts
-from tests.mesh_cluster import Cluster
+from tests.container import KINDS, MEMORY_BYTES, USED_BYTES, require_mount_namespace
+from tests.mesh_cluster import ProcessCluster
 
 SETTINGS = ("node.disk_floor_gb=0", "node.metrics_port=0", "node.health_port=0", "jobs.stop_seconds=1")
 
@@ -16,9 +16,9 @@ def playing(statuses: Sequence[Mapping[str, Any]]) -> bool:
 
 def test_a_node_in_a_container_starts_as_many_jobs_as_it_has_cores(tmp_path: Path):
     """One node for each way to set the limits; they start together, which saves time."""
-    need_mounts()
+    require_mount_namespace()
     names = dict(zip("abc", KINDS, strict=True))
-    cluster = Cluster(tmp_path, "abc", SETTINGS)
+    cluster = ProcessCluster(tmp_path, "abc", SETTINGS)
     try:
         for name, kind in names.items():
             cluster.start(name, module=("-m", "tests.container", kind, "-P", "-m", "p2p"))

@@ -24,7 +24,7 @@ def with_group(tmp_path, monkeypatch):
         async def begin():
             for node in team.nodes.values():
                 await node.exchange.network.publish_address()
-            team.say("pace", size="nano", alone_s=100.0, address=address, port=4000)
+            team.set_status("pace", size="nano", alone_s=100.0, address=address, port=4000)
             await until(team.started)
             (helper,) = team.started()
             await test(team, helper, helper.job(helper.child.name))

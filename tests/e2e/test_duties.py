@@ -38,14 +38,14 @@ from p2p.serve.sources import ChampionUpdateError, NodeSource
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.selfplay.manifest import PARTS_MAX
 from ringrift_core.selfplay.reader import handle_request
-from tests.e2e.exchange_world import World
+from tests.e2e.exchange_world import ExchangeCluster
 from tests.e2e.loop_process import GAME, short_gate, tiny
 from tests.e2e.test_audited_guests import OWNER, A, B, begin, count, play
 from tests.ports import free_ports
 from tests.training_shards import games, shard
-from tests.unit.p2p.serve.test_follower import Workers
+from tests.unit.p2p.serve.test_follower import FakeWorkers
 from tests.waiting import until
-from tests.webhook_receiver import receiving
+from tests.webhook_receiver import running_receiver
 
 ROOT = Path(__file__).parents[2]
 STEP_S, STEPS, WAIT_S = 0.1, 10, 240.0
@@ -108,7 +108,7 @@ class Harness:
     @asynccontextmanager
     async def peers(self, name, *nodes):
         """Loopback nodes; the duty `name` of the first takes the place of the real node's."""
-        world = World(self.folder / name, ExchangeSettings())
+        world = ExchangeCluster(self.folder / name, ExchangeSettings())
         for node in nodes:
             world.join(node)
         async with world.running(*nodes):
@@ -211,7 +211,7 @@ async def backup(harness):
 
 async def following(harness):
     source = NodeSource(harness.http._base_url, None)
-    follower = ChampionUpdater([source], ChampionCache(harness.folder / "serve", Workers()), harness.local.duties)
+    follower = ChampionUpdater([source], ChampionCache(harness.folder / "serve", FakeWorkers()), harness.local.duties)
     harness.break_method("following", source, "list_champions", ChampionUpdateError)
     await harness.check("following", work=follower.refresh)
 
@@ -298,7 +298,7 @@ class Provider:
             )
         ]
 
-    async def machines(self):
+    async def list_machines(self):
         return self.listed
 
     async def destroy(self, _machine_id):
@@ -357,7 +357,7 @@ def test_each_broken_duty_is_reported_and_cleared(tmp_path, monkeypatch, fault):
     )  # no cooldown of ten minutes
     for module in ("training_coordinator", "feedback_loop_controller"):
         monkeypatch.setattr(f"managers.deciders.{module}.gate_options", short_gate)
-    with receiving() as receiver:
+    with running_receiver() as receiver:
         harness, (port,) = Harness(tmp_path, fault, monkeypatch, receiver), free_ports(1)
         for name in ("selfplay", "training", "gauntlet", "backup"):
             harness.plant(name)

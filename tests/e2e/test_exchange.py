@@ -26,14 +26,14 @@ from ringrift_core.training import shard_choice, window_size
 from ringrift_core.training.shard_choice import SamplingSettings, ShardSelector
 from ringrift_core.training.window import ShardReader, build_replay_window
 from tests.commanded import digest, selfplay, training
-from tests.e2e.exchange_world import NAMES, Node, World, run
-from tests.exchange_files import GAME, NOON, content_of
+from tests.e2e.exchange_world import NAMES, ExchangeCluster, ExchangeNode, run
+from tests.exchange_files import GAME, NOON, random_content
 from tests.training_shards import count_samples, games, shard
 from tests.unit.managers.verdicts import played
 
 
 def test_a_shard_counts_once_another_node_has_verified_it(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         await world.look()  # nothing is there: from now on shards need a copy
         stems = {world["n1"].make(number) for number in (1, 2)}
         assert world.count("n1") is None
@@ -51,7 +51,7 @@ def test_a_shard_counts_once_another_node_has_verified_it(tmp_path: Path):
 
 
 def test_a_pass_renews_the_digest_by_which_gossip_tells_others_of_new_files(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         await world.look("n1")
         before = world["n1"].exchange.manifest_root
         world["n1"].make(1)
@@ -62,11 +62,11 @@ def test_a_pass_renews_the_digest_by_which_gossip_tells_others_of_new_files(tmp_
 
 
 def test_a_shard_that_is_offered_at_once_is_copied_without_a_pass(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         local = world["n1"].exchange.node
         local.settings = local.settings.model_copy(update={"node": NodeSettings(spot=True)})
         new, cluster = world["n1"].exchange.new_shards, world.mesh.cluster
-        job = cluster.job(cluster.queued(selfplay()))
+        job = cluster.job(cluster.enqueue(selfplay()))
         for number in (1, 2):
             new.on_report(job, {"event": "shard", "name": f"{world['n1'].make(number)}.npz"})
         new.on_report(job, {"event": "progress", "games": 3})
@@ -88,7 +88,7 @@ def test_a_pass_looks_at_the_shards_only_when_something_has_changed(tmp_path: Pa
         shard_keeper, "shards_to_replicate", lambda *given: compared.append(given) or wanted_here(*given)
     )
 
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         async def passes(count: int) -> int:
             compared.clear()
             for _ in range(count):
@@ -112,7 +112,7 @@ def test_the_first_games_of_a_cluster_do_not_wait_for_the_usual_interval(
 ):
     monkeypatch.setattr(shard_keeper, "SOON_S", 0.01)
 
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         keepers = [world[name].exchange.shards for name in NAMES]
         async with asyncio.timeout(30), asyncio.TaskGroup() as group:
             services = [group.create_task(keeper.service.run(lambda: None)) for keeper in keepers]
@@ -128,7 +128,7 @@ def test_the_first_games_of_a_cluster_do_not_wait_for_the_usual_interval(
 
 
 def test_what_is_announced_stays_so_after_a_restart_without_the_others(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         await world.look()
         world["n1"].make(1)
         await world.look("n2", "n3", "n1")
@@ -144,7 +144,7 @@ def test_what_is_announced_stays_so_after_a_restart_without_the_others(tmp_path:
 
 
 def test_alone_every_shard_counts_and_goes_on_to_when_others_come(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         world["n1"].make(1)
         await world.look("n1")
         assert world.count("n1") == 2
@@ -162,7 +162,7 @@ def test_alone_every_shard_counts_and_goes_on_to_when_others_come(tmp_path: Path
 
 
 def test_a_shard_that_lost_a_copy_gets_another_one(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         stem = world["n1"].make(1)
         await world.look()
         (holder,) = (name for name in ("n2", "n3") if stem in world[name].shards())
@@ -175,7 +175,7 @@ def test_a_shard_that_lost_a_copy_gets_another_one(tmp_path: Path):
 
 
 def test_the_newest_shards_that_fit_are_kept_and_none_is_removed_while_a_training_reads(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         old = [world["n1"].make(number, chunks=1) for number in (1, 2)]
         await world.look("n2")
         assert world["n2"].shards() == set(old)
@@ -192,12 +192,12 @@ def test_the_newest_shards_that_fit_are_kept_and_none_is_removed_while_a_trainin
 
 
 def test_a_champion_comes_from_its_maker_and_is_told_by_everybody(tmp_path: Path):
-    async def test(world: World) -> None:
-        sha256 = world["n1"].put_net(content_of(2.5))
-        world.mesh.cluster.crowned(sha256)
+    async def test(world: ExchangeCluster) -> None:
+        sha256 = world["n1"].put_net(random_content(2.5))
+        world.mesh.cluster.add_champion(sha256)
         for name in ("n2", "n3"):
             assert await world[name].exchange.models.fetch_missing() == 1
-            assert world[name].folder.net(sha256).read_bytes() == content_of(2.5)
+            assert world[name].folder.net(sha256).read_bytes() == random_content(2.5)
             assert await world[name].exchange.models.fetch_missing() == 0
             world[name].champions[GAME] = sha256
         await world["n1"].exchange.peers.refresh()
@@ -207,12 +207,12 @@ def test_a_champion_comes_from_its_maker_and_is_told_by_everybody(tmp_path: Path
 
 
 def test_every_node_knows_how_far_a_champion_is_on_the_others_and_why_it_does_not_come(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         first, second = world["n1"].exchange, world["n2"].exchange
         net = tmp_path / "net"
-        net.write_bytes(content_of(2.5))
+        net.write_bytes(random_content(2.5))
         blob, digests = hash_file_chunks(net)
-        world.mesh.cluster.crowned(blob.sha256)
+        world.mesh.cluster.add_champion(blob.sha256)
 
         async def told() -> PendingNetDownload | None:
             await first.peers.refresh()
@@ -242,9 +242,9 @@ def test_every_node_knows_how_far_a_champion_is_on_the_others_and_why_it_does_no
 
 
 def test_a_champion_whose_maker_is_gone_comes_from_whoever_has_it(tmp_path: Path):
-    async def test(world: World) -> None:
-        sha256 = world["n3"].put_net(content_of(0.5))
-        world.mesh.cluster.crowned(sha256)
+    async def test(world: ExchangeCluster) -> None:
+        sha256 = world["n3"].put_net(random_content(0.5))
+        world.mesh.cluster.add_champion(sha256)
         world.mesh.cluster.do(Leave(node="n1"))
         assert await world["n2"].exchange.models.fetch_missing() == 1
 
@@ -252,7 +252,7 @@ def test_a_champion_whose_maker_is_gone_comes_from_whoever_has_it(tmp_path: Path
 
 
 def test_a_gauntlet_that_was_played_elsewhere_comes_to_whoever_decides(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         task = GauntletTask(
             game=GAME, candidate=digest(7), champion=None, candidate_number=1, seed=1, form=GateOptions()
         )
@@ -265,9 +265,9 @@ def test_a_gauntlet_that_was_played_elsewhere_comes_to_whoever_decides(tmp_path:
 
 
 def test_a_job_waits_for_its_net_and_a_net_that_nobody_has_hinders_it(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         sha256, cluster = world["n1"].put_net(b"a net"), world.mesh.cluster
-        there, nowhere = (cluster.job(cluster.queued(SelfplayTask(game=GAME, model=model, sims=8)))
+        there, nowhere = (cluster.job(cluster.enqueue(SelfplayTask(game=GAME, model=model, sims=8)))
                           for model in (sha256, "f" * 64))  # fmt: skip
         inputs = world["n2"].exchange.inputs
         await inputs.fetch(there)
@@ -281,10 +281,10 @@ def test_a_job_waits_for_its_net_and_a_net_that_nobody_has_hinders_it(tmp_path: 
 
 @pytest.mark.parametrize(("steps", "newest"), [(100, 1), (2000, 3)])
 def test_a_training_gets_the_newest_shards_of_its_window(tmp_path: Path, steps, newest):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         stems = [world["n1"].make(number, rows=200_000) for number in range(4)]
         cluster = world.mesh.cluster
-        job = cluster.job(cluster.queued(training(rows_made=800_000).model_copy(update={"steps": steps})))
+        job = cluster.job(cluster.enqueue(training(rows_made=800_000).model_copy(update={"steps": steps})))
         await world["n2"].exchange.inputs.fetch(job)
         assert world["n2"].shards() == set(stems[-newest:])
 
@@ -308,7 +308,7 @@ def test_a_training_reads_the_shards_that_were_fetched_for_it(tmp_path: Path, mo
     if planted:
         monkeypatch.setattr(job_inputs, "ShardSelector", NewestHalf)
 
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         made, paths = games(count=80), list[Path]()
         for number in range(40):
             place = world["n2"] if number < 10 else world[NAMES[number % 3]]
@@ -316,7 +316,7 @@ def test_a_training_reads_the_shards_that_were_fetched_for_it(tmp_path: Path, mo
         own, cluster, same = world["n2"].shards(), world.mesh.cluster, []
         for seed in range(5):
             changes = {"size": "nano", "seed": seed, "steps": 2, "batch": 16}
-            job = cluster.job(cluster.queued(training(rows_made=count_samples(*paths)).model_copy(update=changes)))
+            job = cluster.job(cluster.enqueue(training(rows_made=count_samples(*paths)).model_copy(update=changes)))
             await world["n2"].exchange.inputs.fetch(job)
             spec = build_job_spec(job, world["n2"].folder, cores=1, seed=0)
             window = build_replay_window(
@@ -333,7 +333,7 @@ def test_a_training_reads_the_shards_that_were_fetched_for_it(tmp_path: Path, mo
 
 
 def test_what_a_node_loses_is_noticed_by_the_others(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         stems = [world["n1"].make(number) for number in range(3)]
         peers = world["n2"].exchange.peers
         await peers.refresh()
@@ -347,7 +347,7 @@ def test_what_a_node_loses_is_noticed_by_the_others(tmp_path: Path):
 
 
 def test_games_that_only_silent_nodes_held_are_said_to_be_missing_until_one_is_back(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         shared = world["n1"].make(1)
         await world.look("n2", "n3")
         for number in (2, 3):
@@ -369,7 +369,7 @@ def test_games_that_only_silent_nodes_held_are_said_to_be_missing_until_one_is_b
 
 
 def test_old_shards_are_merged_and_their_copies_deleted_once_two_nodes_hold_the_merged_one(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         first, made = world["n1"], games(count=2 * PARTS_MAX + 2)
         await world.look()
         for number in range(PARTS_MAX + 1):
@@ -394,7 +394,7 @@ def test_old_shards_are_merged_and_their_copies_deleted_once_two_nodes_hold_the_
                     await world[name].exchange.merger.run_pass()
             return [world[name].shards() for name in NAMES]
 
-        job = world.mesh.cluster.queued(training())
+        job = world.mesh.cluster.enqueue(training())
         assert set.union(*await remaining()) == {merged, *old}, (
             "a training that may move to another node may read the parts"
         )
@@ -407,5 +407,5 @@ def test_old_shards_are_merged_and_their_copies_deleted_once_two_nodes_hold_the_
     run(tmp_path, test)
 
 
-def parts_in(node: Node, merged: str) -> list[str]:
+def parts_in(node: ExchangeNode, merged: str) -> list[str]:
     return [part.stem for part in read_manifest(node.folder.shards(GAME) / merged).parts]

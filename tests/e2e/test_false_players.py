@@ -11,7 +11,7 @@ from p2p.exchange import withdrawn_guests
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import read_shard, write_columns
-from tests.e2e.exchange_world import World, only_replay, run
+from tests.e2e.exchange_world import ExchangeCluster, only_replay, run
 from tests.exchange_files import GAME
 from tests.training_shards import shard
 from tests.unit.selfplay.test_second_search import CheatingPlayer, played
@@ -22,9 +22,9 @@ FAST = SelfplaySettings(sims=0)
 
 
 def test_a_guest_that_plays_at_random_is_accused_and_gets_no_more_jobs(tmp_path, caplog):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         await world.look()
-        world.mesh.cluster.queued(SelfplayTask(game=GAME, model="heuristic", sims=0))
+        world.mesh.cluster.enqueue(SelfplayTask(game=GAME, model="heuristic", sims=0))
         for seed in range(SHARDS):
             for guest, kind in ((HONEST, Selfplay), (LIAR, CheatingPlayer)):
                 folder = world[guest].folder.shards(GAME)
@@ -46,7 +46,7 @@ def test_a_guest_that_plays_at_random_is_accused_and_gets_no_more_jobs(tmp_path,
 
 
 def test_games_by_a_net_that_the_cluster_does_not_have_are_not_taken(tmp_path, caplog):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         await world.look()
         stem = shard(world[LIAR].folder.shards(GAME)).stem
         await world.look()
@@ -57,7 +57,7 @@ def test_games_by_a_net_that_the_cluster_does_not_have_are_not_taken(tmp_path, c
 
 
 def test_a_guest_whose_games_do_not_replay_is_accused_until_a_person_lets_it_go_on(tmp_path, monkeypatch):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         await world.look()
         made = read_shard(shard(world[LIAR].folder.root / "aside"))
         turned = replace(made.columns, winners=3 - made.columns.winners)
@@ -75,7 +75,7 @@ def test_a_guest_whose_games_do_not_replay_is_accused_until_a_person_lets_it_go_
 def test_the_games_of_a_withdrawn_guest_are_deleted_on_all_nodes_and_come_back_if_a_person_lets_it_go_on(
     tmp_path, monkeypatch
 ):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         await world.look()
         for seed, guest in enumerate((HONEST, LIAR)):
             played(world[guest].folder.shards(GAME), HeuristicEvaluator(), seed=seed, games=4, settings=FAST)
@@ -102,5 +102,5 @@ def test_the_games_of_a_withdrawn_guest_are_deleted_on_all_nodes_and_come_back_i
     run(tmp_path, test, ("n1", "n2", HONEST, LIAR))
 
 
-def accused_by(world: World, *names: str) -> dict[str, str]:
+def accused_by(world: ExchangeCluster, *names: str) -> dict[str, str]:
     return {guest: why for name in names for guest, why in world[name].exchange.accused.items()}

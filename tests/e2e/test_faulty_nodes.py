@@ -22,8 +22,8 @@ from managers.log.log_files import DiskFolder
 from managers.runtime.node_folder import NodeFolder
 from p2p.consensus.store import RaftStore
 from tests.e2e.full_raft import FULL_DISK, HUNG_DISK
-from tests.exchange_files import GAME, content_of, put_shard
-from tests.mesh_cluster import SETTINGS, Cluster, JsonResponse, agreed
+from tests.exchange_files import GAME, random_content, write_fake_shard
+from tests.mesh_cluster import SETTINGS, JsonResponse, ProcessCluster, is_converged
 from tests.skips import slow
 
 pytestmark = slow("clusters of real nodes, one after the other")
@@ -38,21 +38,21 @@ QUICK = ("jobs.lease_seconds=3", "jobs.backoff_seconds=0", "jobs.hang_seconds=5"
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    made = Cluster(tmp_path, "abcde", (*SETTINGS, *QUICK, ONE_JOB), ODD)
+def cluster(tmp_path: Path) -> Iterator[ProcessCluster]:
+    made = ProcessCluster(tmp_path, "abcde", (*SETTINGS, *QUICK, ONE_JOB), ODD)
     try:
         yield made
     finally:
         made.end()
 
 
-def three(cluster: Cluster, worker: str = "", **odd: str) -> None:
+def three(cluster: ProcessCluster, worker: str = "", **odd: str) -> None:
     """a leads b and c; one of them computes."""
     cluster.start("a", environment=odd)
     cluster.until(lambda found: found[0]["role"] == "leader")
     for name in "bc":
         cluster.start(name, "a", *([COMPUTES] if name == worker else []), environment=odd)
-    cluster.until(lambda found: agreed(found) and found[0]["voters"] == ["a", "b", "c"])
+    cluster.until(lambda found: is_converged(found) and found[0]["voters"] == ["a", "b", "c"])
 
 
 def peer(status: JsonResponse, name: str) -> dict[str, Any]:
@@ -76,7 +76,7 @@ def processes_of(folder: Path) -> list[psutil.Process]:
     ]
 
 
-def test_a_job_that_hangs_is_told_by_every_node_then_ended_and_done_again(cluster: Cluster):
+def test_a_job_that_hangs_is_told_by_every_node_then_ended_and_done_again(cluster: ProcessCluster):
     three(cluster, "b", ODD_JOB="tests.e2e.beating_job")
     cluster.until(lambda found: all(job_of(it, "b").get("status") == "running" for it in found))
     (hung,) = processes_of(cluster.folder / "b")
@@ -100,9 +100,11 @@ def test_a_job_that_hangs_is_told_by_every_node_then_ended_and_done_again(cluste
     assert [it.pid for it in processes_of(cluster.folder / "b")] != [hung.pid]
 
 
-def test_a_node_that_is_gone_with_its_folder_is_silent_everywhere_replaced_and_its_games_are_missing(cluster: Cluster):
+def test_a_node_that_is_gone_with_its_folder_is_silent_everywhere_replaced_and_its_games_are_missing(
+    cluster: ProcessCluster,
+):
     for number in range(2):
-        put_shard(NodeFolder(cluster.folder / "b").shards(GAME), content_of(0.1, number))
+        write_fake_shard(NodeFolder(cluster.folder / "b").shards(GAME), random_content(0.1, number))
     cluster.settings = (
         *cluster.settings,
         f"games=[{GAME}]",
@@ -134,7 +136,7 @@ def test_a_node_that_is_gone_with_its_folder_is_silent_everywhere_replaced_and_i
         assert any(row["job"] == name and row["node"] == "b" for row in rows(status, "recent"))
     left = cluster.until(
         lambda found: (
-            agreed(found) and found[0]["voters"] == ["a", "c", "d"] and all(rows(it, "missing") for it in found)
+            is_converged(found) and found[0]["voters"] == ["a", "c", "d"] and all(rows(it, "missing") for it in found)
         )
     )
     for status in left:
@@ -149,10 +151,10 @@ def test_a_node_that_is_gone_with_its_folder_is_silent_everywhere_replaced_and_i
 class Slow:
     """A node all of whose processes stand still for nine tenths of the time, until the block ends."""
 
-    def __init__(self, cluster: Cluster, name: str) -> None:
+    def __init__(self, cluster: ProcessCluster, name: str) -> None:
         self._process = psutil.Process(cluster.processes[name].pid)
         self._over = threading.Event()
-        self._thread = threading.Thread(target=self._slow)
+        self._thread = threading.Thread(target=self._cpu_only_nodes)
 
     def __enter__(self) -> None:
         self._thread.start()
@@ -161,7 +163,7 @@ class Slow:
         self._over.set()
         self._thread.join()
 
-    def _slow(self) -> None:
+    def _cpu_only_nodes(self) -> None:
         while not self._over.is_set():
             for number, time_s in ((signal.SIGSTOP, 0.9), (signal.SIGCONT, 0.1)):
                 for process in (self._process, *self._process.children(recursive=True)):
@@ -170,7 +172,7 @@ class Slow:
                 sleep(time_s)
 
 
-def test_a_slow_node_holds_up_no_writes_and_gives_way_where_it_leads(cluster: Cluster):
+def test_a_slow_node_holds_up_no_writes_and_gives_way_where_it_leads(cluster: ProcessCluster):
     three(cluster)
 
     def written(name: str) -> float:
@@ -178,11 +180,11 @@ def test_a_slow_node_holds_up_no_writes_and_gives_way_where_it_leads(cluster: Cl
         assert "seq" in cluster.request(name, "POST", f"/admin/{order}", {})
         return monotonic() - began
 
-    (before, *_) = cluster.until(agreed)
+    (before, *_) = cluster.until(is_converged)
     with Slow(cluster, "b"):
         assert max(written("c") for _ in range(10)) < MARGIN_S
         assert cluster.request("c")["epoch"] == before["epoch"], "a slow voter deposes nobody"
-    cluster.until(agreed)
+    cluster.until(is_converged)
     with Slow(cluster, "a"):
         until = monotonic() + cluster.wait_s
         while cluster.request("c").get("leader_id") == "a":
@@ -191,21 +193,21 @@ def test_a_slow_node_holds_up_no_writes_and_gives_way_where_it_leads(cluster: Cl
         epoch = cluster.request("c")["epoch"]
         assert max(written("c") for _ in range(10)) < MARGIN_S
         assert cluster.request("c")["epoch"] == epoch, "it does not come back to office and lose it again"
-    cluster.until(agreed)
+    cluster.until(is_converged)
 
 
-def with_odd_disks(cluster: Cluster, fault: str) -> tuple[Path, str, str]:
+def with_odd_disks(cluster: ProcessCluster, fault: str) -> tuple[Path, str, str]:
     """Three voters; the file that brings about a fault of the leader's disk, the leader and another node."""
     for name in "abc":
         files = {it: str(cluster.folder / f"{name}.{it}") for it in (FULL_DISK, HUNG_DISK)}
         cluster.start(name, "" if name == "a" else "a", environment={"ODD_RAFT": "tests.e2e.full_raft", **files})
         cluster.until(lambda found: found[0]["role"] == "leader")
-    found = cluster.until(lambda found: agreed(found) and found[0]["voters"] == ["a", "b", "c"])
+    found = cluster.until(lambda found: is_converged(found) and found[0]["voters"] == ["a", "b", "c"])
     victim = str(found[0]["leader_id"])
     return cluster.folder / f"{victim}.{fault}", victim, next(name for name in "abc" if name != victim)
 
 
-def test_a_leader_whose_disk_hangs_gives_way_and_every_node_names_it(cluster: Cluster):
+def test_a_leader_whose_disk_hangs_gives_way_and_every_node_names_it(cluster: ProcessCluster):
     hung, victim, other = with_odd_disks(cluster, HUNG_DISK)
     hung.touch()
     cluster.request(victim, "POST", "/admin/halt", {})  # it finds out when it writes
@@ -214,10 +216,10 @@ def test_a_leader_whose_disk_hangs_gives_way_and_every_node_names_it(cluster: Cl
     assert {it["leader_id"] for it in told if it["node_id"] != victim}.isdisjoint({victim, None})
     assert "seq" in cluster.request(other, "POST", "/admin/resume", {})
     hung.unlink()
-    cluster.until(lambda found: agreed(found) and all(it["health"] == {**WELL, "status": "ok"} for it in found))
+    cluster.until(lambda found: is_converged(found) and all(it["health"] == {**WELL, "status": "ok"} for it in found))
 
 
-def test_a_leader_whose_disk_is_full_says_so_gives_way_and_comes_back_by_itself(cluster: Cluster):
+def test_a_leader_whose_disk_is_full_says_so_gives_way_and_comes_back_by_itself(cluster: ProcessCluster):
     full, victim, other = with_odd_disks(cluster, FULL_DISK)
     full.touch()
     assert "error" in cluster.request(victim, "POST", "/admin/halt", {}), "it finds out when it writes"
@@ -235,7 +237,9 @@ def test_a_leader_whose_disk_is_full_says_so_gives_way_and_comes_back_by_itself(
     assert cluster.request(other, "GET", "/health")["status"] == "ok"
 
     full.unlink()
-    back = cluster.until(lambda found: agreed(found) and all(it["health"] == {**WELL, "status": "ok"} for it in found))
+    back = cluster.until(
+        lambda found: is_converged(found) and all(it["health"] == {**WELL, "status": "ok"} for it in found)
+    )
     assert int(str(back[0]["seq"])) >= max(int(str(it)) for it in written)
     cluster.stop(victim)
     store = RaftStore(DiskFolder(NodeFolder(cluster.folder / victim).group))
@@ -243,10 +247,10 @@ def test_a_leader_whose_disk_is_full_says_so_gives_way_and_comes_back_by_itself(
     assert store.voters == ("a", "b", "c")
 
 
-def test_a_leader_whose_main_process_hangs_gives_way_and_every_other_node_names_it(cluster: Cluster):
+def test_a_leader_whose_main_process_hangs_gives_way_and_every_other_node_names_it(cluster: ProcessCluster):
     """Its raft process lives on, as beside a debugger or a hung disk."""
     three(cluster)
-    leader = str(cluster.until(agreed)[0]["leader_id"])
+    leader = str(cluster.until(is_converged)[0]["leader_id"])
     others = [name for name in "abc" if name != leader]
     os.kill(cluster.processes[leader].pid, signal.SIGSTOP)
     try:
@@ -260,16 +264,18 @@ def test_a_leader_whose_main_process_hangs_gives_way_and_every_other_node_names_
             sleep(0.1)
     finally:
         os.kill(cluster.processes[leader].pid, signal.SIGCONT)
-    cluster.until(lambda found: agreed(found) and all(it["health"] == {**WELL, "status": "halted"} for it in found))
+    cluster.until(
+        lambda found: is_converged(found) and all(it["health"] == {**WELL, "status": "halted"} for it in found)
+    )
 
 
-def test_a_copied_data_folder_ends_with_advice_and_harms_nobody(cluster: Cluster):
+def test_a_copied_data_folder_ends_with_advice_and_harms_nobody(cluster: ProcessCluster):
     three(cluster)
-    cluster.until(agreed)
+    cluster.until(is_converged)
     cluster.stop("c")
     shutil.copytree(cluster.folder / "c", cluster.folder / "d", ignore=shutil.ignore_patterns("*.sock"))
     cluster.start("c", "a")
-    cluster.until(agreed)
+    cluster.until(is_converged)
     words = [sys.executable, "-m", "p2p", "--node-id", "c", "--port", str(cluster.ports["d"])]
     words += ["--data-dir", str(cluster.folder / "d"), "--peers", f"127.0.0.1:{cluster.ports['a']}"]
     settings = {setting.partition("=")[0]: setting for setting in cluster.settings}
@@ -277,19 +283,23 @@ def test_a_copied_data_folder_ends_with_advice_and_harms_nobody(cluster: Cluster
     copy = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120, check=False)
     assert copy.returncode != 0
     assert "is a copy: its node is already running at" in copy.stdout + copy.stderr
-    found = cluster.until(lambda found: agreed(found) and all(it["health"] == {**WELL, "status": "ok"} for it in found))
+    found = cluster.until(
+        lambda found: is_converged(found) and all(it["health"] == {**WELL, "status": "ok"} for it in found)
+    )
     assert found[0]["voters"] == ["a", "b", "c"]
 
 
-def test_machines_that_come_and_go_leave_a_group_that_can_write(cluster: Cluster):
+def test_machines_that_come_and_go_leave_a_group_that_can_write(cluster: ProcessCluster):
     """A voter vanishes while a spot machine leaves, another one takes its place and vanishes too."""
     three(cluster)
     cluster.start("d", "a", "node.spot=true")
-    cluster.until(lambda found: len(found) == 4 and agreed(found))
+    cluster.until(lambda found: len(found) == 4 and is_converged(found))
     cluster.stop("d")
     cluster.kill("c")
     cluster.start("e", "a")
-    cluster.until(lambda found: agreed(found) and "e" in {str(it["node_id"]) for it in found})
+    cluster.until(lambda found: is_converged(found) and "e" in {str(it["node_id"]) for it in found})
     sleep(20)
     cluster.kill("e")
-    cluster.until(lambda found: agreed(found) and bool(cluster.request("a", "POST", "/admin/halt", {}).get("seq")))
+    cluster.until(
+        lambda found: is_converged(found) and bool(cluster.request("a", "POST", "/admin/halt", {}).get("seq"))
+    )

@@ -15,52 +15,63 @@ from p2p.exchange.download import FetchError
 from p2p.exchange.fetcher import SMALL_S, FileFetcher
 from ringrift_core.blob import CHUNK_BYTES
 from ringrift_core.errors import StorageError
-from tests.exchange_files import GAME, Holder, Mischief, breaking, content_of, fetcher_of, late, lying, put_shard, stuck
-from tests.mesh_nodes import Mesh
+from tests.exchange_files import (
+    GAME,
+    FileHolder,
+    RangeFault,
+    build_fetcher,
+    corrupt_byte,
+    delay_response,
+    disconnect_after,
+    random_content,
+    stall_after,
+    write_fake_shard,
+)
+from tests.mesh_nodes import InProcessMesh
 
-Test = Callable[[FileFetcher, dict[str, Holder]], Awaitable[None]]
-BIG = content_of(5.3)
+Test = Callable[[FileFetcher, dict[str, FileHolder]], Awaitable[None]]
+BIG = random_content(5.3)
 WRONG = "0" * 64
 
 
-def exchange(tmp_path: Path, holders: dict[str, Holder], test: Test) -> None:
+def exchange(tmp_path: Path, holders: dict[str, FileHolder], test: Test) -> None:
     """A test with a fetcher of the node `me` and these holders."""
 
     async def run() -> None:
-        mesh = Mesh()
+        mesh = InProcessMesh()
         mesh.join("me", *holders)
         async with AsyncExitStack() as stack:
             for name, holder in holders.items():
                 await asyncio.to_thread(holder.catalogue.read_contents)
                 await stack.enter_async_context(mesh.serving(name, holder.handlers()))
             calls = await stack.enter_async_context(mesh.calls("me"))
-            await test(fetcher_of(calls, tmp_path / "me"), holders)
+            await test(build_fetcher(calls, tmp_path / "me"), holders)
 
     asyncio.run(run())
 
 
-def holding(tmp_path: Path, names: str, content: bytes = BIG) -> dict[str, Holder]:
+def holding(tmp_path: Path, names: str, content: bytes = BIG) -> dict[str, FileHolder]:
     """Nodes that hold the same shard."""
     made = {}
     for name in names:
-        made[name] = Holder(tmp_path / name)
-        put_shard(made[name].folder.shards(GAME), content)
+        made[name] = FileHolder(tmp_path / name)
+        write_fake_shard(made[name].folder.shards(GAME), content)
     return made
 
 
-def only(holder: Holder) -> FileRef:
+def only(holder: FileHolder) -> FileRef:
     """The one file that a node holds."""
     (ref,) = holder.catalogue.read_contents().refs
     return ref
 
 
-async def fetched(fetcher: FileFetcher, holders: dict[str, Holder], ref: FileRef) -> Path:
+async def fetched(fetcher: FileFetcher, holders: dict[str, FileHolder], ref: FileRef) -> Path:
     return await fetcher.fetch(ref.sha256, "shard", GAME, list(holders), ref)
 
 
-@pytest.mark.parametrize("content", [b"x", content_of(1), content_of(1.5), BIG])
+@pytest.mark.parametrize("content", [b"x", random_content(1), random_content(1.5), BIG])
 def test_a_shard_comes_whole_with_its_manifest(tmp_path: Path, content: bytes):
-    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, FileHolder]) -> None:
         ref = only(holders["a"])
         path = await fetched(fetcher, holders, ref)
         assert path == tmp_path / "me" / "data" / "fetched" / GAME / f"{ref.sha256[:16]}.npz"
@@ -76,7 +87,7 @@ def test_a_shard_comes_whole_with_its_manifest(tmp_path: Path, content: bytes):
 
 
 def test_several_holders_bring_parts_of_one_file(tmp_path: Path):
-    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, FileHolder]) -> None:
         path = await fetched(fetcher, holders, only(holders["a"]))
         assert path.read_bytes() == BIG
         ranges = [asked for holder in holders.values() for _, asked in holder.asked if asked is not None]
@@ -89,21 +100,21 @@ def test_several_holders_bring_parts_of_one_file(tmp_path: Path):
 @pytest.mark.parametrize(
     ("mischief", "word"),
     [
-        (lying(CHUNK_BYTES + 5), "does not match its digest"),
-        (lying(0), "does not match its digest"),
-        (breaking(CHUNK_BYTES + 1), ""),
-        (breaking(0), ""),
-        (stuck(10), ""),
+        (corrupt_byte(CHUNK_BYTES + 5), "does not match its digest"),
+        (corrupt_byte(0), "does not match its digest"),
+        (disconnect_after(CHUNK_BYTES + 1), ""),
+        (disconnect_after(0), ""),
+        (stall_after(10), ""),
     ],
 )
 def test_a_holder_that_misbehaves_is_left_and_named_and_the_others_bring_the_file(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture, mischief: Mischief, word: str
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, mischief: RangeFault, word: str
 ):
     holders = holding(tmp_path, "ab")
-    holders["a"].mischief = mischief
-    holders["b"].mischief = late(0.12)  # so that it does not bring everything before `a` has shown itself
+    holders["a"].fault = mischief
+    holders["b"].fault = delay_response(0.12)  # so that it does not bring everything before `a` has shown itself
 
-    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, FileHolder]) -> None:
         path = await fetched(fetcher, holders, only(holders["b"]))
         assert path.read_bytes() == BIG
 
@@ -115,9 +126,9 @@ def test_a_holder_that_misbehaves_is_left_and_named_and_the_others_bring_the_fil
 def test_a_holder_that_hardly_answers_holds_nobody_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(module, "OTHERS_S", 0.1)
     holders = holding(tmp_path, "ab")
-    holders["a"].drowsy_s = 60.0
+    holders["a"].delay_s = 60.0
 
-    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, FileHolder]) -> None:
         async with asyncio.timeout(SMALL_S / 2):
             path = await fetched(fetcher, holders, only(holders["b"]))
         assert path.read_bytes() == BIG
@@ -128,9 +139,9 @@ def test_a_holder_that_hardly_answers_holds_nobody_up(tmp_path: Path, monkeypatc
 def test_what_only_liars_have_is_not_kept(tmp_path: Path):
     holders = holding(tmp_path, "ab")
     for holder in holders.values():
-        holder.mischief = lying(7)
+        holder.fault = corrupt_byte(7)
 
-    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, FileHolder]) -> None:
         with pytest.raises(FetchError, match="chunk 0 does not match its digest"):
             await fetched(fetcher, holders, only(holders["b"]))
         assert not (tmp_path / "me" / "data" / "fetched").exists()
@@ -140,14 +151,14 @@ def test_what_only_liars_have_is_not_kept(tmp_path: Path):
 
 def test_a_fetch_goes_on_where_it_broke_off(tmp_path: Path):
     holders = holding(tmp_path, "a")
-    holders["a"].mischief = breaking(CHUNK_BYTES + 100)  # of each run: one whole chunk and a part of another
+    holders["a"].fault = disconnect_after(CHUNK_BYTES + 100)  # of each run: one whole chunk and a part of another
 
-    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, FileHolder]) -> None:
         holder, ref = holders["a"], only(holders["a"])
         for _ in range(2):
             with pytest.raises(FetchError, match="connection was lost"):
                 await fetched(fetcher, holders, ref)
-        holder.mischief = None
+        holder.fault = None
         holder.asked.clear()
         path = await fetched(fetcher, holders, ref)
         assert path.read_bytes() == BIG
@@ -162,7 +173,7 @@ def test_a_damaged_part_is_fetched_again(tmp_path: Path):
     incoming = tmp_path / "me" / "data" / "incoming"
     incoming.mkdir(parents=True)
 
-    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, FileHolder]) -> None:
         ref = only(holders["a"])
         damaged = bytearray(BIG)
         damaged[3 * CHUNK_BYTES] ^= 1
@@ -177,26 +188,26 @@ def test_a_damaged_part_is_fetched_again(tmp_path: Path):
 
 def test_chunk_digests_that_are_not_those_of_the_file_are_found_at_the_end(tmp_path: Path):
     """Two nodes hold another file under the name of this one and agree on it; the third one is right."""
-    holders = holding(tmp_path, "c") | {name: Holder(tmp_path / name) for name in "ab"}
-    other = content_of(2, seed=9)
+    holders = holding(tmp_path, "c") | {name: FileHolder(tmp_path / name) for name in "ab"}
+    other = random_content(2, seed=9)
 
-    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, FileHolder]) -> None:
         ref = only(holders["c"])
         path = await fetcher.fetch(ref.sha256, "shard", GAME, ["a", "b", "c"], ref.model_copy(update={"chunks": WRONG}))
         assert path.read_bytes() == BIG
 
     right = only(holders["c"])
     for name in "ab":
-        liar = put_shard(holders[name].folder.shards(GAME), other)
-        holders[name].pretend = {right.sha256: liar.blob.sha256}
+        liar = write_fake_shard(holders[name].folder.shards(GAME), other)
+        holders[name].substitutes = {right.sha256: liar.blob.sha256}
     exchange(tmp_path, holders, test)
 
 
 def test_a_manifest_of_another_shard_is_refused(tmp_path: Path):
     holders = holding(tmp_path, "a")
-    put_shard(holders["a"].folder.shards(GAME), b"another one")
+    write_fake_shard(holders["a"].folder.shards(GAME), b"another one")
 
-    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, FileHolder]) -> None:
         big, small = sorted(holders["a"].catalogue.read_contents().refs, key=lambda ref: -ref.size_bytes)
         with pytest.raises(FetchError, match="is for a different shard"):
             await fetched(fetcher, holders, big.model_copy(update={"manifest": small.manifest}))
@@ -207,7 +218,7 @@ def test_a_manifest_of_another_shard_is_refused(tmp_path: Path):
 
 
 def test_one_digest_is_fetched_once_however_many_ask(tmp_path: Path):
-    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, FileHolder]) -> None:
         ref = only(holders["a"])
         paths = await asyncio.gather(*(fetched(fetcher, holders, ref) for _ in range(5)))
         assert len(set(paths)) == 1
@@ -219,7 +230,7 @@ def test_one_digest_is_fetched_once_however_many_ask(tmp_path: Path):
 def test_a_full_disk_is_said_before_anything_is_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr("p2p.exchange.partial_file.shutil.disk_usage", lambda _path: SimpleNamespace(free=len(BIG)))
 
-    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, FileHolder]) -> None:
         with pytest.raises(StorageError, match="free some space"):
             await fetched(fetcher, holders, only(holders["a"]))
 
@@ -227,7 +238,7 @@ def test_a_full_disk_is_said_before_anything_is_asked(tmp_path: Path, monkeypatc
 
 
 def test_nobody_who_has_it_is_an_error_with_its_name(tmp_path: Path):
-    async def test(fetcher: FileFetcher, holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, holders: dict[str, FileHolder]) -> None:
         ref = only(holders["a"])
         with pytest.raises(FetchError, match="no reachable node"):
             await fetcher.fetch(ref.sha256, "shard", GAME, [], ref)
@@ -240,12 +251,12 @@ def test_nobody_who_has_it_is_an_error_with_its_name(tmp_path: Path):
 def test_shards_hold_no_slot_while_their_check_fetches_another_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(module, "FETCHES_MAX", 1)
     monkeypatch.setattr(module, "SHARD_FETCHES_MAX", 1)
-    holder, net = Holder(tmp_path / "a"), tmp_path / "net.pth"
-    shards = [put_shard(holder.folder.shards(GAME), bytes([number])).blob.sha256 for number in range(6)]
+    holder, net = FileHolder(tmp_path / "a"), tmp_path / "net.pth"
+    shards = [write_fake_shard(holder.folder.shards(GAME), bytes([number])).blob.sha256 for number in range(6)]
     net.write_bytes(b"net")
     holder.catalogue.serve_unlisted(sha256 := hashlib.sha256(b"net").hexdigest(), net)
 
-    async def test(fetcher: FileFetcher, _holders: dict[str, Holder]) -> None:
+    async def test(fetcher: FileFetcher, _holders: dict[str, FileHolder]) -> None:
         all_downloaded = asyncio.Barrier(len(shards))
 
         async def read(_path: Path, _manifest: bytes) -> None:

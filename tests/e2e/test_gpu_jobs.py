@@ -24,7 +24,7 @@ from managers.state.tasks import TrainingTask
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.selfplay.shard import write_shard
 from tests.e2e.loop_process import GAME, tiny
-from tests.e2e.test_loop_faults import World, node
+from tests.e2e.test_loop_faults import LoopFaults, node
 from tests.played_games import played_games, shard_metadata
 from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
 from tests.unit.registry.nets import saved_net
@@ -46,11 +46,11 @@ async def node_with_net(tmp_path: Path, cores: int) -> AsyncIterator[tuple[Pipel
         game=GAME, sha256=net.sha256, size_bytes=version.size_bytes, arch=version.arch, version=1, parent=None
     )
     crown = Promote(game=GAME, candidate=net.sha256, expected=None, how="manual", reason="first")
-    async with node(tiny(folder.root, {"node.disable_local_tasks": True}), World()) as idle:
+    async with node(tiny(folder.root, {"node.disable_local_tasks": True}), LoopFaults()) as idle:
         for body in (added, crown):
             assert (await idle.node.proposer("person").propose(body)).accepted
     asked = {"node.cores": cores, "jobs.stop_seconds": 1, "training.trigger_threshold_games": 9999}
-    world = World(command=(sys.executable, "-m", "tests.e2e.card_job"))
+    world = LoopFaults(command=(sys.executable, "-m", "tests.e2e.card_job"))
     async with node(tiny(folder.root, asked), world, session=2) as pipeline:
         yield pipeline, net.sha256
 

@@ -15,8 +15,8 @@ from p2p.exchange.shard_keeper import REFUSED_PASSES
 from ringrift_core.selfplay.manifest import PARTS_MAX, ShardPart
 from ringrift_core.selfplay.shard import read_shard, write_columns
 from tests.commanded import training
-from tests.e2e.exchange_world import Node, World, only_replay, run
-from tests.exchange_files import GAME, put_shard
+from tests.e2e.exchange_world import ExchangeCluster, ExchangeNode, only_replay, run
+from tests.exchange_files import GAME, write_fake_shard
 from tests.training_shards import games, shard
 
 GUEST = "guest.0023abcd"
@@ -28,7 +28,7 @@ def unsearched(monkeypatch):
     only_replay(monkeypatch)
 
 
-def replacing(node: Node, stems: Sequence[str], first: int = 20) -> str:
+def replacing(node: ExchangeNode, stems: Sequence[str], first: int = 20) -> str:
     """A shard of the node's own with some games, whose manifest says that it replaces these shards; its name."""
     made = read_shard(shard(node.folder.root / "aside", games(count=40)[first : first + len(stems)]))
     counts = made.manifest.counts
@@ -37,18 +37,18 @@ def replacing(node: Node, stems: Sequence[str], first: int = 20) -> str:
     return write_columns(node.folder.shards(GAME), made.columns, made.manifest.header, parts).stem
 
 
-def real(node: Node, number: int) -> str:
+def real(node: ExchangeNode, number: int) -> str:
     """A shard of the node's own, of two real games."""
     return shard(node.folder.shards(GAME), games(count=40)[2 * number : 2 * number + 2], hour=-number).stem
 
 
-def counted(node: Node, world: World) -> dict[str, int]:
+def counted(node: ExchangeNode, world: ExchangeCluster) -> dict[str, int]:
     """The games that a node would report now, by their maker."""
     bodies = node.counter.decide(world.mesh.state).commands
     return {body.node: body.count.games for body in bodies if isinstance(body, ReportDataCount)}
 
 
-async def rounds(world: World, count: int = 3) -> None:
+async def rounds(world: ExchangeCluster, count: int = 3) -> None:
     """Some passes of all services that copy and delete shards."""
     for _ in range(count):
         await world.look()
@@ -58,7 +58,7 @@ async def rounds(world: World, count: int = 3) -> None:
 
 @pytest.mark.parametrize("liar", ["n3", GUEST])
 def test_shards_that_a_merged_one_names_without_having_their_games_stay(tmp_path: Path, caplog, liar: str):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         stems = [real(world["n1"], number) for number in range(3)]
         await world.look()
         before = [world[name].shards() & set(stems) for name in ("n1", "n2")]
@@ -73,7 +73,7 @@ def test_shards_that_a_merged_one_names_without_having_their_games_stay(tmp_path
 
 
 def test_a_merged_shard_cannot_hide_further_games_behind_its_checked_parts(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         first, second = real(world[GUEST], 0), real(world[GUEST], 1)
         whole = read_shard(shard(tmp_path / "aside", games(count=40)))
         parts = ShardPart(first, 2, 0, 0), ShardPart(second, 38, whole.manifest.counts.samples, 0)
@@ -85,10 +85,10 @@ def test_a_merged_shard_cannot_hide_further_games_behind_its_checked_parts(tmp_p
 
 
 def test_a_text_that_calls_itself_a_merged_shard_of_others_is_not_even_kept(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         stems = [real(world["n1"], number) for number in range(2)]
         await world.look()
-        manifest = put_shard(world[GUEST].folder.shards(GAME), b"no games" * 14)
+        manifest = write_fake_shard(world[GUEST].folder.shards(GAME), b"no games" * 14)
         parts = tuple(ShardPart(stem, 1, 5, 0) for stem in stems)
         lie = replace(manifest, parts=parts)
         (world[GUEST].folder.shards(GAME) / f"{manifest.stem}.json").write_bytes(lie.to_json())
@@ -100,7 +100,7 @@ def test_a_text_that_calls_itself_a_merged_shard_of_others_is_not_even_kept(tmp_
 
 
 def test_games_of_a_guest_count_once_a_node_that_is_not_a_guest_has_replayed_them(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         await world.look()
         stems = {real(world[GUEST], number) for number in range(2)}
         assert counted(world["n1"], world) == counted(world["n2"], world) == {}
@@ -120,12 +120,12 @@ def test_games_of_a_guest_count_once_a_node_that_is_not_a_guest_has_replayed_the
 
 
 def test_what_does_not_replay_is_neither_kept_nor_counted_nor_trained_on(tmp_path: Path, caplog):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         await world.look()
         good = real(world[OTHER], 1)
-        false = put_shard(world[GUEST].folder.shards(GAME), b"9,000 games", hour=-1, rows=900_000).stem
+        false = write_fake_shard(world[GUEST].folder.shards(GAME), b"9,000 games", hour=-1, rows=900_000).stem
         await rounds(world)
-        job = world.mesh.cluster.job(world.mesh.cluster.queued(training(rows_made=900_000)))
+        job = world.mesh.cluster.job(world.mesh.cluster.enqueue(training(rows_made=900_000)))
         await world["n2"].exchange.inputs.fetch(job)
         assert world["n1"].shards() == world["n2"].shards() == {good}
         assert [it for name in ("n1", "n2") for it in counted(world[name], world).items()] == [(OTHER, 2)]
@@ -137,7 +137,7 @@ def test_what_does_not_replay_is_neither_kept_nor_counted_nor_trained_on(tmp_pat
 
 
 def test_a_guest_that_says_it_holds_everything_keeps_nobody_from_copying(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         stem = real(world["n1"], 1)
         await world.look("n2")
         for path in world["n2"].folder.fetched_shards(GAME).iterdir():
@@ -162,7 +162,7 @@ def test_the_only_other_node_is_a_guest_and_takes_copies_but_its_refusal_stops_n
 
 
 def test_a_guest_merges_its_shards_and_their_copies_go_once_their_games_were_found(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         await world.look()
         made = games(count=2 * PARTS_MAX + 2)
         for number in range(PARTS_MAX + 1):
@@ -176,7 +176,7 @@ def test_a_guest_merges_its_shards_and_their_copies_go_once_their_games_were_fou
 
 
 def test_games_that_a_guest_offers_to_several_nodes_or_has_from_others_count_once(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         await world.look()
         theirs, own = real(world["n1"], 1), real(world[GUEST], 2)
         await world.look("n1", "n2")
@@ -197,7 +197,7 @@ def test_games_that_a_guest_offers_to_several_nodes_or_has_from_others_count_onc
 
 
 def test_what_one_guest_says_of_the_games_of_another_does_not_keep_them_from_counting(tmp_path: Path, monkeypatch):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         await world.look()
         stem = real(world[OTHER], 1)
         for name in ("n1", "n2"):

@@ -7,22 +7,24 @@ import pytest
 
 from managers.events.events import INCIDENT_TYPES
 from managers.runtime.node_folder import NodeFolder
-from tests.mesh_cluster import SETTINGS, Cluster, agreed
+from tests.mesh_cluster import SETTINGS, ProcessCluster, is_converged
 from tests.waiting import wait_until
-from tests.webhook_receiver import SECRET, receiving
+from tests.webhook_receiver import SECRET, running_receiver
 
 NAMES = ("node-a", "node-b", "node-c")
 
 
 @pytest.fixture
 def receiver():
-    with receiving() as receiver:
+    with running_receiver() as receiver:
         yield receiver
 
 
 @pytest.fixture
 def cluster(tmp_path, receiver):
-    cluster = Cluster(tmp_path, NAMES, (*SETTINGS, f"notify.url={receiver.url}"), ("-m", "tests.e2e.quick_incidents"))
+    cluster = ProcessCluster(
+        tmp_path, NAMES, (*SETTINGS, f"notify.url={receiver.url}"), ("-m", "tests.e2e.quick_incidents")
+    )
     yield cluster
     cluster.end()
 
@@ -43,7 +45,7 @@ def test_outages_are_sent_once_and_their_history_survives_killing_all_nodes(clus
 
     for name in NAMES:
         cluster.start(name, NAMES)
-    leader = cluster.until(lambda statuses: agreed(statuses) and len(statuses[0]["voters"]) == 3)[0]["leader_id"]
+    leader = cluster.until(lambda statuses: is_converged(statuses) and len(statuses[0]["voters"]) == 3)[0]["leader_id"]
     wait_until(lambda: count_sent("No machine is accepting jobs. All nodes only coordinate."))
     for name in NAMES:
         wait_until(lambda name=name: "No machine is accepting jobs" in read_events(cluster, name))
@@ -51,7 +53,7 @@ def test_outages_are_sent_once_and_their_history_survives_killing_all_nodes(clus
 
     cluster.kill(leader)
     wait_until(lambda: count_sent(f"{leader} is down. Check"), lambda: receiver.texts)
-    successor = cluster.until(agreed)[0]["leader_id"]
+    successor = cluster.until(is_converged)[0]["leader_id"]
     (survivor,) = set(NAMES) - {leader, successor}
     wait_until(lambda: f"is the new leader, replacing {leader}" in read_events(cluster, survivor))
 
@@ -74,9 +76,9 @@ def test_outages_are_sent_once_and_their_history_survives_killing_all_nodes(clus
 
 
 def test_the_test_command_reports_each_receiver(cluster, receiver):
-    with receiving(b"HTTP/1.0 404 Not Found\r\n\r\n") as broken:
+    with running_receiver(b"HTTP/1.0 404 Not Found\r\n\r\n") as broken:
         cluster.start("node-a", (), f"notify.urls={broken.url}")
-        cluster.until(agreed)
+        cluster.until(is_converged)
         arguments = ("notify", "test", "--data-dir", str(cluster.folder / "node-a"))
         result = cluster.command(*arguments)
         assert result.returncode != 0

@@ -7,19 +7,19 @@ from time import monotonic, sleep
 import pytest
 
 from tests.e2e.test_faulty_nodes import COMPUTES
-from tests.mesh_cluster import SETTINGS, WAIT_S, Cluster, JsonResponse, agreed
+from tests.mesh_cluster import SETTINGS, WAIT_S, JsonResponse, ProcessCluster, is_converged
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    made = Cluster(tmp_path, "ab", (*SETTINGS[:-1], "jobs.stop_seconds=30"))  # for a job that ends in good order
+def cluster(tmp_path: Path) -> Iterator[ProcessCluster]:
+    made = ProcessCluster(tmp_path, "ab", (*SETTINGS[:-1], "jobs.stop_seconds=30"))  # for a job that ends in good order
     try:
         yield made
     finally:
         made.end()
 
 
-def job_with_games(cluster: Cluster) -> str:
+def job_with_games(cluster: ProcessCluster) -> str:
     """The first job on b that has stored games, by its log as a tells it."""
     until = monotonic() + WAIT_S
     while True:
@@ -38,11 +38,11 @@ def rows(answer: JsonResponse, name: str) -> list[JsonResponse]:
     return found
 
 
-def test_the_log_of_a_job_on_another_node_is_read_and_followed_here_until_the_job_is_cancelled(cluster: Cluster):
+def test_the_log_of_a_job_on_another_node_is_read_and_followed_here_until_the_job_is_cancelled(cluster: ProcessCluster):
     cluster.start("a")
     cluster.until(lambda found: found[0]["role"] == "leader")
     cluster.start("b", "a", COMPUTES)
-    cluster.until(agreed)
+    cluster.until(is_converged)
 
     job, here = job_with_games(cluster), ("--data-dir", str(cluster.folder / "a"))
     shards = {path.name for path in (cluster.folder / "b" / "data" / "shards").rglob("*.npz")}

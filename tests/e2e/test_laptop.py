@@ -10,13 +10,13 @@ from ringrift_core.registry.model_files import file_sha256
 from tests.killer.cluster import learning_settings
 from tests.mesh_cluster import JsonResponse
 from tests.skips import slow
-from tests.soak.servers import GAME, Servers, crown, require_hosts, servers, voting
+from tests.soak.servers import GAME, ServerCluster, crown, require_hosts, servers, voting
 
 COMPUTES = ("node.disable_local_tasks=false", "node.cores=1")
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Servers]:
+def cluster(tmp_path: Path) -> Iterator[ServerCluster]:
     """Three servers that compute nothing, and the laptop `l`, which has played games that count."""
     require_hosts()
     with servers(tmp_path, {**dict.fromkeys("abc", "public"), "l": "nat"}) as made:
@@ -30,13 +30,13 @@ def cluster(tmp_path: Path) -> Iterator[Servers]:
         yield made
 
 
-def games(cluster: Servers) -> int:
+def games(cluster: ServerCluster) -> int:
     """How many games count, by any server: only the laptop plays."""
     found = cluster.request("a").get("games")
     return sum(int(it["games"]) for it in found) if isinstance(found, list) else 0
 
 
-def test_a_laptop_behind_nat_plays_and_gets_champions(cluster: Servers):
+def test_a_laptop_behind_nat_plays_and_gets_champions(cluster: ServerCluster):
     cluster.until(lambda _found: "it still works through relays" in str(cluster.request("l").get("notes")))
     rows = cluster.request("a", path="/nodes")["nodes"]
     assert isinstance(rows, list)
@@ -46,7 +46,7 @@ def test_a_laptop_behind_nat_plays_and_gets_champions(cluster: Servers):
 
 @pytest.mark.timeout(600)  # on a busy machine
 @slow("a laptop trains for minutes")
-def test_a_laptop_behind_nat_trains_a_champion_for_all_and_nothing_is_lost_with_it(cluster: Servers):
+def test_a_laptop_behind_nat_trains_a_champion_for_all_and_nothing_is_lost_with_it(cluster: ServerCluster):
     cluster.until(lambda found: bool(champion(found[0])))
     sha256 = champion(cluster.request("a"))
     for name in "abcl":

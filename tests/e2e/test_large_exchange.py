@@ -10,9 +10,9 @@ from managers.state.commands import AddNet, Promote, TakeRole
 from managers.state.members import LEADER
 from p2p.exchange import peer_manifests
 from tests.commanded import training
-from tests.e2e.exchange_world import World, run
+from tests.e2e.exchange_world import ExchangeCluster, run
 from tests.e2e.test_guest_files import GUEST, counted, real, unsearched  # noqa: F401 - a fixture
-from tests.exchange_files import GAME, content_of
+from tests.exchange_files import GAME, random_content
 from tests.training_shards import games, shard
 
 NAMES = tuple(f"n{number}" for number in range(1, 11))
@@ -23,12 +23,12 @@ def large(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(size, "SMALL_CLUSTER_MAX", 3)
 
 
-def copies(world: World) -> Counter[str]:
+def copies(world: ExchangeCluster) -> Counter[str]:
     return Counter(stem for name in NAMES if name not in world.silent for stem in world[name].shards())
 
 
 def test_every_shard_gets_two_copies_also_after_a_loss_though_each_node_reads_three_lists(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         await world.look()
         made = dict.fromkeys((world[name].make(number) for number, name in enumerate(NAMES)), 2)
         assert [await world.look() for _ in range(2)] == [len(NAMES), 0]
@@ -49,9 +49,9 @@ def test_a_training_gets_the_shards_of_all_nodes_and_their_lists_are_forgotten_l
 ):
     monkeypatch.setattr(peer_manifests, "UNUSED_PASSES", 1)
 
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         made, cluster = {world[name].make(number) for number, name in enumerate(NAMES)}, world.mesh.cluster
-        await world["n1"].exchange.inputs.fetch(cluster.job(cluster.queued(training())))
+        await world["n1"].exchange.inputs.fetch(cluster.job(cluster.enqueue(training())))
         assert world["n1"].shards() == made
         await world.look("n1", "n1")
         assert len(world["n1"].exchange.peers.champions) == 3
@@ -61,8 +61,8 @@ def test_a_training_gets_the_shards_of_all_nodes_and_their_lists_are_forgotten_l
 
 @pytest.mark.parametrize(("holder", "taker"), [("n9", "n1"), ("n8", "n9")], ids=["at the leader", "by the leader"])
 def test_a_net_that_a_person_has_promoted_is_found(tmp_path: Path, holder: str, taker: str):
-    async def test(world: World) -> None:
-        sha256, cluster = world[holder].put_net(content_of(0.5)), world.mesh.cluster
+    async def test(world: ExchangeCluster) -> None:
+        sha256, cluster = world[holder].put_net(random_content(0.5)), world.mesh.cluster
         cluster.do(TakeRole(role=LEADER, node="n9", session=cluster.state.members["n9"].session, lease_s=60, term=1))
         cluster.do(AddNet(game=GAME, sha256=sha256, size_bytes=1, version=1, parent=None))
         cluster.do(Promote(game=GAME, candidate=sha256, expected=None, how="manual", reason="a person"))
@@ -74,9 +74,9 @@ def test_a_net_that_a_person_has_promoted_is_found(tmp_path: Path, holder: str, 
 
 
 def test_a_training_finds_a_net_that_only_a_distant_node_has(tmp_path: Path):
-    async def test(world: World) -> None:
-        sha256, cluster = world["n8"].put_net(content_of(0.5)), world.mesh.cluster
-        job = cluster.job(cluster.queued(training().model_copy(update={"parent": sha256})))
+    async def test(world: ExchangeCluster) -> None:
+        sha256, cluster = world["n8"].put_net(random_content(0.5)), world.mesh.cluster
+        job = cluster.job(cluster.enqueue(training().model_copy(update={"parent": sha256})))
         await world["n1"].exchange.inputs.fetch(job)
         assert world["n1"].folder.net(sha256).exists()
 
@@ -84,10 +84,10 @@ def test_a_training_finds_a_net_that_only_a_distant_node_has(tmp_path: Path):
 
 
 def test_the_games_of_a_guest_count_once_when_its_keeper_changes(tmp_path: Path):
-    def keeper(world: World) -> str:
+    def keeper(world: ExchangeCluster) -> str:
         return world[GUEST].exchange.live_nodes().ring.successors([GUEST]).pop()
 
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         await world.look()
         real(world[GUEST], 1)
         for _ in range(2):

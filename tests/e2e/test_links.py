@@ -15,8 +15,8 @@ from p2p.consensus.channel import LocalIdentity
 from p2p.consensus.links import ConnectionTiming, VoterConnections
 from p2p.consensus.pipe import RaftPeer
 from tests import waiting
-from tests.accepting import accepting
-from tests.guarded_node import CLUSTER, key_of
+from tests.accepting import accept_connections
+from tests.guarded_node import CLUSTER, node_key
 
 A, B = "voter-a", "voter-b"
 WAIT_S = 60.0
@@ -37,16 +37,16 @@ class Told:
     def __init__(self) -> None:
         self.heard: list[tuple[str, object]] = []
 
-    def connected(self, peer: str, version: int) -> None:
+    def on_connected(self, peer: str, version: int) -> None:
         assert version == channel.VERSIONS[1]
         assert self.last(peer) in {None, "-"}, "connected twice"
         self.heard.append((peer, "+"))
 
-    def disconnected(self, peer: str) -> None:
+    def on_disconnected(self, peer: str) -> None:
         assert self.last(peer) != "-", "disconnected twice"
         self.heard.append((peer, "-"))
 
-    def received(self, peer: str, frame: bytes) -> None:
+    def on_frame(self, peer: str, frame: bytes) -> None:
         assert self.last(peer) not in {None, "-"}, "a frame of nobody"
         self.heard.append((peer, frame))
 
@@ -61,11 +61,11 @@ class End:
         self.node, self.links, self.told, self.port = node, links, told, port
 
     def peer(self, key: str | None = None) -> RaftPeer:
-        return RaftPeer(self.node, (f"127.0.0.1:{self.port}",), key_of(key or self.node).public)
+        return RaftPeer(self.node, (f"127.0.0.1:{self.port}",), node_key(key or self.node).public)
 
     def nowhere(self) -> RaftPeer:
         """Known, but where nobody listens."""
-        return RaftPeer(self.node, ("127.0.0.1:1",), key_of(self.node).public)
+        return RaftPeer(self.node, ("127.0.0.1:1",), node_key(self.node).public)
 
 
 @asynccontextmanager
@@ -76,9 +76,9 @@ async def ends(
     async with AsyncExitStack() as stack:
         for node in nodes:
             told = Told()
-            me = LocalIdentity(CLUSTER, node, key_of((keys or {}).get(node, node)))
+            me = LocalIdentity(CLUSTER, node, node_key((keys or {}).get(node, node)))
             links = await stack.enter_async_context(VoterConnections(me, told, secrets.token_bytes, timing))
-            found.append(End(node, links, told, await stack.enter_async_context(accepting(0, links.accept))))
+            found.append(End(node, links, told, await stack.enter_async_context(accept_connections(0, links.accept))))
         yield found
 
 

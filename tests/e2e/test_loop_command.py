@@ -13,7 +13,7 @@ import psutil
 import pytest
 
 from tests.ports import free_port
-from tests.typed import typed
+from tests.typed import run_cli
 from tests.waiting import wait_until
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
@@ -90,18 +90,18 @@ def test_a_loop_is_run_asked_halted_resumed_and_ended(loop: Running):
     wait_until(loop.plays, "selfplay", limit_s=WAIT_S)
     assert json.loads(loop.get("/health"))["status"] == "ok"
     assert "ringrift_selfplay_jobs_running 1.0" in loop.get("/metrics")
-    asked = typed("loop", "--data-dir", folder, "--status", "--json")
+    asked = run_cli("loop", "--data-dir", folder, "--status", "--json")
     assert (asked.returncode, json.loads(asked.stdout)["pid"]) == (0, loop.process.pid)
 
     second = ringrift("--data-dir", folder)
     assert second.returncode == 2
     assert f"a loop is already running there (process {loop.process.pid})" in second.stderr
 
-    halted = typed("loop", "--data-dir", folder, "--halt", "--reason", "a test", "--json")
+    halted = run_cli("loop", "--data-dir", folder, "--halt", "--reason", "a test", "--json")
     assert json.loads(halted.stdout) == {"changed": True, "reason": ""}
     wait_until(lambda: not job_processes(loop.folder), "the end of the jobs", limit_s=WAIT_S)
     assert json.loads(loop.get("/health"))["status"] == "halted"
-    assert typed("loop", "--data-dir", folder, "--resume").stdout == "resumed\n"
+    assert run_cli("loop", "--data-dir", folder, "--resume").stdout == "resumed\n"
     wait_until(loop.plays, "selfplay after the halt", limit_s=WAIT_S)
 
     loop.process.send_signal(signal.SIGTERM)
@@ -113,7 +113,7 @@ def test_a_loop_is_run_asked_halted_resumed_and_ended(loop: Running):
     log = (loop.folder / "logs" / "coordination.log").read_text()
     assert "halted by admin: a test" in log
 
-    after = json.loads(typed("loop", "--data-dir", folder, "--status", "--json").stdout)
+    after = json.loads(run_cli("loop", "--data-dir", folder, "--status", "--json").stdout)
     assert (after["running"], after["session"] > 0) == (False, True)
     assert [job["status"] for job in after["jobs"]] == ["queued"], "what was given back belongs to nobody"
 
@@ -125,9 +125,9 @@ def test_a_halt_outlives_the_loop_and_can_be_said_without_one(loop: Running):
     loop.process.send_signal(signal.SIGINT)
     loop.process.communicate(timeout=END_S)
     assert loop.process.returncode == 130
-    assert typed("loop", "--data-dir", folder, "--halt", "--reason", "before the start").stdout == "halted\n"
+    assert run_cli("loop", "--data-dir", folder, "--halt", "--reason", "before the start").stdout == "halted\n"
     again = ringrift("--data-dir", folder, "--minutes", "0.03", "--plain", "--set", "node.metrics_port=0")
     assert again.returncode == 0
     assert "halted by admin: before the start; resume with `ringrift loop --resume`" in again.stdout
     assert job_processes(loop.folder) == []
-    assert typed("loop", "--data-dir", folder, "--resume").stdout == "resumed\n"
+    assert run_cli("loop", "--data-dir", folder, "--resume").stdout == "resumed\n"

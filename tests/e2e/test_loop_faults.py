@@ -46,7 +46,7 @@ NO_TORCH = "raise ModuleNotFoundError(\"No module named 'torch'\", name='torch')
 
 
 @dataclass
-class World:
+class LoopFaults:
     """What a test may change under a running node."""
 
     environment: Mapping[str, str] = field(default_factory=process_environment)
@@ -56,14 +56,14 @@ class World:
     disk_full: bool = False  # for the log
     reports: list[tuple[str, JobMessage]] = field(default_factory=list)
     _then: float = field(default_factory=time.monotonic)
-    _watched: float = 0.0
+    _live_cache: float = 0.0
 
     def watch(self) -> float:
         """Monotonic seconds that pass as fast as somebody wants."""
         now = time.monotonic()
-        self._watched += self.speed * (now - self._then)
+        self._live_cache += self.speed * (now - self._then)
         self._then = now
-        return self._watched
+        return self._live_cache
 
     def heard(self, job: str, event: str = "progress") -> int:
         """How often a job has reported something."""
@@ -73,7 +73,7 @@ class World:
 class FullFile(DiskFile):
     """A file on a disk that is full at times."""
 
-    world: World
+    world: LoopFaults
 
     def write(self, offset: int, content: bytes) -> None:
         """As much as fits."""
@@ -86,7 +86,7 @@ class FullFile(DiskFile):
 class FullFiles(DiskFolder):
     """A folder on such a disk."""
 
-    def __init__(self, folder: Path, world: World) -> None:
+    def __init__(self, folder: Path, world: LoopFaults) -> None:
         super().__init__(folder)
         self._file = type("File", (FullFile,), {"world": world})
 
@@ -98,7 +98,7 @@ class FullFiles(DiskFolder):
 
 
 @asynccontextmanager
-async def node(settings: Settings, world: World, session: int = 1) -> AsyncIterator[Pipeline]:
+async def node(settings: Settings, world: LoopFaults, session: int = 1) -> AsyncIterator[Pipeline]:
     """As p2p/node/orchestrator.py puts a node together, in a world that can be changed."""
     folder = NodeFolder(settings.node.data_dir)
     watch = LauncherSettings(hang_s=settings.jobs.hang_seconds, stop_s=settings.jobs.stop_seconds, sample_s=0.5)
@@ -147,7 +147,7 @@ def waits(pipeline: Pipeline, what: str) -> str:
 
 
 def test_a_hanging_child_is_replaced_while_the_others_go_on(tmp_path: Path):
-    world = World()
+    world = LoopFaults()
 
     async def run() -> None:
         endless = {"selfplay.bootstrap_games": 1_000_000}  # nothing else wants a core and ends a selfplay job
@@ -173,7 +173,7 @@ def test_a_hanging_child_is_replaced_while_the_others_go_on(tmp_path: Path):
 
 
 def test_a_child_over_its_memory_is_ended_by_name_of_the_setting_and_rests(tmp_path: Path):
-    world = World()
+    world = LoopFaults()
     settings = tiny(tmp_path, {"jobs.memory_gb_max.selfplay": 0.001, "jobs.attempts_max": 2})
 
     async def run() -> None:
@@ -196,7 +196,7 @@ def test_without_torch_training_says_so_and_the_other_selfplay_goes_on(tmp_path:
     stand_in.mkdir(parents=True)
     (stand_in / "__init__.py").write_text(NO_TORCH)
     paths = os.pathsep.join([str(stand_in.parent), *process_environment().get("PYTHONPATH", "").split(os.pathsep)])
-    world = World(environment={**process_environment(), "PYTHONPATH": paths})
+    world = LoopFaults(environment={**process_environment(), "PYTHONPATH": paths})
     settings = tiny(
         tmp_path, {"node.cores": 2, "games": (GAME, OTHER), "selfplay.bootstrap_games": 16, "jobs.attempts_max": 1}
     )
@@ -218,7 +218,7 @@ def test_without_torch_training_says_so_and_the_other_selfplay_goes_on(tmp_path:
 def test_on_a_full_disk_no_job_begins_and_the_loop_answers_until_there_is_room(tmp_path: Path, monkeypatch):
     disk = SimpleNamespace(free=1, total=10**12)
     monkeypatch.setattr("managers.runtime.resource_watch.shutil.disk_usage", lambda _path: disk)
-    world = World()
+    world = LoopFaults()
 
     async def run() -> None:
         async with node(tiny(tmp_path, {"node.disk_floor_gb": 2.0}), world) as pipeline:
@@ -245,7 +245,7 @@ def test_shards_that_cannot_be_counted_are_told_and_counted_later(tmp_path: Path
     folder.shard_index.mkdir()
 
     async def run() -> None:
-        async with node(settings, World()) as pipeline:
+        async with node(settings, LoopFaults()) as pipeline:
             await until(lambda: "shards.sqlite" in waits(pipeline, "data"))
             folder.shard_index.rmdir()
             await until(lambda: pipeline.consensus.state.learner(GAME).total_data.games == 16)
@@ -255,7 +255,7 @@ def test_shards_that_cannot_be_counted_are_told_and_counted_later(tmp_path: Path
 
 
 def test_a_log_that_cannot_be_written_makes_commands_wait(tmp_path: Path, caplog):
-    world = World()
+    world = LoopFaults()
 
     async def run() -> None:
         async with node(tiny(tmp_path, {"node.disable_local_tasks": True}), world) as pipeline:
@@ -276,7 +276,7 @@ def test_a_log_that_cannot_be_written_makes_commands_wait(tmp_path: Path, caplog
 
 def test_a_wall_clock_that_jumps_changes_nothing(tmp_path: Path):
     now = [1.8e9]
-    world = World(wall=lambda: now[0])
+    world = LoopFaults(wall=lambda: now[0])
     settings = tiny(tmp_path, {"node.disable_local_tasks": True})
 
     async def halt_and_resume(session: int) -> float:
@@ -293,10 +293,10 @@ def test_a_wall_clock_that_jumps_changes_nothing(tmp_path: Path):
 
 def test_a_node_that_ends_gives_its_jobs_back_unharmed(tmp_path: Path):
     async def run() -> None:
-        async with node(tiny(tmp_path, {"node.cores": 2}), World()) as pipeline:
+        async with node(tiny(tmp_path, {"node.cores": 2}), LoopFaults()) as pipeline:
             await until(lambda: len(jobs(pipeline, JobStatus.RUNNING)) == 2)
         assert [(job.status, job.losses) for job in jobs(pipeline)] == [(JobStatus.QUEUED, 0)] * 2
-        async with node(tiny(tmp_path, {"node.cores": 2}), World(), 2) as pipeline:
+        async with node(tiny(tmp_path, {"node.cores": 2}), LoopFaults(), 2) as pipeline:
             assert [job.losses for job in jobs(pipeline)] == [0, 0]
 
     asyncio.run(run())
@@ -312,7 +312,7 @@ def test_what_a_killed_writer_left_in_the_registry_is_taken_away_at_the_start(tm
     assert [finding.path for finding in registry.check()] == [left]
 
     async def run() -> None:
-        async with node(settings, World()):
+        async with node(settings, LoopFaults()):
             assert registry.check() == ()
 
     asyncio.run(run())
@@ -328,7 +328,7 @@ def test_a_flipped_byte_in_a_canonical_file_is_reported_and_left_alone(tmp_path:
     canonical = registry.files.canonical_path(version.key)
 
     async def run() -> None:
-        async with node(settings, World()) as pipeline:
+        async with node(settings, LoopFaults()) as pipeline:
             added = AddNet(game=GAME, sha256=net.sha256, size_bytes=version.size_bytes, version=1, parent=None)
             crown = Promote(game=GAME, candidate=net.sha256, expected=None, how="manual", reason="first")
             for body in (added, crown):

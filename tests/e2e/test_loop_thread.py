@@ -27,7 +27,7 @@ from p2p.node.orchestrator import open_node
 from p2p.node.running import NodeRunOptions, serve_until_stopped
 from p2p.node.screen import NullDisplay
 from p2p.node.stop import ShutdownState
-from tests.e2e.blocked_loop import Watch, watched_calls
+from tests.e2e.blocked_loop import BlockingCallLog, watched_calls
 
 UP_S = 60.0
 LOOKS_S = 2.5  # of the node's services: their turns come every second
@@ -101,7 +101,7 @@ def everything_asked(port: int) -> dict[str, int]:
     return found
 
 
-def planted(watch: Watch, call: Callable[[], object]) -> list[str]:
+def planted(watch: BlockingCallLog, call: Callable[[], object]) -> list[str]:
     """What is written down of a call on a loop's thread, and that another thread may do the same."""
 
     async def run() -> None:

@@ -12,8 +12,8 @@ from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.jobs.lost_games import GamesLostError
 from managers.state.commands import Fail
 from managers.state.ports import LaunchError
-from tests.commanded import A, Commanded
-from tests.e2e.exchange_world import World, run
+from tests.commanded import A, StateBuilder
+from tests.e2e.exchange_world import ExchangeCluster, run
 from tests.exchange_files import GAME
 
 SETTINGS = Settings(
@@ -23,28 +23,28 @@ SETTINGS = Settings(
 )
 
 
-async def play(world: World, node: str, numbers: range) -> None:
+async def play(world: ExchangeCluster, node: str, numbers: range) -> None:
     """Two games per number, counted while the node is alone, so that they have no copy."""
     world.silent = set(world.nodes) - {node}
     for number in numbers:
         world[node].make(number, rows=1000)
     await world.look(node)
-    world.mesh.cluster.follow(world[node].counter.decide(world.mesh.state))
+    world.mesh.cluster.apply_decision(world[node].counter.decide(world.mesh.state))
 
 
-def queue_training(cluster: Commanded) -> list:
-    return cluster.follow(TrainingCoordinator(SETTINGS).decide(cluster.state, cluster.later(2 * PAUSE_S)))
+def queue_training(cluster: StateBuilder) -> list:
+    return cluster.apply_decision(TrainingCoordinator(SETTINGS).decide(cluster.state, cluster.advance(2 * PAUSE_S)))
 
 
 @pytest.mark.parametrize("has_net", [False, True])
 @pytest.mark.parametrize(("loss", "left"), [("folder", 0), ("arrays", 0), ("most", 2), ("index", 0), ("machine", 0)])
 def test_lost_games_are_played_again(tmp_path, loss, left, has_net):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         cluster, node = world.mesh.cluster, world["n1"]
         player = "n2" if loss == "machine" else "n1"
         if has_net:
             await play(world, player, range(20, 24))
-            cluster.trained(A, samples=256)
+            cluster.train_net(A, samples=256)
         await play(world, player, range(4))
         (job,) = queue_training(cluster)
         shards, world.silent = node.folder.shards(GAME), {"n2"}
@@ -61,7 +61,7 @@ def test_lost_games_are_played_again(tmp_path, loss, left, has_net):
             assert cluster.learner().untrained_data.games == 8, "their machine may return"
             with pytest.raises(GamesLostError) as raised:
                 await node.exchange.inputs.fetch(job)
-            fence, available = cluster.leased(job.id), raised.value.available
+            fence, available = cluster.lease(job.id), raised.value.available
             cluster.do(Fail(job=job.id, fence=fence, reason="", retry_after_s=0, available=available))
         assert cluster.learner().untrained_data.games == left
         assert not queue_training(cluster)
@@ -76,17 +76,17 @@ def test_lost_games_are_played_again(tmp_path, loss, left, has_net):
 
 
 def test_selfplay_resumes_after_a_failed_first_run_before_finalization():
-    cluster = Commanded(schema=1)
+    cluster = StateBuilder(schema=1)
     cluster.join()
-    cluster.counted(8, rows=4000)
+    cluster.count_games(8, rows=4000)
     (job,) = queue_training(cluster)
     assert list(SelfplayScheduler(SETTINGS).pause_conditions(cluster.state, cluster.now))
-    cluster.failed(job.id)
+    cluster.fail_job(job.id)
     assert not list(SelfplayScheduler(SETTINGS).pause_conditions(cluster.state, cluster.now))
 
 
 def test_unreadable_games_are_not_written_off(tmp_path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         await play(world, "n1", range(4))
         (job,) = queue_training(world.mesh.cluster)
         shards = world["n1"].folder.shards(GAME)

@@ -10,29 +10,29 @@ from config.sections import ExchangeSettings
 from managers.state.commands import TakeRole
 from p2p.exchange import model_keeper
 from p2p.exchange.download import FetchError
-from tests.e2e.test_exchange import World
-from tests.exchange_files import GAME, content_of
+from tests.e2e.test_exchange import ExchangeCluster
+from tests.exchange_files import GAME, random_content
 
 
 @pytest.fixture
-def world(tmp_path: Path, monkeypatch) -> World:
+def world(tmp_path: Path, monkeypatch) -> ExchangeCluster:
     monkeypatch.setattr(model_keeper, "LOST_S", 0.0)
-    made = World(tmp_path, ExchangeSettings())
+    made = ExchangeCluster(tmp_path, ExchangeSettings())
     for name in ("n1", "n2"):
         made.join(name)
     made.mesh.cluster.do(TakeRole(role="LEADER", node="n1", session=1, lease_s=1000, term=1))
     return made
 
 
-def test_a_net_that_nobody_can_send_is_lost_until_its_machine_is_back(world: World):
+def test_a_net_that_nobody_can_send_is_lost_until_its_machine_is_back(world: ExchangeCluster):
     async def story() -> None:
         async with world.running("n1", "n2"):
             leader, other = (world[name].exchange for name in ("n1", "n2"))
-            content = content_of(0.5)
+            content = random_content(0.5)
             sha256 = world["n2"].put_net(content)
             path, away = world["n2"].folder.net(sha256), world.root / "away"
             path.rename(away)
-            world.mesh.cluster.trained(sha256)
+            world.mesh.cluster.train_net(sha256)
             assert world.mesh.state.learner(GAME).current == sha256
             assert await leader.models.fetch_missing() == 0
             assert leader.lost == {sha256}
@@ -47,7 +47,7 @@ def test_a_net_that_nobody_can_send_is_lost_until_its_machine_is_back(world: Wor
     asyncio.run(story())
 
 
-def test_a_net_is_not_lost_while_its_download_makes_progress(world: World, monkeypatch):
+def test_a_net_is_not_lost_while_its_download_makes_progress(world: ExchangeCluster, monkeypatch):
     download = SimpleNamespace(received_share=0.0, at=0.0)
     monkeypatch.setattr(model_keeper, "LOST_S", 60.0)
     monkeypatch.setattr(model_keeper, "PAUSE_PASSES", 0)
@@ -64,7 +64,7 @@ def test_a_net_is_not_lost_while_its_download_makes_progress(world: World, monke
 
             monkeypatch.setattr(leader, "fetch_net", break_off)
             monkeypatch.setattr(leader.fetcher.incoming, "get", lambda _: download)
-            world.mesh.cluster.trained("a" * 64)
+            world.mesh.cluster.train_net("a" * 64)
             for share in (0.0, 0.3, 0.6, 0.6):
                 download.received_share = share
                 await leader.models.fetch_missing()

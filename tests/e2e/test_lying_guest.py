@@ -42,9 +42,9 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.player import HeuristicPlayer, RandomPlayer
 from ringrift_core.players.roster import Agent, load_agent
 from ringrift_core.registry.admission import admit_net
-from tests.commanded import Commanded
-from tests.exchange_files import Holder
-from tests.mesh_cluster import SETTINGS, Cluster
+from tests.commanded import StateBuilder
+from tests.exchange_files import FileHolder
+from tests.mesh_cluster import SETTINGS, ProcessCluster
 from tests.training_shards import shard
 from tests.unit.managers.verdicts import told
 from tests.unit.registry.nets import NOW, saved_net
@@ -60,9 +60,9 @@ Found = dict[str, object]
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
+def cluster(tmp_path: Path) -> Iterator[ProcessCluster]:
     """A node that computes nothing, so that its guest gets everything."""
-    made = Cluster(tmp_path, ["own"], (*SETTINGS, f"games=[{GAME}]", *TRUSTING))
+    made = ProcessCluster(tmp_path, ["own"], (*SETTINGS, f"games=[{GAME}]", *TRUSTING))
     shard(NodeFolder(made.folder / "own").shards(GAME), created_at=datetime.now(UTC))
     try:
         made.start("own")
@@ -75,7 +75,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 class Liar:
     """A member that sends what a node would send."""
 
-    def __init__(self, cluster: Cluster, name: str, folder: Path, calls: SignedClient) -> None:
+    def __init__(self, cluster: ProcessCluster, name: str, folder: Path, calls: SignedClient) -> None:
         self.cluster = cluster
         self.name = name
         self.folder = NodeFolder(folder)
@@ -83,7 +83,7 @@ class Liar:
         self.session = int(1000 * time.time())
         self.asked = 0
 
-    async def say(self, body: CommandPayload) -> None:
+    async def set_status(self, body: CommandPayload) -> None:
         self.asked += 1
         command = Command(client=f"{self.name}/1/lies", sequence=self.asked, at=time.time(), body=body)
         answer = await self.post("/cluster/propose", command.model_dump_json())
@@ -101,7 +101,7 @@ class Liar:
             for row in (await self.ask(f"/jobs?kind={kind}&status=active")).get("jobs", ()):
                 if row["node"] == self.name:
                     found = await self.ask(f"/jobs/{row['id']}")
-                    await self.say(Start(job=str(found["id"]), fence=found["fence"]))
+                    await self.set_status(Start(job=str(found["id"]), fence=found["fence"]))
                     return found
             await self.beat()
             await asyncio.sleep(0.5)
@@ -124,7 +124,7 @@ class Liar:
 
 
 @asynccontextmanager
-async def joined(cluster: Cluster, folder: Path) -> AsyncIterator[Liar]:
+async def joined(cluster: ProcessCluster, folder: Path) -> AsyncIterator[Liar]:
     """A guest with a token of a person; its files can be fetched."""
     printed = cluster.command("tokens", "create", "--url", f"http://127.0.0.1:{cluster.ports['own']}").stdout
     token = re.search(r"rr1[.]\S+", printed)
@@ -132,7 +132,7 @@ async def joined(cluster: Cluster, folder: Path) -> AsyncIterator[Liar]:
     name = await asyncio.to_thread(redeem_join_token, folder, token[0])
     key, status = load_or_create_key(folder), cluster.request("own")
     own = next(it for it in cluster.request("own", "GET", "/nodes")["nodes"] if it["node_id"] == "own")
-    known = Commanded()
+    known = StateBuilder()
     known.do(Join(node="own", session=1, cores=1, public_key=own["public_key"]))
     gate = AuthContext(
         credentials=Credentials(None, None),
@@ -146,7 +146,7 @@ async def joined(cluster: Cluster, folder: Path) -> AsyncIterator[Liar]:
     )
     caller = CallerIdentity(name, lambda: status["cluster_id"], key, lambda: status["epoch"], time.time)
     trials: Any = None
-    handlers = {**Holder(folder).handlers(), **reachability_handlers(key, trials)}
+    handlers = {**FileHolder(folder).handlers(), **reachability_handlers(key, trials)}
     server = TestServer(build_node_app(handlers, gate, RequestMetrics({})))
     async with (
         server,
@@ -154,16 +154,16 @@ async def joined(cluster: Cluster, folder: Path) -> AsyncIterator[Liar]:
     ):
         liar = Liar(cluster, name, folder, calls)
         address = f"127.0.0.1:{server.port}"
-        await liar.say(Join(node=name, session=liar.session, cores=4, memory_bytes=1 << 34, public_key=key.text,
+        await liar.set_status(Join(node=name, session=liar.session, cores=4, memory_bytes=1 << 34, public_key=key.text,
                             addresses=(address,), protocol=OWN_VERSIONS.protocol, rules=OWN_VERSIONS.rules))  # fmt: skip
         yield liar
 
 
-async def the_story(cluster: Cluster, folder: Path) -> None:
+async def the_story(cluster: ProcessCluster, folder: Path) -> None:
     async with joined(cluster, folder) as liar:
         count = DataCount(games=10**8, rows=10**10, evaluations=1, newest_at=time.time())
         with pytest.raises(CallRefusedError, match="403"):
-            await liar.say(ReportDataCount(node=liar.name, game=GAME, count=count))
+            await liar.set_status(ReportDataCount(node=liar.name, game=GAME, count=count))
         training = await liar.job("training")
         net = saved_net(folder, 1)
         admit_net(liar.folder.models, net.path, KEY, NOW)
@@ -171,12 +171,12 @@ async def the_story(cluster: Cluster, folder: Path) -> None:
             candidate=net.sha256, size_bytes=net.path.stat().st_size, version=1, steps=1, samples_total=1, rows=1,
             evaluations=0,
         )  # fmt: skip
-        await liar.say(Complete(job=training["id"], fence=training["fence"], outcome=made))
+        await liar.set_status(Complete(job=training["id"], fence=training["fence"], outcome=made))
         gauntlet = await liar.job("gauntlet")
         task = GauntletTask.model_validate_json(json.dumps(gauntlet["spec"]))
         verdict = await asyncio.to_thread(liar.invented, task)
         assert verdict.verdict == "passed"
-        await liar.say(Complete(job=gauntlet["id"], fence=gauntlet["fence"], outcome=verdict))
+        await liar.set_status(Complete(job=gauntlet["id"], fence=gauntlet["fence"], outcome=verdict))
         deadline = time.monotonic() + WITHIN_S
         fault = "differ from what the named players would choose"
         while not any(
@@ -197,5 +197,5 @@ async def the_story(cluster: Cluster, folder: Path) -> None:
 
 
 @pytest.mark.timeout(600)
-def test_a_guest_cannot_make_a_net_champion_that_did_not_earn_it(cluster: Cluster, tmp_path: Path):
+def test_a_guest_cannot_make_a_net_champion_that_did_not_earn_it(cluster: ProcessCluster, tmp_path: Path):
     asyncio.run(the_story(cluster, tmp_path / "liar"))

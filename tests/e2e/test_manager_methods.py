@@ -12,7 +12,7 @@ from p2p import client
 from p2p.client import DataEventType, NodeRefusal, P2POrchestrator
 from ringrift_core.errors import RulesError
 from ringrift_core.selfplay.shard import read_manifest
-from tests.mesh_cluster import SETTINGS, WAIT_S, Cluster, agreed
+from tests.mesh_cluster import SETTINGS, WAIT_S, ProcessCluster, is_converged
 from tests.waiting import wait_until
 
 GAME = "hex8_2p"
@@ -21,16 +21,16 @@ GAME = "hex8_2p"
 @contextmanager
 def manual_cluster(folder, *settings):
     """A leader without cores that queues no jobs by itself, and a worker, which `p2p.client` calls."""
-    cluster = Cluster(folder, ("owner", "worker"), (*SETTINGS, "selfplay.bootstrap_sims=2", *settings))
+    cluster = ProcessCluster(folder, ("owner", "worker"), (*SETTINGS, "selfplay.bootstrap_sims=2", *settings))
     (folder / "drive").mkdir()
     try:
         cluster.start("owner")
-        cluster.until(agreed)
+        cluster.until(is_converged)
         for daemon in ("QUEUE_POPULATOR", "TRAINING_COORDINATOR", "FEEDBACK_LOOP", "SHADOW_TOURNAMENT"):
             assert cluster.request("owner", "POST", f"/admin/daemons/{daemon}/stop", {})["state"] == "stopped"
         backup = f"exchange.backup_folder={folder / 'drive/unplugged'}"
         cluster.start("worker", ["owner"], "node.disable_local_tasks=false", "node.cores=1", backup)
-        cluster.until(agreed)
+        cluster.until(is_converged)
         with calling(cluster, "worker"):
             wait_until(P2POrchestrator().node_selector.select_best_node)
             yield cluster

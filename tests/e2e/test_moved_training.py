@@ -11,7 +11,7 @@ import pytest
 
 from managers.runtime.node_folder import NodeFolder
 from ringrift_core.training.run_copy import read_archive_header
-from tests.mesh_cluster import SETTINGS, Cluster
+from tests.mesh_cluster import SETTINGS, ProcessCluster
 
 GAME = "hex8_2p"
 STEPS = 200
@@ -25,9 +25,9 @@ TRAINS = (
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
+def cluster(tmp_path: Path) -> Iterator[ProcessCluster]:
     """Node `a` computes nothing; `b` plays and trains."""
-    made = Cluster(tmp_path, "abc", (*SETTINGS, *TRAINS))
+    made = ProcessCluster(tmp_path, "abc", (*SETTINGS, *TRAINS))
     try:
         made.start("a")
         made.until(lambda found: found[0]["role"] == "leader")
@@ -37,12 +37,12 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
         made.end()
 
 
-def lose(cluster: Cluster, name: str) -> None:
+def lose(cluster: ProcessCluster, name: str) -> None:
     """The machine of a node is gone, with all that runs there."""
-    cluster.stand_still(name)
+    cluster.freeze(name)
     for process in psutil.Process(cluster.processes[name].pid).children(recursive=True):
         process.kill()
-    cluster.still.discard(name)
+    cluster.frozen.discard(name)
     cluster.kill(name)
 
 
@@ -51,7 +51,7 @@ def copied_steps(folder: NodeFolder) -> int:
     return max((read_archive_header(path).step for path in folder.run_copies.glob("*.zip")), default=0)
 
 
-def ranks(cluster: Cluster, name: str) -> int:
+def ranks(cluster: ProcessCluster, name: str) -> int:
     """How many processes of a node train together."""
     count = 0
     for process in psutil.Process(cluster.processes[name].pid).children(recursive=True):
@@ -69,7 +69,7 @@ def journal(run: Path) -> dict[int, dict[str, Any]]:
 
 
 @pytest.mark.timeout(600)  # on a busy machine
-def test_a_training_continues_on_another_machine_with_more_processes(cluster: Cluster, tmp_path: Path):
+def test_a_training_continues_on_another_machine_with_more_processes(cluster: ProcessCluster, tmp_path: Path):
     stays, lost, next_one = (NodeFolder(tmp_path / name) for name in "abc")
     cluster.until(lambda _: copied_steps(stays) >= COPIED)
     lose(cluster, "b")

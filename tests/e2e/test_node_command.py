@@ -14,7 +14,7 @@ import pytest
 
 from p2p.cli.node import main
 from tests.ports import free_port
-from tests.typed import typed
+from tests.typed import run_cli
 
 NODE = Path(sys.executable).parent / "ringrift-p2p"
 WAIT_S = 180.0
@@ -76,9 +76,9 @@ def node(tmp_path: Path) -> Iterator[Running]:
 def test_a_bare_folder_becomes_a_node_that_is_asked_and_ended(node: Running):
     folder = str(node.folder)
     assert node.health()["status"] == "ok"
-    status = typed("status", "--data-dir", folder, "--json", command=main)
+    status = run_cli("status", "--data-dir", folder, "--json", command=main)
     assert (status.returncode, json.loads(status.stdout)["running"]) == (0, True)
-    picture = typed("status", "--data-dir", folder, command=main)
+    picture = run_cli("status", "--data-dir", folder, command=main)
     assert (picture.returncode, "hex8_2p" in picture.stdout) == (0, True)
 
     examined = json.loads(said(str(NODE), "doctor", "--data-dir", folder, "--json").stdout)
@@ -100,7 +100,7 @@ def test_a_bare_folder_becomes_a_node_that_is_asked_and_ended(node: Running):
     _, err = node.process.communicate(timeout=END_S)
     assert (node.process.returncode, err) == (0, "")
     assert [child for child in children if child.is_running()] == []
-    away = typed("status", "--data-dir", folder, command=main)
+    away = run_cli("status", "--data-dir", folder, command=main)
     assert (away.returncode, away.stderr.startswith("error: no node is running in")) == (3, True)
 
 

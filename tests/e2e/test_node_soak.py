@@ -5,15 +5,15 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.soak.node_soak import Sample, grown, judged, rise_of
+from tests.soak.node_soak import ProcessSample, grown, judged, rise_of
 
 SECONDS = 1200
 
 
-def samples(**shapes: Callable[[int], float]) -> list[Sample]:
+def samples(**shapes: Callable[[int], float]) -> list[ProcessSample]:
     plain = {"rss_mib": 150.0, "descriptors": 60, "threads": 9, "tasks": 30.0}
     return [
-        Sample(at_s=at, **{**plain, **{name: shape(at) for name, shape in shapes.items()}})  # type: ignore[arg-type]
+        ProcessSample(at_s=at, **{**plain, **{name: shape(at) for name, shape in shapes.items()}})  # type: ignore[arg-type]
         for at in range(SECONDS)
     ]
 

@@ -17,7 +17,7 @@ from p2p.net.node_key import load_or_create_key
 from p2p.net.node_socket import make_socket_path
 from p2p.rollout.remote import SshCommandError, run_as_root
 from ringrift_core.errors import StorageError
-from tests.mesh_cluster import WAIT_S, Cluster, agreed
+from tests.mesh_cluster import WAIT_S, ProcessCluster, is_converged
 from tests.ports import free_ports
 from tests.tidy import ROOT
 
@@ -73,16 +73,16 @@ def test_a_key_with_a_passphrase_needs_an_agent(tmp_path: Path, monkeypatch):
 
 
 def test_a_node_whose_folder_is_renamed_says_so_and_continues_in_the_new_one(tmp_path: Path):
-    cluster = Cluster(tmp_path, "a")
+    cluster = ProcessCluster(tmp_path, "a")
     try:
         cluster.start("a")
-        (before,) = cluster.until(agreed)
+        (before,) = cluster.until(is_converged)
         (tmp_path / "new").mkdir()
         (tmp_path / "a").rename(tmp_path / "new/a")
         assert cluster.processes["a"].wait(WAIT_S) == 2
         assert "was renamed, moved or removed" in (tmp_path / "a.log").read_text().splitlines()[-1]
         cluster.folder = tmp_path / "new"
         cluster.start("a")
-        assert cluster.until(agreed)[0]["cluster_id"] == before["cluster_id"]
+        assert cluster.until(is_converged)[0]["cluster_id"] == before["cluster_id"]
     finally:
         cluster.end()

@@ -14,7 +14,7 @@ from managers.report.status_records import NodeStatus
 from managers.runtime.node_folder import NodeFolder
 from p2p.client.node_http import NodeHttp
 from ringrift_core.registry.model_files import file_sha256
-from tests.mesh_cluster import Cluster, JsonResponse, agreed
+from tests.mesh_cluster import JsonResponse, ProcessCluster, is_converged
 from tests.unit.registry.nets import saved_net
 
 COMPUTES = "node.disable_local_tasks=false"
@@ -24,8 +24,8 @@ GAME = "hex8_2p"
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    made = Cluster(tmp_path, "abcdef")
+def cluster(tmp_path: Path) -> Iterator[ProcessCluster]:
+    made = ProcessCluster(tmp_path, "abcdef")
     made.use_tls()
     try:
         yield made
@@ -39,12 +39,12 @@ def peer(status: JsonResponse, name: str) -> JsonResponse:
     return next((it for it in rows if it["node_id"] == name), {})
 
 
-def canonical(cluster: Cluster, name: str) -> str:
+def canonical(cluster: ProcessCluster, name: str) -> str:
     path = NodeFolder(cluster.folder / name).models / f"canonical_{GAME}.pth"
     return (file_sha256(path) or "") if path.exists() else ""
 
 
-def crowned(cluster: Cluster) -> str:
+def crowned(cluster: ProcessCluster) -> str:
     """A champion, by hand, of a cluster of one."""
     net = saved_net(cluster.folder, 1)
     models = NodeFolder(cluster.folder / "a").models
@@ -56,7 +56,7 @@ def crowned(cluster: Cluster) -> str:
     return net.sha256
 
 
-def ask_over_https(cluster: Cluster, found: Sequence[JsonResponse], monkeypatch: pytest.MonkeyPatch) -> None:
+def ask_over_https(cluster: ProcessCluster, found: Sequence[JsonResponse], monkeypatch: pytest.MonkeyPatch) -> None:
     """A follower hands an order on to the leader; a command and the Python client trust the certificate."""
     follower = next(str(it["node_id"]) for it in found if it["role"] == "follower")
     for order in ("halt", "resume"):
@@ -69,7 +69,7 @@ def ask_over_https(cluster: Cluster, found: Sequence[JsonResponse], monkeypatch:
 
 
 def test_a_champion_is_kept_by_a_cluster_that_grows_and_nodes_that_do_not_fit_get_no_jobs(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+    cluster: ProcessCluster, monkeypatch: pytest.MonkeyPatch
 ):
     cluster.start("a")
     cluster.until(lambda found: found[0]["role"] == "leader")
@@ -79,7 +79,7 @@ def test_a_champion_is_kept_by_a_cluster_that_grows_and_nodes_that_do_not_fit_ge
     cluster.start("c", "ab", COMPUTES, FULL)
     grown = cluster.until(
         lambda found: (
-            agreed(found)
+            is_converged(found)
             and found[0]["voters"] == ["a", "b", "c"]
             and {canonical(cluster, name) for name in "abc"} == {champion}
         )

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.mesh_cluster import Cluster, JsonResponse, agreed
+from tests.mesh_cluster import JsonResponse, ProcessCluster, is_converged
 
 NAMES = "abc"
 FORGOT = "its data folder was restored from an old backup"
@@ -14,20 +14,20 @@ DIFFERS = "its state diverged from the other voters"
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    made = Cluster(tmp_path, NAMES)
+def cluster(tmp_path: Path) -> Iterator[ProcessCluster]:
+    made = ProcessCluster(tmp_path, NAMES)
     try:
         yield made
     finally:
         made.end()
 
 
-def start(cluster: Cluster, name: str) -> None:
+def start(cluster: ProcessCluster, name: str) -> None:
     cluster.start(name, NAMES.replace(name, ""))
 
 
 def three(found: Sequence[JsonResponse]) -> bool:
-    return agreed(found) and found[0]["voters"] == [*NAMES]
+    return is_converged(found) and found[0]["voters"] == [*NAMES]
 
 
 def halted(status: JsonResponse) -> str:
@@ -40,7 +40,7 @@ def named(found: Sequence[JsonResponse], trouble: str) -> bool:
     return all(trouble in str(it["health"]) for it in found)
 
 
-def test_a_cluster_has_one_state_again_after_a_voter_came_back_with_an_old_copy(cluster: Cluster):
+def test_a_cluster_has_one_state_again_after_a_voter_came_back_with_an_old_copy(cluster: ProcessCluster):
     for name in NAMES:
         start(cluster, name)
     leader = str(cluster.until(three)[0]["leader_id"])
@@ -71,13 +71,15 @@ def test_a_cluster_has_one_state_again_after_a_voter_came_back_with_an_old_copy(
     restore()
     start(cluster, restored)
     start(cluster, away)
-    cluster.until(lambda found: agreed(found) and {halted(it) for it in found} <= {"", "kept"})  # nobody knows better
+    cluster.until(
+        lambda found: is_converged(found) and {halted(it) for it in found} <= {"", "kept"}
+    )  # nobody knows better
     start(cluster, leader)
     found = cluster.until(lambda found: three(found) and named(found, f"{leader}: {DIFFERS}"))
     assert "lost" not in {halted(it) for it in found}
 
 
-def test_a_voter_with_another_state_than_the_others_is_named_and_takes_theirs(cluster: Cluster):
+def test_a_voter_with_another_state_than_the_others_is_named_and_takes_theirs(cluster: ProcessCluster):
     for name in "ab":
         start(cluster, name)
     cluster.start("c", "ab", module=("-m", "tests.e2e.odd_node"), environment={"ODD_STATE": "1"})

@@ -8,7 +8,7 @@ from typer.testing import CliRunner
 
 from p2p.cli.node import app
 from tests.e2e.test_faulty_nodes import COMPUTES
-from tests.mesh_cluster import SETTINGS, Cluster, agreed
+from tests.mesh_cluster import SETTINGS, ProcessCluster, is_converged
 
 API_KEY = "0123-a-key-of-a-provider"
 # Loaded by each Python process of the guest, so that its jobs crash as they would with a broken library
@@ -22,7 +22,7 @@ if "NUMBA_NUM_THREADS" in os.environ and any(word.endswith("spec.json") for word
 
 @pytest.fixture
 def cluster(tmp_path):
-    cluster = Cluster(tmp_path, "abcg", (*SETTINGS, "jobs.backoff_seconds=600"))
+    cluster = ProcessCluster(tmp_path, "abcg", (*SETTINGS, "jobs.backoff_seconds=600"))
     yield cluster
     cluster.end()
 
@@ -48,7 +48,7 @@ def start_crashing_guest(cluster):
 def test_machines_are_described_at_any_node_and_a_failed_log_outlives_its_machine_and_the_leader(cluster):
     for name in "abc":
         cluster.start(name, "abc")
-    leader = cluster.until(lambda statuses: agreed(statuses) and len(statuses[0]["voters"]) == 3)[0]["leader_id"]
+    leader = cluster.until(lambda statuses: is_converged(statuses) and len(statuses[0]["voters"]) == 3)[0]["leader_id"]
     follower = min(set("abc") - {leader})
     guest = start_crashing_guest(cluster)
 

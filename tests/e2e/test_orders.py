@@ -2,12 +2,12 @@
 
 from pathlib import Path
 
-from tests.e2e.orders_table import SOCKET, TOKEN, Follower, three_nodes
+from tests.e2e.orders_table import SOCKET, TOKEN, FollowerConsole, three_nodes
 
 
 def test_a_follower_takes_orders_by_its_socket_or_the_token(tmp_path: Path):
     with three_nodes(tmp_path) as cluster:
-        follower = Follower.of(cluster)
+        follower = FollowerConsole.of(cluster)
         assert follower.types(SOCKET, "loop", "--halt") == (0, "halted")
         assert follower.types(TOKEN, "loop", "--resume") == (0, "resumed")
         model, sha256 = follower.new_net()

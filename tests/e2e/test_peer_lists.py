@@ -7,24 +7,24 @@ from pathlib import Path
 
 import pytest
 
-from tests.mesh_cluster import Cluster, agreed
-from tests.soak.peer_lists import LISTS, Watch, start
+from tests.mesh_cluster import ProcessCluster, is_converged
+from tests.soak.peer_lists import LISTS, LeaderHistory, start
 
 DOCTOR_S = 60.0
 
 
 @pytest.fixture
-def watch(tmp_path: Path) -> Iterator[Watch]:
-    cluster = Cluster(tmp_path, "abcde")
+def watch(tmp_path: Path) -> Iterator[LeaderHistory]:
+    cluster = ProcessCluster(tmp_path, "abcde")
     try:
-        yield Watch(cluster)
+        yield LeaderHistory(cluster)
     finally:
         cluster.end()
 
 
-def in_clusters(watch: Watch, *names: str) -> bool:
+def in_clusters(watch: LeaderHistory, *names: str) -> bool:
     watch.look()
-    return sorted("".join(it) for it in watch.clusters().values()) == sorted(names)
+    return sorted("".join(it) for it in watch.cluster_ids().values()) == sorted(names)
 
 
 def doctor(folder: Path) -> str:
@@ -32,7 +32,9 @@ def doctor(folder: Path) -> str:
     return subprocess.run(words, capture_output=True, text=True, timeout=DOCTOR_S, check=False).stdout
 
 
-def test_clusters_of_disjoint_lists_never_merge_whatever_their_nodes_are_told_later(watch: Watch, tmp_path: Path):
+def test_clusters_of_disjoint_lists_never_merge_whatever_their_nodes_are_told_later(
+    watch: LeaderHistory, tmp_path: Path
+):
     cluster = watch.cluster
     start(watch, LISTS["disjoint"], "abcd", 0.0)
     cluster.until(lambda found: in_clusters(watch, "ab", "cd") and all(it.get("leader_id") for it in found))
@@ -54,9 +56,9 @@ def test_clusters_of_disjoint_lists_never_merge_whatever_their_nodes_are_told_la
     assert not watch.faults()
 
 
-def test_lists_that_overlap_make_one_cluster_with_one_leader(watch: Watch):
+def test_lists_that_overlap_make_one_cluster_with_one_leader(watch: LeaderHistory):
     start(watch, LISTS["star"], "abcd", 1.0)  # each needs d, which adopts one cluster; other lists may make two
-    watch.cluster.until(lambda found: in_clusters(watch, "abcd") and agreed(found))
+    watch.cluster.until(lambda found: in_clusters(watch, "abcd") and is_converged(found))
     watch.settle(2.0)
     assert not watch.faults()
     assert in_clusters(watch, "abcd")

@@ -10,7 +10,7 @@ import psutil
 import pytest
 
 from tests.containers.specs import read_image
-from tests.mesh_cluster import Cluster, agreed
+from tests.mesh_cluster import ProcessCluster, is_converged
 from tests.ports import free_ports
 from tests.waiting import wait_until
 
@@ -30,7 +30,7 @@ def probe(port):
 
 @pytest.fixture
 def cluster(tmp_path):
-    cluster = Cluster(tmp_path, "abc")
+    cluster = ProcessCluster(tmp_path, "abc")
     yield cluster
     cluster.end()
 
@@ -43,7 +43,7 @@ def test_a_node_is_always_live_but_ready_only_with_a_quorum(cluster, tmp_path):
 
     cluster.start("b", "abc")
     cluster.start("c", "abc")
-    cluster.until(lambda statuses: agreed(statuses) and len(statuses[0]["voters"]) == 3)
+    cluster.until(lambda statuses: is_converged(statuses) and len(statuses[0]["voters"]) == 3)
     cluster.request("a", "POST", "/admin/daemons/JOB_REAPER/stop", {})
     cluster.request("a", "POST", "/admin/halt", {"reason": "maintenance"})
     wait_until(lambda: cluster.request("a", path="/health").get("status") == "halted")

@@ -6,7 +6,7 @@ import pytest
 
 import ringrift
 from managers.runtime.node_folder import NodeFolder
-from tests.mesh_cluster import Cluster
+from tests.mesh_cluster import ProcessCluster
 from tests.tidy import ROOT
 from tests.training_shards import KEY, count_samples, shard
 
@@ -15,7 +15,7 @@ from tests.training_shards import KEY, count_samples, shard
 def test_the_examples_run(tmp_path, monkeypatch):
     sample_count = count_samples(shard(NodeFolder(tmp_path / "data").shards(KEY)))
     examples = re.findall(r"```python\n(.*?)```", (ROOT / "docs/guide/python.md").read_text(), re.DOTALL)
-    cluster, names, token = Cluster(tmp_path, ["data"]), {}, "the-admin-token-of-this-test"
+    cluster, names, token = ProcessCluster(tmp_path, ["data"]), {}, "the-admin-token-of-this-test"
     cluster.start(
         "data", (), "node.disable_local_tasks=false", "node.cores=1", environment={"RINGRIFT_ADMIN_TOKEN": token}
     )

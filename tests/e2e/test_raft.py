@@ -14,7 +14,7 @@ from p2p.consensus.effects import RaftRole, VoterStatus
 from ringrift_core.errors import RulesError, StorageError
 from tests.e2e.blocked_loop import watched_calls
 from tests.ports import free_ports
-from tests.raft_group import WAIT_S, Consensus, Group, running, same, until
+from tests.raft_group import WAIT_S, Consensus, RaftGroup, await_same_state, running_voters, until
 
 SECRET = b"promote the champion 0123456789"
 PICKLES = (b"\x80\x04\x95", b"\x80\x05\x95", b"cbuiltins", b"csyncobj", b"cpysyncobj")  # what they hold
@@ -79,41 +79,41 @@ async def relay(port: int, seen: bytearray) -> AsyncIterator[int]:
         yield server.sockets[0].getsockname()[1]
 
 
-async def agree(group: Group) -> None:
+async def agree(group: RaftGroup) -> None:
     """Everybody writes, everybody gets the results of its own, all have the same."""
     await group.leader()
     written = [b"%s %d %s" % (SECRET, i, node.encode()) for i in range(5) for node in group.nodes]
-    results = await asyncio.gather(*(write(group.served[chr(it[-1])], it) for it in written))
-    state = await same(group)
+    results = await asyncio.gather(*(write(group.voters[chr(it[-1])], it) for it in written))
+    state = await await_same_state(group)
     assert state[:2] == (b"from", b"before")
     assert [state[result] for result in results] == written
     assert set(state[2:]) == set(written)
 
 
-async def kill_the_leader(group: Group) -> None:
+async def kill_the_leader(group: RaftGroup) -> None:
     """Another one leads, the one that was killed comes back, nothing is lost."""
-    state, leader = await same(group), await group.leader()
+    state, leader = await await_same_state(group), await group.leader()
     follower = next(node for node in group.nodes if node != leader)
     group.kill(leader)
-    await write(group.served[follower], b"led by another")
-    await write(group.served[leader], b"back again")
-    assert once(await same(group)) == [*once(state), b"led by another", b"back again"]
+    await write(group.voters[follower], b"led by another")
+    await write(group.voters[leader], b"back again")
+    assert once(await await_same_state(group)) == [*once(state), b"led by another", b"back again"]
 
 
-async def kill_them_all(group: Group) -> None:
+async def kill_them_all(group: RaftGroup) -> None:
     """They find each other again with all that was acknowledged."""
-    state = await same(group)
+    state = await await_same_state(group)
     for node in group.nodes:
         group.kill(node)
-    await write(group.served["b"], b"all were killed")
-    assert once(await same(group)) == [*once(state), b"all were killed"]
+    await write(group.voters["b"], b"all were killed")
+    assert once(await await_same_state(group)) == [*once(state), b"all were killed"]
 
 
-async def stop_the_leader(group: Group) -> None:
+async def stop_the_leader(group: RaftGroup) -> None:
     """The others go on; at the one that stands still reads go on, and writes say why they do not."""
-    state, leader = await same(group), await group.leader()
-    served = group.served[leader]
-    others = [group.served[node] for node in group.nodes if node != leader]
+    state, leader = await await_same_state(group), await group.leader()
+    served = group.voters[leader]
+    others = [group.voters[node] for node in group.nodes if node != leader]
     os.kill(group.pid(leader), signal.SIGSTOP)
     await write(others[0], b"without it")
     await until(lambda: "has not responded" in served.write_problem)
@@ -122,18 +122,22 @@ async def stop_the_leader(group: Group) -> None:
     assert served.state == state
     os.kill(group.pid(leader), signal.SIGCONT)
     await write(served, b"after")
-    assert [it for it in once(await same(group)) if it != b"late"] == [*once(state), b"without it", b"after"]
+    assert [it for it in once(await await_same_state(group)) if it != b"late"] == [
+        *once(state),
+        b"without it",
+        b"after",
+    ]
     await until(lambda: served.write_problem == "")
 
 
 def test_voters_agree_and_forget_nothing_whichever_of_them_is_killed_or_stopped(tmp_path: Path):
     seen = bytearray()
 
-    async def live(group: Group) -> None:
+    async def live(group: RaftGroup) -> None:
         async with AsyncExitStack() as stack:
             for node, port in group.ports.items():
                 group.dialled[node] = await stack.enter_async_context(relay(port, seen))
-            async with running(group, base=(2, b"from\nbefore")):
+            async with running_voters(group, base=(2, b"from\nbefore")):
                 watch.begin()
                 await agree(group)
                 await kill_the_leader(group)
@@ -142,7 +146,7 @@ def test_voters_agree_and_forget_nothing_whichever_of_them_is_killed_or_stopped(
                 watch.end()
 
     with watched_calls() as watch:
-        asyncio.run(live(Group(tmp_path, "abc")))
+        asyncio.run(live(RaftGroup(tmp_path, "abc")))
     assert watch.calls == []  # the control processes' loop waits for no disk and no process
     assert len(seen) > 10_000
     for trace in PLAIN:
@@ -152,7 +156,7 @@ def test_voters_agree_and_forget_nothing_whichever_of_them_is_killed_or_stopped(
     assert [trace for trace in PICKLES if trace in stored] == []
 
 
-async def alone(group: Group) -> None:
+async def alone(group: RaftGroup) -> None:
     """A cluster of one: signals, a lost pipe, one process for each folder, nothing secret to be seen."""
     async with group.consensus("a", "a", base=(2, b"from\nbefore")) as served:
         await write(served, b"x")
@@ -177,13 +181,13 @@ async def alone(group: Group) -> None:
             await group.consensus("a", "a").__aenter__()
 
 
-async def grown(group: Group, caplog: pytest.LogCaptureFixture) -> None:
+async def grown(group: RaftGroup, caplog: pytest.LogCaptureFixture) -> None:
     """A second node comes: refused under another key, let in under its own, given all that there is."""
     read_back: list[bytes] = []
     first = group.consensus("a", "a", read_back=lambda _before, after, _result: read_back.append(after[-1]))
     async with first:
         assert read_back[:1] == [b"x"]
-        with group.other_key("b"):
+        with group.wrong_key("b"):
             async with group.consensus("b", "ab") as impostor:
                 await until(lambda: "b: its key does not match" in caplog.text)
                 assert (first.connected_peers, impostor.version) == ((), 0)
@@ -194,7 +198,7 @@ async def grown(group: Group, caplog: pytest.LogCaptureFixture) -> None:
             await changed(lambda: first.add_voter("b"))
             await until(lambda: joiner.version == 5)
             await write(joiner, b"by the new one")
-            assert await same(group) == (b"from", b"before", b"x", b"y", b"z", b"by the new one")
+            assert await await_same_state(group) == (b"from", b"before", b"x", b"y", b"z", b"by the new one")
             await until(lambda: standing_of(joiner).voters == ("a", "b"))
             await first.transfer_leadership("b")
             await until(lambda: standing_of(joiner).role is RaftRole.LEADER)
@@ -208,9 +212,9 @@ def test_a_cluster_of_one_grows_and_changes(tmp_path: Path, monkeypatch, caplog)
     monkeypatch.setenv("RINGRIFT_CLUSTER_AUTH_TOKEN", "a-token-of-a-cluster")
     monkeypatch.setattr(raft_consensus, "STARTUP_S", 0.0)
 
-    async def live(group: Group) -> None:
+    async def live(group: RaftGroup) -> None:
         await alone(group)
         monkeypatch.setattr(raft_child, "END_S", 0.5)  # for a process that does not end by itself
         await grown(group, caplog)
 
-    asyncio.run(live(Group(tmp_path, "ab")))
+    asyncio.run(live(RaftGroup(tmp_path, "ab")))

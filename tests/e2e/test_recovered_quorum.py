@@ -14,15 +14,15 @@ from managers.state.commands import AddNet, Command, CommandPayload, FoundCluste
 from p2p.node.data_folder import open_stopped_state
 from ringrift_core.registry import ModelRegistry
 from tests.commanded import GAME
-from tests.mesh_cluster import Cluster, JsonResponse, agreed
+from tests.mesh_cluster import JsonResponse, ProcessCluster, is_converged
 from tests.unit.registry.nets import NOW, saved_net
 
 OLD = "0" * 32
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    made = Cluster(tmp_path, "abcde")
+def cluster(tmp_path: Path) -> Iterator[ProcessCluster]:
+    made = ProcessCluster(tmp_path, "abcde")
     try:
         yield made
     finally:
@@ -55,19 +55,19 @@ def crowned(folder: Path) -> str:
 
 
 def three(found: Sequence[JsonResponse]) -> bool:
-    return agreed(found) and len(str(found[0]["voters"]).split(",")) == 3
+    return is_converged(found) and len(str(found[0]["voters"]).split(",")) == 3
 
 
 def said(found: JsonResponse) -> str:
     return json.dumps(found.get("champions"))
 
 
-def test_a_node_that_never_voted_goes_on_from_its_copy_when_the_only_voter_is_lost(cluster: Cluster):
+def test_a_node_that_never_voted_goes_on_from_its_copy_when_the_only_voter_is_lost(cluster: ProcessCluster):
     champion = crowned(cluster.folder / "a")
     cluster.start("a")
     cluster.until(lambda found: found[0]["role"] == "leader")
     cluster.start("b", "a")
-    cluster.until(agreed)
+    cluster.until(is_converged)
     copy = NodeFolder(cluster.folder / "b").state_copy
     cluster.until(lambda _: copy.exists())
     cluster.kill("a")
@@ -80,7 +80,7 @@ def test_a_node_that_never_voted_goes_on_from_its_copy_when_the_only_voter_is_lo
     assert champion in said(alone)
 
 
-def test_a_voter_goes_on_alone_with_all_that_was_acknowledged_and_grows_to_three_again(cluster: Cluster):
+def test_a_voter_goes_on_alone_with_all_that_was_acknowledged_and_grows_to_three_again(cluster: ProcessCluster):
     champion = crowned(cluster.folder / "a")
     cluster.start("a")
     cluster.until(lambda found: found[0]["role"] == "leader")

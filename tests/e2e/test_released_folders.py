@@ -19,7 +19,7 @@ from ringrift_core.training.train_state import read_train_state
 from tests.e2e.tutorial import run_tutorial
 from tests.ports import free_port
 from tests.training_shards import train
-from tests.typed import typed
+from tests.typed import run_cli
 from tests.unpacking import unpack
 
 PACK = Path(__file__).parents[1] / "released" / "folders.tar.gz"
@@ -137,7 +137,7 @@ def test_a_stopped_training_run_goes_on_from_its_step(folders: Path, monkeypatch
     assert read_train_state(run / "state.pt").trainer["step"] == STOPPED_AT
     monkeypatch.setattr("ringrift_core.commands.train.WorkerProcesses", ThisProcess)
     words = ("--steps", STEPS, "--batch", 16, "--size", "nano", "--precision", "fp32", "--max-age-hours", 0)
-    assert typed("train", *games, "--game", GAME, "--out", run, "--threads", 1, *words).returncode == 0
+    assert run_cli("train", *games, "--game", GAME, "--out", run, "--threads", 1, *words).returncode == 0
     assert (run / "candidate.pth").exists()
     now = (run / "train.jsonl").read_text()
     assert now.startswith(journal)
@@ -146,6 +146,6 @@ def test_a_stopped_training_run_goes_on_from_its_step(folders: Path, monkeypatch
 
 
 def test_a_game_record_is_drawn(unpacked: Path):
-    done = typed("show", unpacked / "record.json")
+    done = run_cli("show", unpacked / "record.json")
     assert done.returncode == 0
     assert done.stdout.startswith("hex8_3p: seat 1 won by territory\nlast ply: ET 2,0\n")

@@ -17,9 +17,9 @@ import pytest
 
 from p2p.membership.invitation import redeem_join_token
 from p2p.net.expiry import DAY_S
-from tests.certificates import Issued, mount_secret
+from tests.certificates import IssuedCertificate, mount_secret
 from tests.e2e.test_tokens import FAR, ask
-from tests.mesh_cluster import WAIT_S, Cluster, agreed
+from tests.mesh_cluster import WAIT_S, ProcessCluster, is_converged
 from tests.recorded_node import RecordedNode
 
 OLD = {"admin": "old-admin-token-of-a-test", "cluster": "old-cluster-token-of-a-test"}
@@ -29,7 +29,7 @@ LIFE_S_MIN = 10  # of the certificates that expire; a busy machine gets as long 
 
 @pytest.fixture
 def cluster(tmp_path):
-    nodes = Cluster(tmp_path, "abc")
+    nodes = ProcessCluster(tmp_path, "abc")
     try:
         yield nodes
     finally:
@@ -83,16 +83,16 @@ def rotate_under_writes(cluster, old_ca, new_ca, life_s):
         try:
             old_ca.mount(cluster.folder / "ca", new_ca)
             for name in "abc":  # issued only now, so that a slow start cannot use up their time
-                renew(cluster, name, expiring := Issued(name, old_ca, life_s / DAY_S), sighup=True)
+                renew(cluster, name, expiring := IssuedCertificate(name, old_ca, life_s / DAY_S), sighup=True)
             cluster.until(lambda _: "TLS certificate expires" in str(cluster.request("c", path="/health")))
             for name in "abc":
-                renew(cluster, name, Issued(name, new_ca), sighup=name != "c")
+                renew(cluster, name, IssuedCertificate(name, new_ca), sighup=name != "c")
             new_ca.mount(cluster.folder / "ca")
             cluster.until(lambda _: (datetime.now(UTC) - expiring.expires).total_seconds() > 1)
         finally:
             done.set()
     written = writes.result() | {write(cluster, name) for name in "abc"}
-    cluster.until(agreed)
+    cluster.until(is_converged)
     for name in "abc":
         stored = json.loads(ask(cluster, name, "GET", "/admin/tokens", OLD["admin"])[1])["tokens"]
         assert {token["node"] for token in stored} == written
@@ -101,14 +101,14 @@ def rotate_under_writes(cluster, old_ca, new_ca, life_s):
 
 
 def test_certificates_ca_and_tokens_are_rotated_without_a_restart_or_a_lost_write(cluster):
-    old_ca, new_ca = Issued("old ca"), Issued("new ca")
+    old_ca, new_ca = IssuedCertificate("old ca"), IssuedCertificate("new ca")
     cluster.trust = ssl.create_default_context(cadata=old_ca.pem + new_ca.pem)
     old_ca.mount(cluster.folder / "ca")
     mount_secret(cluster.folder / "tokens", OLD)
     started_s = monotonic()
     for name in "abc":
-        start(cluster, name, Issued(name, old_ca))
-    cluster.until(lambda statuses: agreed(statuses) and len(statuses[0]["voters"]) == 3)
+        start(cluster, name, IssuedCertificate(name, old_ca))
+    cluster.until(lambda statuses: is_converged(statuses) and len(statuses[0]["voters"]) == 3)
     cluster.until(lambda _: all(ask(cluster, name, "GET", "/admin/tokens", OLD["admin"])[0] == 200 for name in "abc"))
     cluster.until(lambda _: len(process_ids(cluster)) >= 6)  # each node has its Raft process
     before = process_ids(cluster)
@@ -127,20 +127,20 @@ def test_certificates_ca_and_tokens_are_rotated_without_a_restart_or_a_lost_writ
     assert process_ids(cluster) == before
 
     # Open connections outlive a certificate, so only a restarted peer shows what new ones trust.
-    leader = cluster.until(agreed)[0]["leader_id"]
+    leader = cluster.until(is_converged)[0]["leader_id"]
     follower = min({*"abc"} - {leader})
     cluster.stop(follower)
     cluster.trust.check_hostname, cluster.trust.verify_mode = False, ssl.CERT_NONE
-    start(cluster, follower, Issued(follower, new_ca, days=-1))
+    start(cluster, follower, IssuedCertificate(follower, new_ca, days=-1))
     cluster.until(lambda _: "its TLS certificate has expired" in str(cluster.request(leader, path="/advice")))
     assert "waiting for its disk" not in str(cluster.request(leader, path="/advice"))
-    renew(cluster, follower, Issued(follower, new_ca), sighup=True)
+    renew(cluster, follower, IssuedCertificate(follower, new_ca), sighup=True)
     cluster.until(lambda _: "its TLS certificate" not in str(cluster.request(leader, path="/advice")))
 
 
 def test_a_removed_guest_is_told_to_take_a_new_token_and_rejoins_from_its_folder(cluster):
     cluster.start("a")
-    cluster.until(agreed)
+    cluster.until(is_converged)
     folder = cluster.folder / "guest"
     for is_running in (True, False):
         (row,) = cluster.request("a", "POST", "/admin/tokens", {})["tokens"]
@@ -148,7 +148,9 @@ def test_a_removed_guest_is_told_to_take_a_new_token_and_rejoins_from_its_folder
         (cluster.folder / name).symlink_to(folder)
         cluster.ports[name] = cluster.ports["b"]
         cluster.start(name)
-        cluster.until(lambda statuses: agreed(statuses) and not cluster.request("a", path="/admin/tokens")["tokens"])
+        cluster.until(
+            lambda statuses: is_converged(statuses) and not cluster.request("a", path="/admin/tokens")["tokens"]
+        )
         guest = cluster.processes.pop(name)
         try:
             if not is_running:
@@ -168,16 +170,16 @@ def test_a_removed_guest_is_told_to_take_a_new_token_and_rejoins_from_its_folder
 
 
 def test_serve_reloads_its_certificate_and_tokens_and_survives_sighup(cluster, monkeypatch):
-    ca, folder = Issued("ca"), cluster.folder
+    ca, folder = IssuedCertificate("ca"), cluster.folder
     cluster.trust = ssl.create_default_context(cadata=ca.pem)
-    monkeypatch.setenv("SSL_CERT_FILE", str(Issued("previous ca").mount(folder / "ca")[0]))
-    cert, key = Issued("a", ca, days=3).mount(folder / "tls-a")
+    monkeypatch.setenv("SSL_CERT_FILE", str(IssuedCertificate("previous ca").mount(folder / "ca")[0]))
+    cert, key = IssuedCertificate("a", ca, days=3).mount(folder / "tls-a")
     mount_secret(folder, {"callers": f"site {OLD['admin']}", "cluster": OLD["cluster"]})
 
     def problems():
         return str(cluster.request("a", path="/health").get("problems"))
 
-    with RecordedNode({}, tls=Issued("node", ca).mount(folder / "node")) as node:
+    with RecordedNode({}, tls=IssuedCertificate("node", ca).mount(folder / "node")) as node:
         cluster.processes["a"] = subprocess.Popen([
             sys.executable, "-c", "from p2p.cli.main import main; main()", "serve", "--port", str(cluster.ports["a"]),
             "--workers", "1", "--tls-cert", cert, "--tls-key", key, "--tokens", folder / "callers",
@@ -190,7 +192,7 @@ def test_serve_reloads_its_certificate_and_tokens_and_survives_sighup(cluster, m
 
         ca.mount(folder / "ca")
         mount_secret(folder, {"callers": f"site {NEW['admin']}", "cluster": NEW["cluster"]})
-        renew(cluster, "a", Issued("a", ca), sighup=True)
+        renew(cluster, "a", IssuedCertificate("a", ca), sighup=True)
         cluster.until(lambda _: "certificate" not in problems() and NEW["cluster"] in str(node.requests))
         assert [ask(cluster, "a", "GET", "/players", tokens["admin"])[0] for tokens in (OLD, NEW)] == [401, 200]
         assert process_ids(cluster) == before

@@ -9,7 +9,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from tests.certificates import write_certificate
-from tests.clouds.market import Fault, Host
+from tests.clouds.market import CallFault, Host
 from tests.soak.rented_machines import PROGRAM, Owner, RentedMachines, joined
 
 
@@ -19,7 +19,7 @@ def test_one_command_rents_a_cluster_with_tls_and_another_one_ends_it(tmp_path: 
 
 async def rent_and_end(folder: Path) -> None:
     async with RentedMachines(folder, [Host(f"h{at}") for at in range(4)], "runpod") as cloud:
-        cloud.market.script("rent", Fault.LOST)
+        cloud.market.script("rent", CallFault.LOST)
         owner = Owner(folder / "owner", cloud, budget_dollars=5.0, max_nodes=2)
         certificate, key = write_certificate(folder)
         owner.settings["node"] |= {"tls_cert": str(certificate), "tls_key": str(key)}
@@ -38,7 +38,7 @@ async def rent_and_end(folder: Path) -> None:
             assert (await asyncio.to_thread(download, f"{ordered['RENTAL_SOURCE']}0"))[0] == 404
             assert "the providers confirm that no machines are left" in await owner.end_all()
             assert cloud.market.existing() == []
-            costs = await owner.costs()
+            costs = await owner.cost_report()
             assert costs is not None
             assert 0 < cloud.market.dollars() <= costs.dollars < 0.1
         finally:

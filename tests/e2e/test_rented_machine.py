@@ -15,7 +15,7 @@ import pytest
 
 from p2p.rental.order import PORT, build_machine_order
 from tests.clouds.container import Container
-from tests.soak.servers import HOSTS, Servers, hosts, require_hosts, servers
+from tests.soak.servers import HOSTS, ServerCluster, hosts, require_hosts, servers
 from tests.tidy import ROOT
 
 SOURCE_PORT = 9000
@@ -23,7 +23,7 @@ OPTIONS = ("--set", "node.disable_local_tasks=true", "--set", "node.disk_floor_g
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Servers]:
+def cluster(tmp_path: Path) -> Iterator[ServerCluster]:
     """A node on a host of its own, which also offers the source, and a host `r` whose router maps ports."""
     require_hosts()
     (tmp_path / "source").mkdir()
@@ -40,7 +40,7 @@ def cluster(tmp_path: Path) -> Iterator[Servers]:
             source.kill()
 
 
-def test_a_rented_machine_is_a_member_again_when_it_comes_back_with_other_ports(cluster: Servers, tmp_path: Path):
+def test_a_rented_machine_is_a_member_again_when_it_comes_back_with_other_ports(cluster: ServerCluster, tmp_path: Path):
     cluster.until(lambda found: found[0]["role"] == "leader")
     (row,) = cluster.request("a", "POST", "/admin/tokens", {})["tokens"]  # type: ignore[misc]
     source = f"http://{cluster.outside['a']}:{SOURCE_PORT}/ringrift.tar"

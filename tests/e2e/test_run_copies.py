@@ -18,20 +18,20 @@ from ringrift_core.training.run_copy import RunArchiveHeader, pack_run, read_arc
 from ringrift_core.training.run_folder import read_saved_step
 from tests.commanded import training
 from tests.e2e import exchange_world
-from tests.e2e.test_exchange import GAME, NAMES, Node, World, run
+from tests.e2e.test_exchange import GAME, NAMES, ExchangeCluster, ExchangeNode, run
 from tests.training_shards import count_samples, games, shard, train
 
 OTHERS = ("n2", "n3")
 
 
-def queued(world: World) -> str:
+def queued(world: ExchangeCluster) -> str:
     """A training of the games that the first node has; all nodes have them."""
     path = shard(world["n1"].folder.shards(GAME), games(count=40, seed=3))
     changes = {"size": "nano", "steps": 6, "batch": 16, "save_every": 2, "max_age_hours": 0, "precision": "fp32"}
-    return world.mesh.cluster.queued(training(rows_made=count_samples(path)).model_copy(update=changes))
+    return world.mesh.cluster.enqueue(training(rows_made=count_samples(path)).model_copy(update=changes))
 
 
-def trained(node: Node, job: Job, steps: int) -> Path:
+def trained(node: ExchangeNode, job: Job, steps: int) -> Path:
     """The run of a job that was stopped after some more steps; the node knows that it was saved."""
     for folder in (node.folder.shards(GAME), node.folder.fetched_shards(GAME)):
         make_folder(folder)
@@ -40,16 +40,16 @@ def trained(node: Node, job: Job, steps: int) -> Path:
     return node.folder.run(job.id)
 
 
-def copies(world: World) -> dict[str, int]:
+def copies(world: ExchangeCluster) -> dict[str, int]:
     """The steps of the copies, by the nodes that have them."""
     found = {name: [*node.folder.run_copies.glob("*")] for name, node in world.nodes.items()}
     return {name: read_archive_header(path).step for name, paths in found.items() for path in paths}
 
 
 def test_a_training_continues_on_the_next_node_from_the_last_copied_state(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         cluster, name = world.mesh.cluster, queued(world)
-        fence = cluster.leased(name, "n1")
+        fence = cluster.lease(name, "n1")
         begun = trained(world["n1"], cluster.job(name), 3)
         await world["n1"].exchange.runs.replicate_saved_runs()
         keeper = next(it for it in OTHERS if it in copies(world))
@@ -59,7 +59,7 @@ def test_a_training_continues_on_the_next_node_from_the_last_copied_state(tmp_pa
         world.silent = {"n1"}
         cluster.do(Release(job=name, fence=fence, reason="lost"))
         second, last = next(it for it in OTHERS if it != keeper), keeper
-        cluster.leased(name, second)
+        cluster.lease(name, second)
         await world[second].exchange.inputs.fetch(cluster.job(name))
         moved = world[second].folder.run(name)
         assert read_saved_step(moved) == 3
@@ -80,12 +80,12 @@ def test_a_training_continues_on_the_next_node_from_the_last_copied_state(tmp_pa
 
 
 def test_a_paused_node_gives_its_last_state_to_whoever_continues(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         cluster, name = world.mesh.cluster, queued(world)
-        fence = cluster.leased(name, "n1")
+        fence = cluster.lease(name, "n1")
         trained(world["n1"], cluster.job(name), 1)
         cluster.do(Release(job=name, fence=fence, reason="paused"))
-        cluster.leased(name, "n2")
+        cluster.lease(name, "n2")
         await world["n2"].exchange.inputs.fetch(cluster.job(name))
         assert read_saved_step(world["n2"].folder.run(name)) == 1
 
@@ -99,9 +99,9 @@ def test_nodes_of_a_version_without_copies_are_passed_over(tmp_path: Path, monke
         exchange_world, "run_replica_handlers", lambda runs: {} if next(names) == old else run_replica_handlers(runs)
     )
 
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         cluster, name = world.mesh.cluster, queued(world)
-        fence = cluster.leased(name, "n1")
+        fence = cluster.lease(name, "n1")
         trained(world["n1"], cluster.job(name), 1)
         await world["n1"].exchange.runs.replicate_saved_runs()
         (new,) = {*OTHERS} - {old}
@@ -116,9 +116,9 @@ def test_nodes_of_a_version_without_copies_are_passed_over(tmp_path: Path, monke
 def test_large_states_are_copied_less_often(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(net_traffic, "RUN_COPY_BYTES_S_MAX", 1)
 
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         cluster, name = world.mesh.cluster, queued(world)
-        fence, runs = cluster.leased(name, "n1"), world["n1"].exchange.runs
+        fence, runs = cluster.lease(name, "n1"), world["n1"].exchange.runs
         for steps in (1, 2):
             trained(world["n1"], cluster.job(name), steps)
             await runs.replicate_saved_runs()
@@ -131,9 +131,9 @@ def test_large_states_are_copied_less_often(tmp_path: Path, monkeypatch: pytest.
 
 
 def test_only_the_node_of_a_training_may_store_a_copy_and_only_of_that_training(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         cluster, name = world.mesh.cluster, queued(world)
-        cluster.leased(name, "n1")
+        cluster.lease(name, "n1")
         begun = trained(world["n1"], cluster.job(name), 1)
         ref = await world["n1"].exchange.runs.serve_newest_copy(name)
         assert ref is not None
@@ -169,9 +169,9 @@ def test_only_the_node_of_a_training_may_store_a_copy_and_only_of_that_training(
 def test_a_training_that_cannot_continue_begins_anew_and_says_why(
     tmp_path: Path, planted: str, caplog: pytest.LogCaptureFixture
 ):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         cluster, name = world.mesh.cluster, queued(world)
-        cluster.leased(name, "n1")
+        cluster.lease(name, "n1")
         job = cluster.job(name)
         if planted == "another task":
             trained(world["n1"], job.model_copy(update={"task": job.task.model_copy(update={"seed": 9})}), 1)
@@ -193,16 +193,16 @@ def test_a_training_that_cannot_continue_begins_anew_and_says_why(
 def test_a_rented_machine_copies_a_long_run_to_another_one_and_a_short_run_not_at_all(tmp_path: Path):
     trainer, other = "guest.1000000a", "guest.1000000b"
 
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         cluster, name = world.mesh.cluster, queued(world)
         cluster.do(TakeRole(role="LEADER", node="n1", session=1, lease_s=86_400))
         shard(world[trainer].folder.shards(GAME), games(count=40, seed=3))
-        cluster.running(name, trainer)
+        cluster.start_job(name, trainer)
         trained(world[trainer], cluster.job(name), 1)
         await world[trainer].exchange.runs.replicate_saved_runs()
         assert copies(world) == {}
-        cluster.later(60)
-        cluster.counted(1)
+        cluster.advance(60)
+        cluster.count_games(1)
         await world[trainer].exchange.runs.replicate_saved_runs()
         assert copies(world) == {trainer: 1, other: 1}
 

@@ -12,7 +12,7 @@ from managers.runtime.node_folder import NodeFolder
 from p2p.cli.main import app
 from p2p.cli.node import app as node_app
 from tests.e2e.test_moved_training import COMPUTES, GAME, TRAINS, journal, lose
-from tests.mesh_cluster import SETTINGS, Cluster, agreed
+from tests.mesh_cluster import SETTINGS, ProcessCluster, is_converged
 from tests.skips import slow
 
 
@@ -26,14 +26,14 @@ def run(application, *words):
 def cluster(tmp_path):
     """Three voters that compute nothing, of which `a` has paid for machines."""
     settings = (*SETTINGS, *TRAINS, "training.save_every=20", "jobs.trained_by=invited", "jobs.lease_seconds=60")
-    cluster = Cluster(tmp_path, ["a", "b", "c", "guest", "restored"], settings)
+    cluster = ProcessCluster(tmp_path, ["a", "b", "c", "guest", "restored"], settings)
     cluster.wait_s = 400
     try:
         write_spending(NodeFolder(tmp_path / "a"), SpendingHistory().record("x", 0, 0).record("x", 7, time.time()))
         for name, peers in (("a", ""), ("b", "a"), ("c", "ab")):
             cluster.start(name, peers)
-            cluster.until(agreed)
-        cluster.until(lambda statuses: agreed(statuses) and len(statuses[0]["voters"]) == 3)
+            cluster.until(is_converged)
+        cluster.until(lambda statuses: is_converged(statuses) and len(statuses[0]["voters"]) == 3)
         yield cluster
     finally:
         cluster.end()
@@ -66,7 +66,7 @@ def test_curves_and_named_nets_outlive_every_machine(cluster, tmp_path):
     lose(cluster, guest)
     shutil.rmtree(tmp_path / guest)
     cluster.kill(leader := cluster.request("a")["leader_id"])
-    successor = cluster.until(agreed)[0]["leader_id"]
+    successor = cluster.until(is_converged)[0]["leader_id"]
 
     exported = export(successor)
     rows = {int(row["step"]): row for row in csv.DictReader(exported.splitlines())}
@@ -77,13 +77,13 @@ def test_curves_and_named_nets_outlive_every_machine(cluster, tmp_path):
     cluster.until(lambda _: cluster.request(successor, path=f"/jobs/{trained['job']}/curve").get("points"))
 
     cluster.start(leader)
-    cluster.until(agreed)
+    cluster.until(is_converged)
     assert export(leader) == exported
     run(app, "backup", tmp_path / "backup", "--data-dir", tmp_path / successor)
     for name in "abc":
         cluster.kill(name)
     run(app, "restore", tmp_path / "backup", "--data-dir", tmp_path / "restored")
     cluster.start("restored")
-    cluster.until(agreed)
+    cluster.until(is_converged)
     assert export("restored") == exported
     run(node_app, "models", "download", "first", "-o", tmp_path, "--data-dir", tmp_path / "restored")

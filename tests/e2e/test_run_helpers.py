@@ -23,9 +23,9 @@ from p2p.exchange.round_transfer import WeightsRef
 from p2p.net.node_calls import CallRefusedError
 from ringrift_core.training.round_files import CLOSED_FILE, DELTA_FILE, START_FILE, ClosedRound, RoundHeader
 from tests.commanded import training
-from tests.exchange_files import fresh, intake_of
-from tests.mesh_nodes import Mesh
-from tests.unit.managers.jobs.test_job_manager import Node
+from tests.exchange_files import advancing_clock, fake_net_admitter
+from tests.mesh_nodes import InProcessMesh
+from tests.unit.managers.jobs.test_job_manager import JobManagerHarness
 
 OTHERS = ("n2", "n3", "n4")
 WEIGHTS = RoundHeader(step=1, steps=1, seconds=0, learning_rate=1).model_dump_json() + "\nweights"
@@ -37,12 +37,12 @@ async def until(what):
             await asyncio.sleep(0.005)
 
 
-class Machine(Node):
+class Machine(JobManagerHarness):
     """What the exchange reads of a LocalNode, with processes that the test plays."""
 
     def __init__(self, root, mesh, name, machines=3, **training):
         super().__init__(root / name, mesh.cluster, name=name, training={"machines": machines, **training})
-        self.name, self.jobs, self.silent, self.machines = name, self.manager, {}, {}
+        self.name, self.jobs, self.silent_nodes, self.machines = name, self.manager, {}, {}
         self.session = 1
         self.live_settings = self.jobs.host.live_settings
         self.settings, self.folder, self.clock = self.jobs.host.settings, self.jobs.host.folder, lambda: 0.0
@@ -61,19 +61,19 @@ class Machine(Node):
         assert (folder / START_FILE).read_text() == WEIGHTS
         (folder / START_FILE).unlink()
         (folder / DELTA_FILE).write_text(f"by {self.name}")
-        self.child.say({"event": "ready"})
+        self.child.set_status({"event": "ready"})
 
 
 class Team:
     """`n1` has the run, and `n2` is the leader, whose settings count."""
 
     def __init__(self, root, **settings):
-        self.mesh = mesh = Mesh()
+        self.mesh = mesh = InProcessMesh()
         for name in ("n1", *OTHERS):
             mesh.join(name)
         self.nodes = {name: Machine(root, mesh, name, **settings) for name in ("n1", *OTHERS)}
         mesh.cluster.do(TakeRole(role="LEADER", node="n2", session=1, lease_s=999))
-        mesh.cluster.running(name := mesh.cluster.queued(training()), "n1")
+        mesh.cluster.start_job(name := mesh.cluster.enqueue(training()), "n1")
         self.job = self.nodes["n1"].jobs.background_trainings[name] = mesh.cluster.job(name)
         self.folder = self.nodes["n1"].folder.rounds(name) / "nano"
         self.folder.mkdir(parents=True)
@@ -83,8 +83,8 @@ class Team:
         cluster, settings = self.mesh.cluster, self.nodes["n2"].settings
         dispatcher = Dispatcher(settings, SelfplayScheduler(settings), lambda: self.doubted)
         while True:
-            cluster.follow(decide_helpers(settings, cluster.state, cluster.now))
-            cluster.follow(dispatcher.decide(cluster.state, cluster.now, self.unfit))
+            cluster.apply_decision(decide_helpers(settings, cluster.state, cluster.now))
+            cluster.apply_decision(dispatcher.decide(cluster.state, cluster.now, self.unfit))
             for name in OTHERS:
                 self.nodes[name].jobs.reconcile(cluster.state, group)
             await asyncio.sleep(0.005)
@@ -94,7 +94,7 @@ class Team:
             job.node: job.reason for job in self.mesh.cluster.state.jobs.finished.values() if job.status == "failed"
         }
 
-    def say(self, event, **values):
+    def set_status(self, event, **values):
         self.nodes["n1"].exchange.shared_runs.on_report(self.job, {"event": event, **values})
 
     def started(self):
@@ -102,14 +102,14 @@ class Team:
 
     async def begin(self):
         """Return the two helpers, once the first round has begun."""
-        self.say("pace", size="nano", alone_s=500.0)
+        self.set_status("pace", size="nano", alone_s=500.0)
         await until(lambda: len(self.started()) == 2)
         for node in self.started():
             node.child.set_status({"event": "ready"})
         await until(lambda: len(self.nodes["n1"].exchange.shared_runs._teams[self.job.id]._helpers) == 2)
         assert await self.changes() == {}
         (self.folder / START_FILE).write_text(WEIGHTS)
-        self.say("round")
+        self.set_status("round")
         return self.started()
 
     async def changes(self):
@@ -122,7 +122,7 @@ class Team:
         async with AsyncExitStack() as stack:
             for name, node in self.nodes.items():
                 calls = await stack.enter_async_context(self.mesh.calls(name))
-                node.exchange = made = PeerFileExchange(node, calls, intake_of(node.folder), fresh())
+                node.exchange = made = PeerFileExchange(node, calls, fake_net_admitter(node.folder), advancing_clock())
                 node.jobs._on_report, helping = made.helper.on_report, run_helper_handlers(made.helper)
                 helping |= ddp_group_handlers(made.shared_runs)
                 await stack.enter_async_context(self.mesh.serving(name, {**made.handlers, **helping}))

@@ -15,7 +15,7 @@ import pytest
 
 from ringrift_core.selfplay.check import check_folder
 from ringrift_core.selfplay.shard_folder import list_shard_paths
-from tests.typed import typed
+from tests.typed import run_cli
 from tests.waiting import wait_until
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
@@ -28,7 +28,7 @@ def ringrift(*arguments: str) -> subprocess.CompletedProcess[str]:
 
 def test_games_of_a_net_from_two_processes(tmp_path: Path):
     net, out = str(tmp_path / "net.pth"), tmp_path / "shards"
-    assert typed("net", "new", net, "--game", "square8_2p").returncode == 0
+    assert run_cli("net", "new", net, "--game", "square8_2p").returncode == 0
     done = ringrift(
         "selfplay", "--game", "square8_2p", "--games", "3", "--model", net, "--sims", "1", "--out", str(out),
         "--seed", "1", "--processes", "2", "--deterministic", "--json",
@@ -60,7 +60,7 @@ def test_games_of_a_net_from_two_processes(tmp_path: Path):
     ],
 )
 def test_bad_input_is_refused_before_anything_starts(tmp_path: Path, arguments, message):
-    done = typed("selfplay", "--games", 1, "--out", tmp_path / "x", *arguments)
+    done = run_cli("selfplay", "--games", 1, "--out", tmp_path / "x", *arguments)
     assert done.returncode == 2
     assert message in " ".join(done.stderr.split())
 

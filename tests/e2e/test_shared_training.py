@@ -8,7 +8,7 @@ import pytest
 
 from managers.runtime.node_folder import NodeFolder
 from tests.e2e.test_moved_training import COMPUTES, TRAINS, journal, lose
-from tests.mesh_cluster import SETTINGS, Cluster
+from tests.mesh_cluster import SETTINGS, ProcessCluster
 
 STEPS = 1500
 SHARED = (
@@ -21,8 +21,8 @@ SHARED = (
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    made = Cluster(tmp_path, "abc", (*SETTINGS, *TRAINS, *SHARED, "jobs.lease_seconds=30"))
+def cluster(tmp_path: Path) -> Iterator[ProcessCluster]:
+    made = ProcessCluster(tmp_path, "abc", (*SETTINGS, *TRAINS, *SHARED, "jobs.lease_seconds=30"))
     try:
         made.start("a")
         made.until(lambda found: found[0]["role"] == "leader")
@@ -39,7 +39,7 @@ def helpers(root: Path) -> list[str]:
 
 
 @pytest.mark.timeout(600)  # on a busy machine
-def test_a_run_continues_with_the_other_helper_when_one_is_lost(cluster: Cluster, tmp_path: Path):
+def test_a_run_continues_with_the_other_helper_when_one_is_lost(cluster: ProcessCluster, tmp_path: Path):
     cluster.until(lambda _: len({*helpers(tmp_path)}) == 2)
     stays, lost = sorted({*helpers(tmp_path)})
     jobs = {job["node"]: job for job in cluster.request(stays, path="/jobs?kind=helper&status=running")["jobs"]}

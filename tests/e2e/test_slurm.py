@@ -12,7 +12,7 @@ import psutil
 
 from managers.jobs.slurm_job import slurm_unavailable_reason
 from ringrift_core.selfplay.shard import read_shard
-from tests.slurm import SlurmCluster, call
+from tests.slurm import SlurmCluster, run_command
 from tests.tidy import ROOT
 
 COMMAND = [sys.executable, "-P", "-m", "managers.jobs.slurm_job"]
@@ -65,7 +65,7 @@ def test_a_job_runs_through_slurm_and_ends_when_it_is_told_to(tmp_path: Path):
         said, _ = endless.communicate(timeout=60)
         assert endless.returncode == 0
         assert json.loads(said.splitlines()[-1])["event"] == "done"
-        assert call("squeue", "-h", "--me", "-t", "RUNNING,PENDING") == ""
+        assert run_command("squeue", "-h", "--me", "-t", "RUNNING,PENDING") == ""
 
         impatient = (
             "from managers.jobs import slurm_files as files, slurm_job as it\n"
@@ -103,5 +103,5 @@ def assert_notice_reaches_only_the_node(line: str, folder: Path) -> None:
         while not (folder / awaited).exists():
             assert monotonic() < until, [it.read_text() for it in folder.glob("slurm-*.out")]
             sleep(0.1)
-        call("scancel", "--signal=USR1", *(["--batch"] if "B:" in line else []), job, check=False)
+        run_command("scancel", "--signal=USR1", *(["--batch"] if "B:" in line else []), job, check=False)
     assert (folder / "notice").read_text() == "taken away: True, child: None"

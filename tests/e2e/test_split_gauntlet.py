@@ -10,7 +10,7 @@ from ringrift_core.evaluation.part_offer import OfferedPart, read_offer
 from ringrift_core.evaluation.stored_match import write_match
 from ringrift_core.storage import make_folder
 from tests.commanded import digest
-from tests.e2e.test_exchange import World, run
+from tests.e2e.test_exchange import ExchangeCluster, run
 from tests.exchange_files import GAME
 from tests.unit.evaluation.results import stored_match
 
@@ -18,15 +18,15 @@ from tests.unit.evaluation.results import stored_match
 class Judged:
     """A gauntlet that n1 judges, parts of which go to n2."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: ExchangeCluster) -> None:
         self.world, self.cluster = world, world.mesh.cluster
-        job = self.cluster.candidate(digest(2))
-        self.fence = self.leased(job, "n1")
+        job = self.cluster.add_candidate(digest(2))
+        self.fence = self.lease(job, "n1")
         self.job = self.cluster.job(job)
         self.offered_parts = world["n1"].folder.offered_parts(job)
         make_folder(self.offered_parts.parent)
 
-    def leased(self, job: str, node: str) -> int:
+    def lease(self, job: str, node: str) -> int:
         session = self.cluster.state.members[node].session
         return self.cluster.do(Assign(job=job, node=node, session=session)).seq
 
@@ -36,7 +36,7 @@ class Judged:
         task = GauntletPartTask(gauntlet=self.job.id, of=self.job.task, row=0, first=first, last=first + 3)
         name = self.cluster.do(Enqueue(task=task, priority=80, attempts_max=1)).job
         assert name is not None
-        return name, self.leased(name, "n2")
+        return name, self.lease(name, "n2")
 
     def played(self, part: tuple[str, int], sha256: str) -> None:
         self.cluster.do(Complete(job=part[0], fence=part[1], outcome=GauntletPartOutcome(sha256=sha256, games=6)))
@@ -56,7 +56,7 @@ def claimed(first: int, file: Path | None = None) -> OfferedPart:
 
 
 def test_a_part_is_claimed_while_it_is_played_and_here_once_it_was(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         judged = Judged(world)
         part = judged.part(25)
         assert await judged.look() == (claimed(25),)
@@ -71,7 +71,7 @@ def test_a_part_is_claimed_while_it_is_played_and_here_once_it_was(tmp_path: Pat
 
 
 def test_a_part_that_nobody_can_give_is_played_by_the_judge(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         judged = Judged(world)
         judged.played(judged.part(25), digest(9))
         offers = [await judged.look() for _ in range(6)]
@@ -82,7 +82,7 @@ def test_a_part_that_nobody_can_give_is_played_by_the_judge(tmp_path: Path):
 
 
 def test_a_part_whose_node_is_silent_or_that_ended_otherwise_is_not_offered(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         judged = Judged(world)
         gone, ended = judged.part(25), judged.part(28)
         sha256, _ = judged.write("n2")
@@ -95,7 +95,7 @@ def test_a_part_whose_node_is_silent_or_that_ended_otherwise_is_not_offered(tmp_
 
 
 def test_parts_are_removed_everywhere_once_their_gauntlet_is_over(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         judged = Judged(world)
         sha256, made = judged.write("n2")
         part = judged.part(25)

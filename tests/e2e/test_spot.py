@@ -17,7 +17,7 @@ from ringrift_core.selfplay.manifest import ShardManifest
 from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.selfplay.shard_folder import list_shard_paths
 from ringrift_core.selfplay.unfinished_files import list_unfinished
-from tests.mesh_cluster import SETTINGS, Cluster
+from tests.mesh_cluster import SETTINGS, ProcessCluster
 from tests.soak.servers import promote
 from tests.unit.registry.nets import saved_net
 
@@ -28,10 +28,10 @@ OWN = ("node.disable_local_tasks=false", "node.spot=true", "jobs.memory_gb_max.s
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
+def cluster(tmp_path: Path) -> Iterator[ProcessCluster]:
     """Node `a` stays and computes nothing; node `b`, a spot machine, plays with a net."""
     settings = f"games=[{GAME}]", "selfplay.sims=2", "jobs.stop_seconds=15", "training.trigger_threshold_games=1000000"
-    made = Cluster(tmp_path, "ab", (*SETTINGS[:-1], *settings))
+    made = ProcessCluster(tmp_path, "ab", (*SETTINGS[:-1], *settings))
     try:
         made.start("a")
         made.until(lambda found: found[0]["role"] == "leader")
@@ -50,14 +50,14 @@ def targets_at(folder: NodeFolder) -> tuple[int, int]:
     return copied, sum(it.counts.samples for it in left)
 
 
-def test_without_a_notice_only_games_in_play_are_lost(cluster: Cluster, tmp_path: Path):
+def test_without_a_notice_only_games_in_play_are_lost(cluster: ProcessCluster, tmp_path: Path):
     stays, leaves = NodeFolder(tmp_path / "a"), NodeFolder(tmp_path / "b")
     cluster.until(lambda _: stays.fetched_shards(GAME).exists() and targets_at(stays)[0] > 0)
     sleep(PLAYED_S)
     machine = psutil.Process(cluster.processes["b"].pid)
     processes = [*machine.children(recursive=True), machine]
     jobs = sum("selfplay" in " ".join(it.cmdline()) for it in processes)
-    cluster.stand_still("b")
+    cluster.freeze("b")
     for it in processes:
         it.kill()
     sleep(PLAYED_S)  # what another node has asked for before may still come
@@ -74,7 +74,7 @@ def test_without_a_notice_only_games_in_play_are_lost(cluster: Cluster, tmp_path
     assert len(lost) <= jobs  # those that were being copied
 
 
-def test_after_a_notice_another_node_has_all_games(cluster: Cluster, tmp_path: Path):
+def test_after_a_notice_another_node_has_all_games(cluster: ProcessCluster, tmp_path: Path):
     stays, leaves = NodeFolder(tmp_path / "a"), NodeFolder(tmp_path / "b")
     cluster.until(lambda _: stays.fetched_shards(GAME).exists() and targets_at(stays)[0] > 0)
     sleep(PLAYED_S)

@@ -18,10 +18,10 @@ from p2p.exchange.spread_plans import RelayChainPlanner
 from p2p.net.errors import Handler
 from p2p.net.node_calls import SignedClient
 from ringrift_core.blob import CHUNK_BYTES
-from tests.exchange_files import GAME, SOON, Holder, content_of, intake_of, lying
-from tests.mesh_nodes import Mesh
+from tests.exchange_files import GAME, SHORT_LIMITS, FileHolder, corrupt_byte, fake_net_admitter, random_content
+from tests.mesh_nodes import InProcessMesh
 
-NET = content_of(12.4)
+NET = random_content(12.4)
 SHA256 = hashlib.sha256(NET).hexdigest()
 
 
@@ -29,10 +29,10 @@ class Swarm:
     """A node that has the net, `maker`, and others that fetch it."""
 
     def __init__(self, folder: Path, count: int) -> None:
-        self.mesh = Mesh()
+        self.mesh = InProcessMesh()
         self.receivers = [f"node-{number}" for number in range(count)]
         self.mesh.join("maker", *self.receivers)
-        self.holders = {name: Holder(folder / name) for name in ("maker", *self.receivers)}
+        self.holders = {name: FileHolder(folder / name) for name in ("maker", *self.receivers)}
         self.fetchers: dict[str, FileFetcher] = {}
         path = folder / "net.pth"
         path.write_bytes(NET)
@@ -43,8 +43,8 @@ class Swarm:
         holder = self.holders[name]
         calls: SignedClient = await stack.enter_async_context(self.mesh.calls(name))
         plans = RelayChainPlanner(name, calls, lambda: self.mesh.state, UploadSpeedMeter())
-        fetcher = FileFetcher(calls, holder.catalogue, intake_of(holder.folder), SOON, plans)
-        holder.arriving = fetcher.incoming
+        fetcher = FileFetcher(calls, holder.catalogue, fake_net_admitter(holder.folder), SHORT_LIMITS, plans)
+        holder.incoming = fetcher.incoming
         self.fetchers[name] = fetcher
         handlers = {
             **holder.handlers(),
@@ -58,7 +58,7 @@ class Swarm:
         path = await self.fetchers[name].fetch(SHA256, "net", GAME, ["maker"])
         return path.read_bytes()
 
-    def sent(self, name: str) -> int:
+    def copy_to_device(self, name: str) -> int:
         """The chunks that a node was asked for."""
         asked = [it.removeprefix("bytes=").split("-") for _, it in self.holders[name].asked if it is not None]
         return sum(-(-(int(last) + 1 - int(first)) // CHUNK_BYTES) for first, last in asked)
@@ -81,8 +81,8 @@ def test_nodes_pass_a_net_on_to_each_other(tmp_path: Path):
     async def test(swarm: Swarm) -> None:
         assert set(await asyncio.gather(*map(swarm.fetch, swarm.receivers))) == {NET}
         chunks = -(-len(NET) // CHUNK_BYTES)
-        assert swarm.sent("maker") < 4 * chunks  # eight nodes that all ask it would take eight times as many
-        assert sum(swarm.sent(name) > 0 for name in swarm.receivers) >= 4
+        assert swarm.copy_to_device("maker") < 4 * chunks  # eight nodes that all ask it would take eight times as many
+        assert sum(swarm.copy_to_device(name) > 0 for name in swarm.receivers) >= 4
 
     spreading(tmp_path, 8, test)
 
@@ -118,7 +118,7 @@ def test_a_node_that_does_not_pass_the_net_on_is_replaced(tmp_path: Path, bad: H
 
 def test_where_nobody_sends_the_net_the_error_comes_at_once(tmp_path: Path):
     async def test(swarm: Swarm) -> None:
-        swarm.holders["maker"].mischief = lying(0)
+        swarm.holders["maker"].fault = corrupt_byte(0)
         async with asyncio.timeout(STARVED_S / 2):
             with pytest.raises(FetchError, match="does not match its digest"):
                 await swarm.fetch("node-0")
@@ -129,9 +129,9 @@ def test_where_nobody_sends_the_net_the_error_comes_at_once(tmp_path: Path):
 def test_a_node_that_comes_late_gets_the_net_from_one_that_has_it(tmp_path: Path):
     async def test(swarm: Swarm) -> None:
         await asyncio.gather(*map(swarm.fetch, swarm.receivers[:3]))
-        before = swarm.sent("maker")
+        before = swarm.copy_to_device("maker")
         assert await swarm.fetch(swarm.receivers[3]) == NET
-        assert swarm.sent("maker") == before
+        assert swarm.copy_to_device("maker") == before
 
     spreading(tmp_path, 4, test)
 

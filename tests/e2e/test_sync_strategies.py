@@ -16,25 +16,25 @@ from managers.state.commands import SetSyncStrategy, TakeRole
 from managers.state.members import LEADER
 from p2p.exchange import node_files
 from ringrift_core.jobs.selfplay import REPORT_EVERY_S
-from tests.commanded import Commanded
-from tests.e2e.exchange_world import World, run
-from tests.exchange_files import GAME, content_of
+from tests.commanded import StateBuilder
+from tests.e2e.exchange_world import ExchangeCluster, run
+from tests.exchange_files import GAME, random_content
 
-NET = content_of(1.5)
+NET = random_content(1.5)
 RECEIVERS = ("n2", "n3", "n4")
 NAMES = ("n1", *RECEIVERS)
 GUEST = "guest.1234abcd"
 
 
-def publish(world: World, holder: str = "n1") -> str:
+def publish(world: ExchangeCluster, holder: str = "n1") -> str:
     """Make n1 the leader, and a net of `holder` the champion."""
     sha256, cluster = world[holder].put_net(NET), world.mesh.cluster
-    cluster.crowned(sha256)
+    cluster.add_champion(sha256)
     cluster.do(TakeRole(role=LEADER, node="n1", session=cluster.state.members["n1"].session, term=1, lease_s=600))
     return sha256
 
 
-async def fetch(world: World, name: str, sha256: str) -> tuple[str, ...]:
+async def fetch(world: ExchangeCluster, name: str, sha256: str) -> tuple[str, ...]:
     """Download a net; return the strategy and the senders in the receipt."""
     await world[name].exchange.fetch_net(GAME, sha256)
     assert world[name].folder.net(sha256).read_bytes() == NET
@@ -54,7 +54,7 @@ async def fetch(world: World, name: str, sha256: str) -> tuple[str, ...]:
     ],
 )
 def test_the_strategy_selects_the_senders(tmp_path: Path, strategy, expected, is_override):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         sha256, cluster = publish(world), world.mesh.cluster
         members = {**cluster.state.members, "n3": cluster.state.members["n3"].model_copy(update={"spot": True})}
         cluster.state = cluster.state.model_copy(update={"members": members})
@@ -69,7 +69,7 @@ def test_the_strategy_selects_the_senders(tmp_path: Path, strategy, expected, is
 
 
 def test_a_broadcast_waits_until_the_leader_has_the_net(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         sha256 = publish(world, "n2")
         receipts = await asyncio.gather(fetch(world, "n3", sha256), fetch(world, "n1", sha256))
         assert receipts == [("broadcast", "n1"), ("hybrid", "n2")]
@@ -81,7 +81,7 @@ def test_a_broadcast_waits_until_the_leader_has_the_net(tmp_path: Path):
 
 @pytest.mark.parametrize("silent", [set(), {"n1"}])
 def test_a_failed_broadcast_falls_back_with_a_warning(tmp_path: Path, monkeypatch, caplog, silent):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         world.silent = silent
         assert await fetch(world, "n3", publish(world, "n2")) == ("hybrid", "n2")
 
@@ -92,7 +92,7 @@ def test_a_failed_broadcast_falls_back_with_a_warning(tmp_path: Path, monkeypatc
 
 @pytest.mark.parametrize("strategy", ["hybrid", "ephemeral"])
 def test_an_ephemeral_champion_waits_for_no_poll(tmp_path: Path, strategy):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         before, models, installer = world.mesh.state, world["n2"].exchange.models, asyncio.Event()
         models.wake_installer = installer.set
         publish(world)
@@ -104,7 +104,7 @@ def test_an_ephemeral_champion_waits_for_no_poll(tmp_path: Path, strategy):
 
 
 def test_neighbours_request_a_receipt_once(tmp_path: Path):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         sha256 = publish(world)
         await fetch(world, "n2", sha256)
         world["n2"].champions[GAME] = sha256
@@ -118,7 +118,7 @@ def test_neighbours_request_a_receipt_once(tmp_path: Path):
 
 @pytest.mark.parametrize("strategy", ["hybrid", "ephemeral"])
 def test_an_ephemeral_node_offers_new_games_at_once(tmp_path: Path, strategy):
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         stem, new_shards = world["n1"].make(1), world["n1"].exchange.new_shards
         new_shards.on_report(None, {"event": "shard", "name": stem})
         await new_shards.push_pending()
@@ -131,14 +131,14 @@ def test_an_ephemeral_node_offers_new_games_at_once(tmp_path: Path, strategy):
 def test_ephemeral_jobs_write_their_games_in_time_for_a_copy(tmp_path: Path, node):
     settings, job = Settings(exchange=ExchangeSettings(strategy="ephemeral")), SimpleNamespace(node=node, game=GAME)
     options = shard_writing_options(
-        LiveSettings(settings, Commanded()), NodeFolder(tmp_path), job, is_guest=node == GUEST
+        LiveSettings(settings, StateBuilder()), NodeFolder(tmp_path), job, is_guest=node == GUEST
     )
     packing_s = options["pack_seconds"] + REPORT_EVERY_S if "spool" in options else 0
     assert options["shard_seconds"] + packing_s < 5
 
 
 def test_auto_keeps_a_large_fleet_on_hybrid():
-    cluster = Commanded()
+    cluster = StateBuilder()
     cluster.join(GUEST)
     assert resolve_auto("auto", cluster.state, GUEST) == "ephemeral"
     for number in range(AUTO_MEMBERS_MAX):

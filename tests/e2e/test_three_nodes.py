@@ -11,15 +11,15 @@ from time import monotonic, sleep
 
 import pytest
 
-from tests.mesh_cluster import Cluster, JsonResponse, agreed
-from tests.typed import typed
+from tests.mesh_cluster import JsonResponse, ProcessCluster, is_converged
+from tests.typed import run_cli
 
 NAMED_S = 15.0
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    made = Cluster(tmp_path, "abc")
+def cluster(tmp_path: Path) -> Iterator[ProcessCluster]:
+    made = ProcessCluster(tmp_path, "abc")
     try:
         yield made
     finally:
@@ -27,7 +27,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 
 
 def three(found: Sequence[JsonResponse]) -> bool:
-    return agreed(found) and found[0]["voters"] == ["a", "b", "c"]
+    return is_converged(found) and found[0]["voters"] == ["a", "b", "c"]
 
 
 def named_at(hosts: Sequence[str]) -> list[str]:
@@ -40,7 +40,7 @@ def named_at(hosts: Sequence[str]) -> list[str]:
 
 
 @contextmanager
-def standing_still(cluster: Cluster, name: str) -> Iterator[None]:
+def standing_still(cluster: ProcessCluster, name: str) -> Iterator[None]:
     """Stop the main process of a node, but not its raft process, and leave it out of the cluster meanwhile."""
     process = cluster.processes.pop(name)
     process.send_signal(signal.SIGSTOP)
@@ -51,7 +51,7 @@ def standing_still(cluster: Cluster, name: str) -> Iterator[None]:
         cluster.processes[name] = process
 
 
-def test_a_cluster_of_one_grows_to_three_keeps_what_it_knows_and_outlives_its_leader(cluster: Cluster):
+def test_a_cluster_of_one_grows_to_three_keeps_what_it_knows_and_outlives_its_leader(cluster: ProcessCluster):
     cluster.start("a")
     (alone,) = cluster.until(lambda found: found[0]["role"] == "leader")
     assert cluster.request("a", "POST", "/admin/halt", {"reason": "kept"})["changed"]
@@ -75,7 +75,7 @@ def test_a_cluster_of_one_grows_to_three_keeps_what_it_knows_and_outlives_its_le
     leader = str(grown[0]["leader_id"])
     assert leader != stopped
     cluster.kill(leader)
-    left = cluster.until(lambda found: agreed(found) and found[0]["leader_id"] != leader)
+    left = cluster.until(lambda found: is_converged(found) and found[0]["leader_id"] != leader)
     assert int(str(left[0]["epoch"])) > int(str(grown[0]["epoch"]))
     assert all(it["halt"] is None for it in left)
 
@@ -87,14 +87,14 @@ def test_a_cluster_of_one_grows_to_three_keeps_what_it_knows_and_outlives_its_le
     assert (twin.returncode, f"{copy} is a copy: its node is already running at" in twin.stderr) == (2, True), twin
 
 
-def ask_to_halt(cluster: Cluster, name: str) -> str:
+def ask_to_halt(cluster: ProcessCluster, name: str) -> str:
     """With what words a node refuses a halt; "" where it does not, or takes longer than ASK_S."""
     error = cluster.request(name, "POST", "/admin/halt", {"reason": "alone"}).get("error", {})
     assert isinstance(error, dict)
     return str(error.get("message", ""))
 
 
-def refusals(cluster: Cluster, left: str, gone: Sequence[str]) -> Sequence[str]:
+def refusals(cluster: ProcessCluster, left: str, gone: Sequence[str]) -> Sequence[str]:
     """Of a node whose peers went a moment ago, from the first one to the second that names them."""
     named, began = f"missing: {', '.join(gone)}", monotonic()
     found = [ask_to_halt(cluster, left)]
@@ -105,13 +105,13 @@ def refusals(cluster: Cluster, left: str, gone: Sequence[str]) -> Sequence[str]:
     return [*found, ask_to_halt(cluster, left)]
 
 
-def test_a_minority_refuses_writes_within_seconds_and_names_who_is_missing(cluster: Cluster):
+def test_a_minority_refuses_writes_within_seconds_and_names_who_is_missing(cluster: ProcessCluster):
     for name in "abc":
         cluster.start(name, "abc".replace(name, ""))
     (cluster_id,) = {str(it["cluster_id"]) for it in cluster.until(three)}
     for goes, comes, leads in (
         (cluster.kill, cluster.start, True), (cluster.kill, cluster.start, False),
-        (cluster.stand_still, cluster.go_on, True), (cluster.stand_still, cluster.go_on, False),
+        (cluster.freeze, cluster.unfreeze, True), (cluster.freeze, cluster.unfreeze, False),
     ):  # fmt: skip
         found = cluster.until(three)
         left = next(str(it["node_id"]) for it in found if (it["role"] == "leader") == leads)
@@ -119,7 +119,7 @@ def test_a_minority_refuses_writes_within_seconds_and_names_who_is_missing(clust
         for name in gone:
             goes(name)
         assert all(refusals(cluster, left, gone))
-        done = typed("loop", "--halt", "--data-dir", cluster.folder / left)
+        done = run_cli("loop", "--halt", "--data-dir", cluster.folder / left)
         assert (done.returncode, f"missing: {', '.join(gone)}" in done.stderr) == (2, True), done
         for name in gone:
             comes(name)

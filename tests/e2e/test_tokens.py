@@ -5,14 +5,14 @@ import json
 from contextlib import closing, suppress
 from pathlib import Path
 
-from tests.mesh_cluster import WAIT_S, Cluster, agreed
+from tests.mesh_cluster import WAIT_S, ProcessCluster, is_converged
 
 CLUSTER = {"RINGRIFT_CLUSTER_AUTH_TOKEN": "cluster-token-of-a-test"}
 ADMIN = "admin-token-of-a-test"
 FAR = {"Via": "1.1 x"}  # as from another machine
 
 
-def ask(cluster: Cluster, name: str, method: str, path: str, token: str = "", **headers: str) -> tuple[int, str]:
+def ask(cluster: ProcessCluster, name: str, method: str, path: str, token: str = "", **headers: str) -> tuple[int, str]:
     """The status and the text of an answer."""
     shown = {"Authorization": f"Bearer {token}"} if token else {}
     with closing(cluster.connection(name, 30.0)) as connection:
@@ -22,19 +22,19 @@ def ask(cluster: Cluster, name: str, method: str, path: str, token: str = "", **
 
 
 def test_who_may_look_and_who_may_order(tmp_path: Path):
-    cluster = Cluster(tmp_path, "abc")
+    cluster = ProcessCluster(tmp_path, "abc")
     try:
         cluster.start("a", environment={**CLUSTER, "RINGRIFT_ADMIN_TOKEN": ADMIN})
         cluster.until(lambda found: found[0]["role"] == "leader")
         cluster.start("b", "a", environment=CLUSTER)
         cluster.start("c", "a", environment=CLUSTER)
-        cluster.until(lambda found: agreed(found) and found[0]["voters"] == ["a", "b", "c"])
+        cluster.until(lambda found: is_converged(found) and found[0]["voters"] == ["a", "b", "c"])
 
         made = cluster.command("tokens", "create", "--look", "--json", "--data-dir", str(tmp_path / "a"))
         (row,) = json.loads(made.stdout)["tokens"]
         assert ask(cluster, "b", "POST", "/admin/halt")[0] == 409, "b has no token for the leader"
         cluster.kill("a")
-        (leader,) = {str(it["leader_id"]) for it in cluster.until(agreed)}
+        (leader,) = {str(it["leader_id"]) for it in cluster.until(is_converged)}
         follower = "b" if leader == "c" else "c"
 
         for name in (leader, follower):

@@ -22,7 +22,7 @@ from ringrift_core.nn.net import Net
 from ringrift_core.training.train_state import read_train_state
 from ringrift_core.training.trainer import parameter_groups
 from tests.training_shards import KEY, games, shard, spec, train
-from tests.typed import typed
+from tests.typed import run_cli
 from tests.unit.nn.positions import encoded, random_positions
 from tests.waiting import wait_until
 
@@ -291,7 +291,7 @@ def test_what_a_stranger_types_is_answered_in_one_line(
 ):
     (tmp_path / "data").mkdir()
     monkeypatch.chdir(tmp_path)
-    done = typed("train", *arguments)
+    done = run_cli("train", *arguments)
     assert done.returncode == 2
     assert message in " ".join(done.stderr.split()), done.stderr
     assert not (tmp_path / "runs").exists()

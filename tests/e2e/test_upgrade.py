@@ -9,7 +9,7 @@ from typer.testing import CliRunner
 from p2p.cli.node import app
 from p2p.doctor.node_probe import probe_running_node
 from p2p.rollout import rollback_check
-from tests.mesh_cluster import SETTINGS, Cluster, agreed
+from tests.mesh_cluster import SETTINGS, ProcessCluster, is_converged
 
 FINALIZE = "/admin/upgrade/finalize"
 # This release, but its requests name schema 1. It is also what this release is to a cluster with a later schema.
@@ -21,10 +21,10 @@ OLD_NODE = (
 
 @pytest.fixture
 def cluster(tmp_path):
-    nodes = Cluster(tmp_path, "ab", (*SETTINGS, "node.initial_schema=1"))
+    nodes = ProcessCluster(tmp_path, "ab", (*SETTINGS, "node.initial_schema=1"))
     try:
         nodes.start("a")
-        nodes.until(agreed)
+        nodes.until(is_converged)
         yield nodes
     finally:
         nodes.end()
@@ -37,7 +37,7 @@ def upgrade(cluster, name, *words):
 
 def test_an_upgrade_is_finalized_once_all_members_are_ready_and_then_locks_out_old_nodes(cluster):
     cluster.start("b", "a", module=OLD_NODE)
-    cluster.until(lambda statuses: agreed(statuses) and "Too old: b." in upgrade(cluster, "a", "status")["text"])
+    cluster.until(lambda statuses: is_converged(statuses) and "Too old: b." in upgrade(cluster, "a", "status")["text"])
     assert "Too old: b." in cluster.request("a", "POST", FINALIZE, {"ignore_offline": True})["error"]["message"]
 
     cluster.kill("b")

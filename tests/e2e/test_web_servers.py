@@ -10,7 +10,7 @@ import pytest
 from config.environment import ConfigError
 from config.node_section import NodeSettings
 from p2p.api.access import load_listener_security
-from tests.guarded_node import ADMIN_TOKEN, bearer, guarded_node, tokens
+from tests.guarded_node import ADMIN_TOKEN, bearer_header, build_credentials, guarded_node
 from tests.ports import free_ports
 from tests.web_servers import HOST, SHORTEST, guide_block, web_server
 
@@ -21,7 +21,7 @@ SIGN_IN = json.dumps({"token": ADMIN_TOKEN}).encode()
 @pytest.mark.parametrize("name", SHORTEST)
 def test_a_visitor_is_not_a_local_user_even_with_the_shortest_block(tmp_path: Path, name: str):
     async def run() -> None:
-        async with guarded_node(tokens(admin=None)) as node:
+        async with guarded_node(build_credentials(admin=None)) as node:
             visitor, local = copy(node), f"localhost:{node.port}"
             (visitor.port,) = free_ports(1)
             with web_server(name, SHORTEST[name], tmp_path / name, visitor.port, node.port):
@@ -70,7 +70,7 @@ def test_only_http_1_0_reveals_an_nginx_whose_process_is_hidden(tmp_path: Path, 
             (visitor.port,) = free_ports(1)
             with web_server("nginx", block, tmp_path / "nginx", visitor.port, node.port):
                 assert (await visitor.request("GET", "/status")).status == 401
-                assert (await visitor.request("GET", "/status", bearer(ADMIN_TOKEN))).status == 200
+                assert (await visitor.request("GET", "/status", bearer_header(ADMIN_TOKEN))).status == 200
 
     asyncio.run(run())
 
@@ -88,7 +88,7 @@ def test_with_a_public_address_no_connection_is_local():
     async def run() -> None:
         async with guarded_node(public_url=PUBLIC) as node:
             assert (await node.request("GET", "/status")).status == 401
-            assert (await node.request("GET", "/status", bearer(ADMIN_TOKEN))).status == 200
+            assert (await node.request("GET", "/status", bearer_header(ADMIN_TOKEN))).status == 200
 
     asyncio.run(run())
     with pytest.raises(ConfigError, match="no admin token is set"):

@@ -14,7 +14,7 @@ from unittest.mock import patch
 
 from benchmarks.serve_process import ServeProcess
 from tests.tidy import ROOT
-from tests.typed import typed
+from tests.typed import run_cli
 
 PAGE = ROOT / "docs/tutorial.md"
 SUBSTITUTED = ("make demo", ". .venv/bin/activate", "pip install -e '.[export]'")
@@ -31,7 +31,7 @@ def run_tutorial(champion_sha256: str) -> None:
     for program, *arguments in commands:
         assert program == "ringrift"
         with patch("sys.stdin", StringIO("\n".join([*moves, "?", "quit", ""]))):
-            result = typed(*arguments)
+            result = run_cli(*arguments)
         assert result.returncode == 0, result
         outputs[arguments[0]] = result.stdout
     assert re.search("Seat 1 places.*Seat 1 moves.*Seat 2 ", outputs["play"], re.DOTALL), outputs["play"]

@@ -31,13 +31,13 @@ from config.yaml_file import Plain
 from ringrift_core.registry.model_files import file_sha256
 from tests.e2e.loop_process import GAME, TINY
 from tests.killer import Line, say
-from tests.killer.processes import Marks
-from tests.mesh_cluster import SETTINGS, Cluster, JsonResponse, at_work
-from tests.soak.cluster_ledger import TYPES, Ledger
+from tests.killer.processes import ProcessTags
+from tests.mesh_cluster import SETTINGS, JsonResponse, ProcessCluster, has_active_jobs
+from tests.soak.cluster_ledger import TYPES, ClusterLedger
 from tests.soak.cluster_node import PLANTED, PROMOTION_S
-from tests.soak.cluster_watch import Watch
+from tests.soak.cluster_watch import ClusterObserver
 from tests.soak.easy_gate import H0
-from tests.soak.servers import Servers, hindered, hosts, rented_environment
+from tests.soak.servers import ServerCluster, hindered, hosts, rented_environment
 from tests.tidy import ROOT
 
 NAMES = "abc"
@@ -112,21 +112,21 @@ def learning_settings() -> list[str]:
     return settings + [f"{name}={json.dumps(it)}" for name, it in said.items() if name not in ELSEWHERE]
 
 
-class Killer:
+class ClusterKiller:
     """A cluster, a ledger, a schedule."""
 
-    def __init__(self, cluster: Cluster, seed: int, environment: Mapping[str, str]) -> None:
+    def __init__(self, cluster: ProcessCluster, seed: int, environment: Mapping[str, str]) -> None:
         self.cluster = cluster
-        cluster.settings = [*learning_settings(), *(LOSSY if isinstance(cluster, Servers) else ())]
+        cluster.settings = [*learning_settings(), *(LOSSY if isinstance(cluster, ServerCluster) else ())]
         cluster.module = ("-m", "tests.soak.cluster_node")
         self.names = "".join(cluster.ports)
-        self.ledger, self.chance = Ledger(), random.Random(seed)
+        self.ledger, self.chance = ClusterLedger(), random.Random(seed)
         self.kills: list[Kill] = []
         self.orders = 0  # acknowledged
-        self.watch = Watch(self.cluster, self.ledger)
+        self.watch = ClusterObserver(self.cluster, self.ledger)
         self.cluster_id = ""
         self._folder, self._environment = cluster.folder, environment
-        self._marks = Marks()
+        self._marks = ProcessTags()
         self._lives = dict.fromkeys(self.names, 0)
         self._epochs = dict.fromkeys(self.names, 0)
 
@@ -139,7 +139,7 @@ class Killer:
         path = os.pathsep.join((str(ROOT), os.environ.get("PYTHONPATH", "")))
         environment = {**self._environment, **own, "PYTHONPATH": path}
         peers = self.names.replace(name, "")
-        if isinstance(self.cluster, Servers):  # it tells each node its list of addresses
+        if isinstance(self.cluster, ServerCluster):  # it tells each node its list of addresses
             peers, environment = "", {**environment, **rented_environment(self.cluster, name, HOSTS[name])}
         self.cluster.start(name, peers, environment=environment)
 
@@ -156,7 +156,7 @@ class Killer:
             self._epochs[name] = max(self._epochs[name], epoch)
         return found
 
-    def together(self, timeout_s: float = UP_S) -> list[JsonResponse]:
+    def in_parallel(self, timeout_s: float = UP_S) -> list[JsonResponse]:
         """Wait until all follow one leader and vote; their statuses."""
         until = monotonic() + timeout_s
         names = ("cluster_id", "leader_id", "epoch", "voters")
@@ -170,7 +170,7 @@ class Killer:
             if ended:
                 raise AssertionError(f"{ended} ended by themselves: see {self._folder}/*.log")
             if monotonic() > until:
-                self.ledger.faults.append(f"not together: {[self.cluster.short(it) for it in found]}")
+                self.ledger.faults.append(f"not together: {[self.cluster.summarize_status(it) for it in found]}")
                 break
             sleep(0.1)
         self.cluster_id = self.cluster_id or str(found[0].get("cluster_id"))
@@ -251,13 +251,13 @@ class Killer:
         sleep(self.chance.uniform(0, AWAY_S))
         for name in victims:
             self.start(name)
-        self.together()
+        self.in_parallel()
         self._orphans()
         first = first and round(first, 2)
         self.kills.append(Kill(instant, came, during, victim, victims, leader, epoch, waiting, first))
-        self._say(monotonic() - began, known)
+        self._announce(monotonic() - began, known)
 
-    def _say(self, took_s: float, known: int) -> None:
+    def _announce(self, took_s: float, known: int) -> None:
         """The line of the latest kill."""
         more = {
             "seq": self.ledger.acknowledged, "took_s": round(took_s, 1), "load": round(os.getloadavg()[0], 1),
@@ -269,10 +269,10 @@ class Killer:
         """Wait for an instant; whether it came, and who works on it."""
         self.watch.forget()
 
-        def verdict(_ledger: Ledger, news: list[dict[str, Any]]) -> bool:
+        def verdict(_ledger: ClusterLedger, news: list[dict[str, Any]]) -> bool:
             return any(it["type"] == "EVALUATION_COMPLETED" and it["payload"]["passed"] for it in news)
 
-        def promotion(_ledger: Ledger, news: list[dict[str, Any]]) -> bool:
+        def promotion(_ledger: ClusterLedger, news: list[dict[str, Any]]) -> bool:
             return any(it["type"] == "MODEL_PROMOTED" for it in news)
 
         patience_s = PATIENCE_S.get(instant, PATIENCE_ELSE_S)
@@ -321,7 +321,7 @@ class Killer:
                         f"{it['node_id']} knows seq {it['seq']}, {self.ledger.acknowledged} was told"
                     )
             for name, (jobs, rows, since) in kept.items():
-                self.ledger.faults += self.ledger.forgotten(name, rows, since)
+                self.ledger.faults += self.ledger.dropped_until(name, rows, since)
                 self.ledger.faults += self.ledger.differs(name, jobs)
             if (left := self.ledger.waiting()) is not None:
                 self.ledger.faults.append(f"{left[1]} has passed at {left[0]}, and nobody promotes it")
@@ -334,11 +334,11 @@ class Killer:
         while True:
             found = [self.status(name) for name in self.names]
             seqs = [it.get("seq") for it in found]
-            quiet = quiet + 1 if len(set(seqs)) == 1 and seqs == before and not any(map(at_work, found)) else 0
+            quiet = quiet + 1 if len(set(seqs)) == 1 and seqs == before and not any(map(has_active_jobs, found)) else 0
             if quiet > 5:
                 return found
             if monotonic() > until:
-                self.ledger.faults.append(f"no rest: {[self.cluster.short(it) for it in found]}")
+                self.ledger.faults.append(f"no rest: {[self.cluster.summarize_status(it) for it in found]}")
                 return found
             before = list(seqs)
             sleep(0.5)
@@ -385,7 +385,7 @@ class Killer:
             self.ledger.faults.append(f"processes are left at the end: {left}")
 
 
-def learns(_ledger: Ledger, news: Sequence[dict[str, Any]]) -> bool:
+def learns(_ledger: ClusterLedger, news: Sequence[dict[str, Any]]) -> bool:
     """Whether a job has begun that brings the cluster on."""
     return any(it["type"] == "WORK_STARTED" and it["payload"]["work_type"] in {"training", "gauntlet"} for it in news)
 
@@ -397,17 +397,17 @@ def run(asked: argparse.Namespace) -> Line:
     environment = {PLANTED: asked.planted, PROMOTION_S: str(asked.promotion_s)}
     over = monotonic() + 60 * asked.minutes
     if asked.hosts:
-        cluster: Cluster = Servers(asked.folder, f"test-{os.getpid()}", HOSTS)
+        cluster: ProcessCluster = ServerCluster(asked.folder, f"test-{os.getpid()}", HOSTS)
         for name in HOSTS:
             hosts(cluster.net, "drop", name, str(LOSS_PERCENT))
     else:
-        cluster = Cluster(asked.folder, NAMES)
-    killer = Killer(cluster, asked.seed, environment)
+        cluster = ProcessCluster(asked.folder, NAMES)
+    killer = ClusterKiller(cluster, asked.seed, environment)
     try:
         with killer.watch:
             for name in killer.names:
                 killer.start(name)
-            killer.together()
+            killer.in_parallel()
             killer.watch.until(lambda ledger, _: ledger.count("MODEL_PROMOTED") > 0, WARM_S)
             while len(killer.kills) < asked.kills and monotonic() < over and not killer.failed(asked.planted):
                 killer.kill(killer.chance.choice(asked.instant))
@@ -417,7 +417,7 @@ def run(asked: argparse.Namespace) -> Line:
     return {"orders": killer.orders, **figures(killer.kills, killer.ledger)}
 
 
-def figures(kills: Sequence[Kill], ledger: Ledger) -> JsonResponse:
+def figures(kills: Sequence[Kill], ledger: ClusterLedger) -> JsonResponse:
     """What the kills have shown."""
     led = [it for it in kills if it.led]
     times = sorted(it.first_write_s for it in led if it.first_write_s is not None)

@@ -21,7 +21,7 @@ from managers.jobs import leftovers
 from managers.jobs.local_launcher import LauncherSettings, LocalLauncher
 from managers.state.ports import LaunchRequest
 from tests.killer import Line, say
-from tests.killer.processes import die, exit_code, fork, living, slay
+from tests.killer.processes import die, exit_code, fork, living, signal_process
 
 # ignores SIGTERM and the death of its reader, as does its child in a session of its own
 STUBBORN = """
@@ -97,7 +97,7 @@ def kill_at(folder: Path, instant: str) -> Line:
     swept = json.loads((folder / "swept").read_text())
     after = alive(folder)
     for process in after:
-        slay(process)
+        signal_process(process)
     return {"instant": instant, "before": before, "after": len(after), "swept": swept}
 
 

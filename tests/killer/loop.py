@@ -27,8 +27,8 @@ from managers.runtime.node_folder import NodeFolder
 from ringrift_core.registry.model_files import file_sha256
 from tests.e2e import loop_process
 from tests.killer import Line, say
-from tests.killer.processes import Marks, exit_code, fork, slay
-from tests.soak.loop_ledger import Ledger, state_on_disk, unsound
+from tests.killer.processes import ProcessTags, exit_code, fork, signal_process
+from tests.soak.loop_ledger import LoopLedger, state_on_disk, unsound
 
 UP_S = 120.0  # for a life to begin, what the last one left included
 END_S = 90.0  # for jobs to end by themselves after the loop; importing torch is what takes longest
@@ -69,7 +69,7 @@ class LoopProcess:
     responses: int  # file to read from
     text: bytearray = field(default_factory=bytearray)
 
-    def hear(self, timeout_s: float) -> list[dict[str, Any]] | None:
+    def record_heartbeat(self, timeout_s: float) -> list[dict[str, Any]] | None:
         """The lines of the next moments; None when it has ended."""
         if not select.select([self.responses], [], [], max(0.0, timeout_s))[0]:
             return []
@@ -97,18 +97,18 @@ class LoopProcess:
         return code
 
 
-class Killer:
+class LoopKiller:
     """A folder, the lives of the loop in it, and what they have acknowledged."""
 
     def __init__(self, folder: Path, seed: int, planted: str) -> None:
         self.folder = NodeFolder(folder / "node")
-        self.ledger = Ledger()
+        self.ledger = LoopLedger()
         self.faults: list[str] = []
         self.counts: dict[str, int] = {}  # of everything that has happened
         self.things = 0  # that have happened since the last kill
         self._folder, self._planted = folder, planted
         self._rng = np.random.default_rng(seed)
-        self._marks = Marks()
+        self._marks = ProcessTags()
         self._lives = 0
         self._pid: int | None = None  # of the loop that lives
         self._anchors: list[subprocess.Popen[bytes]] = []  # they end with this process at the latest
@@ -142,7 +142,7 @@ class Killer:
         """Listen until something has happened; whether it did. A fault where it had to, and when the loop ends."""
         until = time.monotonic() + timeout_s
         while (left_s := until - time.monotonic()) > 0:
-            lines = life.hear(left_s)
+            lines = life.record_heartbeat(left_s)
             if lines is None:
                 raise AssertionError(f"life {life.number} ended by itself: see life-{life.number}.log")
             if done(self._noted(lines)):
@@ -220,7 +220,7 @@ class Killer:
     def _kill_child(self, life: LoopProcess, child: psutil.Process) -> None:
         job = job_of(child)
         counted = job in self.ledger.running
-        slay(child)
+        signal_process(child)
         if counted:
             fence = self.ledger.jobs[job]["fence"]
             self.await_(
@@ -232,7 +232,7 @@ class Killer:
 
     def _kill_loop(self, life: LoopProcess, child: psutil.Process | None, victim: str) -> None:
         if child is not None and victim in {"both", "frozen"}:
-            slay(child, signal.SIGSTOP if victim == "frozen" else signal.SIGKILL)
+            signal_process(child, signal.SIGSTOP if victim == "frozen" else signal.SIGKILL)
         if child is not None and victim == "frozen":
             # The kernel ends a stopped group once it is orphaned. Our child in it leaves that to the sweep.
             with suppress(OSError):  # the job has just ended
@@ -240,7 +240,7 @@ class Killer:
                     subprocess.Popen(["cat"], stdin=subprocess.PIPE, process_group=os.getpgid(child.pid))
                 )
         os.kill(life.pid, signal.SIGKILL)
-        while (lines := life.hear(UP_S)) is not None:
+        while (lines := life.record_heartbeat(UP_S)) is not None:
             self._noted(lines)
         self._ended(life)
         self.faults += self.ledger.lost(self.folder, state_on_disk(self.folder, self._folder / "aside"))
@@ -315,7 +315,7 @@ def options(parser: argparse.ArgumentParser) -> None:
 
 def run(asked: argparse.Namespace) -> Line:
     """All the kills."""
-    killer = Killer(asked.folder, asked.seed, asked.planted)
+    killer = LoopKiller(asked.folder, asked.seed, asked.planted)
     try:
         life = killer.born()
         for number in range(1, asked.kills + 1):

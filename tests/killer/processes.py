@@ -39,7 +39,7 @@ def die() -> NoReturn:
     raise AssertionError("SIGKILL was survived")
 
 
-def slay(process: psutil.Process, number: int = signal.SIGKILL) -> None:
+def signal_process(process: psutil.Process, number: int = signal.SIGKILL) -> None:
     """Signal a process that may have ended."""
     with suppress(psutil.Error):
         process.send_signal(number)
@@ -55,7 +55,7 @@ def living(wanted: Callable[[psutil.Process], bool]) -> list[psutil.Process]:
     return found
 
 
-class Marks:
+class ProcessTags:
     """Marks the processes of each life of a victim, to find them after their parent is dead."""
 
     def __init__(self) -> None:
@@ -82,7 +82,7 @@ class Marks:
         """Kill the processes of all lives, and return them."""
         found = self.left()
         for process in found:
-            slay(process)
+            signal_process(process)
         return found
 
     def _process_id(self, process: psutil.Process) -> str | None:

@@ -27,9 +27,9 @@ from time import monotonic
 from p2p.consensus import raft_child
 from p2p.consensus.raft_consensus import RaftConsensus, VoterConfig
 from ringrift_core.errors import StorageError
-from tests.accepting import DialledConsensus
+from tests.accepting import StandaloneVoter
 from tests.killer import Line, say
-from tests.raft_group import CLUSTER, Group
+from tests.raft_group import CLUSTER, RaftGroup
 
 NODES = "abc"
 BODY_BYTES = (16 << 10, 64 << 10)  # so that 1,000 writes are more than two dumps' worth
@@ -79,7 +79,7 @@ def digest(body: bytes) -> bytes:
 
 
 @dataclass(slots=True)
-class Ledger:
+class WriteLedger:
     """What was asked and what was answered, and what is wrong."""
 
     acknowledged: set[bytes] = field(default_factory=set)
@@ -89,18 +89,18 @@ class Ledger:
     faults: list[str] = field(default_factory=list)
 
 
-class Round:
+class KillRound:
     """One group, its writes, its kill."""
 
     def __init__(self, folder: Path, chance: random.Random) -> None:
         folder.mkdir()
-        self.group = Group(folder, NODES)
-        self.ledger = Ledger()
+        self.group = RaftGroup(folder, NODES)
+        self.ledger = WriteLedger()
         self._random = chance
         self._served: dict[str, Consensus] = {}
         self._killed = False
 
-    async def run(self, writes: int) -> Ledger:
+    async def run(self, writes: int) -> WriteLedger:
         """Write, kill, compare."""
         wanted, at_rest = writes + self._random.randrange(MORE), self._random.random() < AT_REST_SHARE
         async with AsyncExitStack() as stack:
@@ -126,7 +126,7 @@ class Round:
         for node, machine in machines.items():
             store, key = self.group.folder / node / "raft", self.group.key_path(node)
             voter = VoterConfig(CLUSTER, node, key, store, tuple(NODES))
-            self._served[node] = served = DialledConsensus(machine, voter, base=(0, lambda: b"{}"))
+            self._served[node] = served = StandaloneVoter(machine, voter, base=(0, lambda: b"{}"))
             served.port = self.group.ports[node]
             self._served[node].set_peers(self.group.peers())
         await asyncio.gather(*(stack.enter_async_context(it) for it in self._served.values()))
@@ -180,7 +180,7 @@ async def all_rounds(folder: Path, rounds: int, writes: int, seed: int) -> Line:
     faults: list[str] = []
     for number in range(1, rounds + 1):
         place, began = folder / f"round-{number}", monotonic()
-        ledger = await Round(place, chance).run(writes)
+        ledger = await KillRound(place, chance).run(writes)
         survived += not ledger.faults
         faults += [f"round {number}: {fault}" for fault in ledger.faults]
         acknowledged += len(ledger.acknowledged)

@@ -54,8 +54,8 @@ from p2p.membership.heartbeat import Clocks
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import UnreachableError
 from ringrift_core.errors import RulesError, StorageError
-from tests.lone_node import StandIn
-from tests.mesh_nodes import CLUSTER, key_of
+from tests.lone_node import StubNode
+from tests.mesh_nodes import CLUSTER, node_key
 
 GAME = "hex8_2p"
 BEGAN_AT = 1.7e9
@@ -67,13 +67,13 @@ class TooMuchWorkError(Exception):
     """A decider called more functions than it may."""
 
 
-class Work:
+class CallBudget:
     """Counts the calls of functions while it is entered; a decider that goes on for ever ends at `most`."""
 
     def __init__(self, most: float) -> None:
         self.most, self.calls = most, 0
 
-    def __enter__(self) -> "Work":
+    def __enter__(self) -> "CallBudget":
         sys.setprofile(self._count)
         return self
 
@@ -86,7 +86,7 @@ class Work:
             raise TooMuchWorkError(f"more than {self.most:.0f} calls")
 
 
-class Log:
+class InMemoryConsensus:
     """The consensus of the leader: a state in memory, and what every node derives from each command."""
 
     def __init__(self, router: EventRouter) -> None:
@@ -114,14 +114,14 @@ class Log:
         return result
 
 
-class Unheard:
+class UnreachablePeers:
     """Calls to members that answer nothing."""
 
     async def request(self, node: str, *_request: object, **_limits: object) -> bytes:
         raise UnreachableError(node, "it is down")
 
 
-class Request(dict[Any, Any]):
+class FakeRequest(dict[Any, Any]):
     """What the handlers want of a request."""
 
     def __init__(self, path: str, sender: str, content: bytes) -> None:
@@ -132,7 +132,7 @@ class Request(dict[Any, Any]):
         return self.content
 
 
-class Leader:
+class InMemoryLeader:
     """The node v, which votes alone and leads."""
 
     def __init__(self, router: EventRouter, *, work_max: float, is_released: bool) -> None:
@@ -140,7 +140,7 @@ class Leader:
         self.is_released = is_released
         self.at = BEGAN_AT
         self.settings = Settings(node=NodeSettings(node_id="v"), games=(GAME,))
-        self.log = Log(router)
+        self.log = InMemoryConsensus(router)
         self.work_max, self.worked = work_max, 0  # calls in one decision: allowed, and the most so far
         self._sequence = 0
         jobs: Any = SimpleNamespace(pause_reason="", running={}, usage=dict, device_mismatch="")
@@ -149,9 +149,9 @@ class Leader:
         )
         consensus: Any = self.log
         feed: Any = None
-        gossip: Any = Unheard()
+        gossip: Any = UnreachablePeers()
         membership, clock = self.membership, lambda: self.at
-        node: Any = StandIn(self.log, "v", consensus=consensus, clock=clock, leads=True, write=self._admit)
+        node: Any = StubNode(self.log, "v", consensus=consensus, clock=clock, leads=True, write=self._admit)
         node.observe_peer_time = lambda _at: None
         node.membership = SimpleNamespace(
             sightings=SimpleNamespace(twins=SimpleNamespace(record_heartbeat=lambda *_: False)),
@@ -160,7 +160,7 @@ class Leader:
         )
         voters: Any = SimpleNamespace(is_voter=True, copy_holders=set())
         alone: Any = SimpleNamespace(connected_peers=tuple)
-        self.spread = EventBroadcaster(router, gossip, alone, node, EventSigner("v", key_of("v"), node), clock)
+        self.spread = EventBroadcaster(router, gossip, alone, node, EventSigner("v", node_key("v"), node), clock)
         self._handlers = {
             **non_voter_handlers(node, voters, feed, clock),
             **heartbeat_handlers(node, Clocks(clock, clock)),
@@ -169,7 +169,7 @@ class Leader:
         self._admission = JoinAdmission(node, voters, clock, clock)
         self._deciders = self._all_deciders()
         self.do(FoundCluster(cluster_id=CLUSTER))
-        self.do(Join(node="v", session=SESSION, cores=8, public_key=key_of("v").text, raft_address="v:1"))
+        self.do(Join(node="v", session=SESSION, cores=8, public_key=node_key("v").text, raft_address="v:1"))
         self.do(TakeRole(role=LEADER, node="v", session=SESSION, lease_s=3600, term=1))
 
     def _all_deciders(self) -> tuple[Callable[[ClusterState], Decision], ...]:
@@ -216,7 +216,7 @@ class Leader:
             return False
         if self.is_released and path == "/cluster/propose":
             return self.log.apply(content).accepted
-        request: Any = Request(path, sender, content)
+        request: Any = FakeRequest(path, sender, content)
         try:
             await self._handlers[f"POST {path}"](request)
         except (RequestError, RulesError):
@@ -226,7 +226,7 @@ class Leader:
     async def join(self, record: Join, nonce: int) -> bool:
         """A node with the cluster's token wants to join; whether it may."""
         self.at += STEP_S
-        form = sign_join_request(record, "v", key_of(record.node), now=self.at, nonce=nonce.to_bytes(12))
+        form = sign_join_request(record, "v", node_key(record.node), now=self.at, nonce=nonce.to_bytes(12))
         try:
             await self._admission.admit(form, "10.0.0.1")
         except JoinRefusedError:
@@ -237,7 +237,7 @@ class Leader:
         """One pass of all deciders, whose decisions are carried out."""
         self.membership.update(self.log.state, self.at)
         for decide in self._deciders:
-            with Work(self.work_max) as work:
+            with CallBudget(self.work_max) as work:
                 decision = decide(self.log.state)
             self.worked = max(self.worked, work.calls)
             for body in decision.commands:
@@ -258,7 +258,7 @@ class Leader:
 
 
 @asynccontextmanager
-async def deceived(*, work_max: float = 1e9, is_released: bool = False) -> AsyncIterator[Leader]:
+async def deceived(*, work_max: float = 1e9, is_released: bool = False) -> AsyncIterator[InMemoryLeader]:
     """A leader with a router for events."""
     async with EventRouter("v", "b", lambda: BEGAN_AT) as router:
-        yield Leader(router, work_max=work_max, is_released=is_released)
+        yield InMemoryLeader(router, work_max=work_max, is_released=is_released)

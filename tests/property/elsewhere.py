@@ -7,7 +7,7 @@ import sys
 from typing import Any
 
 
-def run_elsewhere(module: str, *arguments: str, **environment: str) -> dict[str, Any]:
+def run_in_subprocess(module: str, *arguments: str, **environment: str) -> dict[str, Any]:
     """The JSON object that `python -m tests.property.MODULE` prints."""
     done = subprocess.run(
         [sys.executable, "-m", f"tests.property.{module}", *arguments],

@@ -20,7 +20,7 @@ from p2p.net.peer import is_loopback, rate_limit_key
 from p2p.net.principals import Principal
 from p2p.net.refusal import Refusal
 from p2p.net.sessions import BrowserSessions
-from tests.guarded_node import CLUSTER, NODE, WALL, WORKER, Members, key_of
+from tests.guarded_node import CLUSTER, NODE, WALL, WORKER, FakeMembers, node_key
 
 CALL = SignedRequestParts.of("GET", "/status", b"")
 PIECES = (
@@ -33,7 +33,7 @@ PIECES = (
 
 def good_ones() -> list[bytes]:
     """Inputs that are right, for others to be made of."""
-    header = sign_request(CALL, WORKER, Recipient(NODE, CLUSTER, 5), key_of(WORKER), now=WALL, nonce=bytes(12))
+    header = sign_request(CALL, WORKER, Recipient(NODE, CLUSTER, 5), node_key(WORKER), now=WALL, nonce=bytes(12))
     texts = (header, "Bearer a-token-of-24-characters", '{"token": "a-token-of-24-characters"}', "localhost:8770")
     return [text.encode() for text in texts] + [encode_key(bytes(32))]
 
@@ -55,7 +55,7 @@ def decode_all(content: bytes) -> None:
 
 def decode_headers(text: str) -> None:
     """As they stand in a request."""
-    found = RequestVerifier(CLUSTER, NODE, Members(), since=0.0).check(CALL, text, now=WALL, epoch=5)
+    found = RequestVerifier(CLUSTER, NODE, FakeMembers(), since=0.0).check(CALL, text, now=WALL, epoch=5)
     envelope = parse_envelope_header(text)
     assert isinstance(found, Refusal) or (envelope is not None and envelope.sender == WORKER)
     token = parse_bearer_token(text)

@@ -24,8 +24,8 @@ from managers.state.schema import SCHEMA_NEWEST
 from managers.state.tasks import GauntletPartOutcome, JobOutcome, TrainingOutcome
 from p2p.membership.event_spread import BroadcastEvent
 from tests.commanded import canary_outcome, digest, gauntlet_outcome, rating, selfplay_outcome
-from tests.mesh_nodes import key_of
-from tests.property.deceived_cluster import GAME, SESSION, STEP_S, Leader
+from tests.mesh_nodes import node_key
+from tests.property.deceived_cluster import GAME, SESSION, STEP_S, InMemoryLeader
 
 PROPOSE, HEARTBEAT, EVENT = "/cluster/propose", "/cluster/heartbeat", "/cluster/event"
 WHOLE = (-1, 0, 1, 101, (1 << 31) - 1, 1 << 53, (1 << 62) - 1, 1 << 62, 10**400)
@@ -74,10 +74,12 @@ def bent(tree: Any, place: Place, extreme: Any) -> Any:
     return copy
 
 
-class Member:
+class LyingMember:
     """A member that says what its jobs, its machine and its disk suggest, honestly or not."""
 
-    def __init__(self, leader: Leader, name: str, seed: int, cores: int, *, lies: bool = False, only: str = "") -> None:
+    def __init__(
+        self, leader: InMemoryLeader, name: str, seed: int, cores: int, *, lies: bool = False, only: str = ""
+    ) -> None:
         """`only`: the field that it lies in; "": in all."""
         self._leader, self.name, self._cores, self._lies, self._only = leader, name, cores, lies, only
         self._rng = np.random.default_rng(seed)
@@ -99,18 +101,18 @@ class Member:
         path, message = self._message() if lies or self._turns % 2 else (HEARTBEAT, self._report(self._jobs))
         tree, kind = message.model_dump(mode="json"), kind_of(path, message)
         if lies:
-            tree = self._bend(kind, tree)
+            tree = self._log_transform(kind, tree)
         await self._leader.post(path, self.name, json.dumps(tree).encode())
 
     async def _ask_to_join(self, *, lies: bool) -> None:
         record = self._join(SESSION + self._turns)
         if lies:
-            tree = {**self._bend("record", record.model_dump(mode="json")), "node": self.name}
+            tree = {**self._log_transform("record", record.model_dump(mode="json")), "node": self.name}
             with suppress(ValidationError):  # then nobody would take it for a record
                 record = asked.Join.model_validate(tree)
         await self._leader.join(record, self._turns)
 
-    def _bend(self, kind: str, tree: Any) -> Any:
+    def _log_transform(self, kind: str, tree: Any) -> Any:
         """First each field at each extreme alone, then some at once."""
         if kind not in self._bends:
             pairs = [
@@ -121,12 +123,12 @@ class Member:
             ]
             self._bends[kind] = iter([pairs[it] for it in self._rng.permutation(len(pairs))])
         found = next(self._bends[kind], None)
-        for place, extreme in [found] if found else () if self._only else self._some(tree):
+        for place, extreme in [found] if found else () if self._only else self._choose_members(tree):
             if place in places_of(tree):  # a kind of message may have less in it than when its places were listed
                 tree = bent(tree, place, extreme)
         return tree
 
-    def _some(self, tree: Any) -> Iterator[tuple[Place, Any]]:
+    def _choose_members(self, tree: Any) -> Iterator[tuple[Place, Any]]:
         places = list(places_of(tree))
         for it in self._rng.integers(len(places), size=int(self._rng.integers(1, 4))):
             place = places[it]
@@ -151,7 +153,7 @@ class Member:
             case 0 | 1:
                 return HEARTBEAT, self._report(mine)
             case 2:
-                return EVENT, self._event()
+                return EVENT, self._build_event()
             case 3 | 4 | 5 as number if job is None or number == 3:
                 return PROPOSE, self._command(self._about_itself())
             case _ if job is None:
@@ -168,7 +170,7 @@ class Member:
     def _join(self, session: int) -> asked.Join:
         return asked.Join(
             node=self.name, session=session, cores=self._cores, gpus=1, memory_bytes=1 << 37, protocol=PROTOCOL,
-            public_key=key_of(self.name).text, addresses=(f"{self.name}:8770",), rules=OWN_VERSIONS.rules,
+            public_key=node_key(self.name).text, addresses=(f"{self.name}:8770",), rules=OWN_VERSIONS.rules,
         )  # fmt: skip
 
     def _about_itself(self) -> asked.CommandPayload:
@@ -246,7 +248,7 @@ class Member:
             machine=MachineReport(processor="x86", cores=4, boot_id="b", lacks=(lack,), unreached={"h": "it is down"}),
         )  # fmt: skip
 
-    def _event(self) -> BroadcastEvent:
+    def _build_event(self) -> BroadcastEvent:
         payload: dict[str, object] = {"config_key": GAME, "model_id": digest(5), "new_elo": 1200.0}
         return BroadcastEvent(
             type="ELO_UPDATED", payload=payload, source=self.name, at=self._leader.at, event_id=f"w/b/{self._turns}"

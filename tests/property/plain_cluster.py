@@ -11,7 +11,7 @@ from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState
 from managers.state.tasks import CanaryOutcome, CanaryTask, GateOptions, GauntletOutcome, TrainingOutcome
 from tests.property.plain_experiments import PlainExperiments, view_experiments
-from tests.property.plain_refusal import No, need
+from tests.property.plain_refusal import RefusedError, require
 
 Plain = dict[str, Any]
 GAMES = {"hex8_2p": 2, "square8_3p": 3}  # and their players
@@ -63,11 +63,11 @@ class PlainCluster(PlainExperiments):
         self.now = max(self.now, command.at)
         try:
             office = self.roles.get("LEADER", {"seq": 0})
-            need(command.epoch in {None, office["seq"]})
+            require(command.epoch in {None, office["seq"]})
             queued = getattr(self, command.body.kind)(command.body)
             self.cancel_orphans()
             answer = True, self.seq, queued
-        except No:
+        except RefusedError:
             self.__dict__.update(json.loads(before))
             answer = False, self.seq, None
         self.responses.pop(command.client, None)
@@ -78,15 +78,15 @@ class PlainCluster(PlainExperiments):
     # ---- jobs ----
 
     def enqueue(self, body: asked.Enqueue) -> str:
-        need(body.task.kind != "gauntlet")
+        require(body.task.kind != "gauntlet")
         if isinstance(body.task, CanaryTask):
             learner = self.learners[body.task.game]
-            need(body.task.model == champion(learner))
+            require(body.task.model == champion(learner))
             learner["canaries"] += 1
             learner["canary_at"] = self.now
         if body.task.kind == "trial":
-            need(str(body.task.number) not in self.running_experiment(body.task.experiment)["results"])
-        need("run" not in plain(body.task) or self.has_parent(plain(body.task), "queued"))
+            require(str(body.task.number) not in self.running_experiment(body.task.experiment)["results"])
+        require("run" not in plain(body.task) or self.has_parent(plain(body.task), "queued"))
         name = self.queue(plain(body.task), body.priority, body.cores, body.attempts_max)
         if body.pinned_node:
             self.active[name]["pinned_node"] = body.pinned_node
@@ -112,16 +112,16 @@ class PlainCluster(PlainExperiments):
 
     def report_pace(self, body: asked.ReportTrainingPace) -> None:
         job = self.held(body.job, body.fence)
-        need(job["task"]["kind"] == "training")
-        need("pace" not in job or job["pace"]["size"] != body.pace.size == job["task"].get("rival_size"))
+        require(job["task"]["kind"] == "training")
+        require("pace" not in job or job["pace"]["size"] != body.pace.size == job["task"].get("rival_size"))
         job["pace"] = plain(body.pace)
 
     def queue(self, task: Plain, priority: int, cores: int, attempts_max: int) -> str:
-        need(len(self.active) < LEAST["queued"])
+        require(len(self.active) < LEAST["queued"])
         for other in self.active.values():
             if other["task"]["kind"] == task["kind"] != "selfplay" and game_in(other["task"]) == game_in(task):
                 key = {"gauntlet": "candidate", "helper": "rank", "trial": "number"}.get(task["kind"])
-                need(key and any(other["task"].get(name) != task.get(name) for name in (key, "experiment")))
+                require(key and any(other["task"].get(name) != task.get(name) for name in (key, "experiment")))
         name = f"{task['kind']}-{game_in(task)}-{self.seq}"
         self.active[name] = {
             "id": name, "task": task, "priority": priority, "cores": cores, "attempts_max": attempts_max,
@@ -131,23 +131,23 @@ class PlainCluster(PlainExperiments):
         return name
 
     def assign(self, body: asked.Assign) -> None:
-        need(self.halted is None)
-        need(not self.member(body.node, body.session)["draining"])
-        need(body.job in self.active)
+        require(self.halted is None)
+        require(not self.member(body.node, body.session)["draining"])
+        require(body.job in self.active)
         job = self.active[body.job]
-        need(job["status"] == "queued" and job["not_before"] <= self.now)
+        require(job["status"] == "queued" and job["not_before"] <= self.now)
         job.update(status="leased", node=body.node, session=body.session, fence=self.seq)
         job.pop("cause", None)
 
     def held(self, name: str, fence: int) -> Plain:
-        need(name in self.active)
+        require(name in self.active)
         job = self.active[name]
-        need(job["status"] in {"leased", "running"} and job["fence"] == fence)
+        require(job["status"] in {"leased", "running"} and job["fence"] == fence)
         return job
 
     def start(self, body: asked.Start) -> None:
         job = self.held(body.job, body.fence)
-        need(job["status"] == "leased")
+        require(job["status"] == "leased")
         job.update(status="running", started_at=self.now)
 
     def end(self, job: Plain, status: str) -> None:
@@ -195,25 +195,25 @@ class PlainCluster(PlainExperiments):
         self.back(self.held(body.job, body.fence))
 
     def cancel(self, body: asked.Cancel) -> None:
-        need(body.job in self.active)
+        require(body.job in self.active)
         self.active[body.job].pop("cause", None)
         self.end(self.active[body.job], "cancelled")
 
     def complete(self, body: asked.Complete) -> str | None:
         job = self.held(body.job, body.fence)
         task, outcome = job["task"], body.outcome
-        need(outcome.kind == task["kind"])
+        require(outcome.kind == task["kind"])
         job["outcome"] = plain(outcome)
         self.end(job, "succeeded")
         learner = self.learners[game_in(task)]
         if outcome.kind == "trial":
-            need(len(outcome.counts) == len(task["players"]) - 1)
-            need(all(len(row) == GAMES[task["game"]] + 1 and sum(row) == task["blocks"] for row in outcome.counts))
+            require(len(outcome.counts) == len(task["players"]) - 1)
+            require(all(len(row) == GAMES[task["game"]] + 1 and sum(row) == task["blocks"] for row in outcome.counts))
             self.running_experiment(task["experiment"])["results"][str(task["number"])] = job["node"]
         if isinstance(outcome, TrainingOutcome):
             return self.trained(learner, job, outcome, body)
         if isinstance(outcome, GauntletOutcome) and not task["form"].get("dry_run"):
-            need(task["candidate"] in learner["nets"])
+            require(task["candidate"] in learner["nets"])
             status = learner["nets"][task["candidate"]]["status"]
             if status not in {"promoted", "rolled back"}:
                 status = "passed" if outcome.verdict == "passed" else "not passed"
@@ -240,7 +240,7 @@ class PlainCluster(PlainExperiments):
 
     def trained(self, learner: Plain, job: Plain, made: TrainingOutcome, body: asked.Complete) -> str | None:
         task = job["task"]
-        need(made.candidate not in learner["nets"])
+        require(made.candidate not in learner["nets"])
         facts = {name: getattr(made, name) for name in ("size_bytes", "version", "samples_total", "evaluations")}
         self.new_net(learner, {"sha256": made.candidate, "job": body.job, "parent": task["parent"], **facts})
         if champion(learner) is None or task["gate"] is None:
@@ -253,8 +253,8 @@ class PlainCluster(PlainExperiments):
     # ---- members, roles, halt ----
 
     def member(self, node: str, session: int | None = None) -> Plain:
-        need(node in self.members)
-        need(session in {None, self.members[node]["session"]})
+        require(node in self.members)
+        require(session in {None, self.members[node]["session"]})
         return self.members[node]
 
     def lose(self, node: str, cause: str, *, before: float) -> None:
@@ -268,12 +268,12 @@ class PlainCluster(PlainExperiments):
                     self.back(job)
 
     def found(self, body: asked.FoundCluster) -> None:
-        need(self.cluster_id == "")
+        require(self.cluster_id == "")
         self.cluster_id = body.cluster_id
 
     def finalize(self, body: asked.FinalizeUpgrade) -> None:
         """Schema 1 knows the player of canary games only from a job that ended at their time."""
-        need(body.schema_version > self.schema)
+        require(body.schema_version > self.schema)
         self.schema = body.schema_version
         for game, learner in self.learners.items():
             canaries = [job for name, job in self.finished.items() if name.startswith(f"canary-{game}") and job["node"]]
@@ -283,9 +283,9 @@ class PlainCluster(PlainExperiments):
 
     def join(self, body: asked.Join) -> None:
         known = self.members.get(body.node) or self.tokens.pop(body.node, None)
-        need(known is not None or len(self.members) + len(self.tokens) < LEAST["members"])
-        need(known is None or ("public_key" in known and body.session > known.get("session", 0)))
-        need(known is None or known["public_key"] in {"", body.public_key})
+        require(known is not None or len(self.members) + len(self.tokens) < LEAST["members"])
+        require(known is None or ("public_key" in known and body.session > known.get("session", 0)))
+        require(known is None or known["public_key"] in {"", body.public_key})
         draining = known is not None and known["draining"]
         self.members[body.node] = {**plain(body), "joined_at": self.now, "draining": draining}
         del self.members[body.node]["kind"]
@@ -303,7 +303,7 @@ class PlainCluster(PlainExperiments):
 
     def add_token(self, name: str, token: Plain) -> None:
         names = [*self.members, *self.tokens]
-        need(name not in names and len(names) < LEAST["members"])
+        require(name not in names and len(names) < LEAST["members"])
         self.tokens[name] = {**token, "created_at": self.now}
         del self.tokens[name]["kind"]
 
@@ -340,7 +340,7 @@ class PlainCluster(PlainExperiments):
         origin = self.member(body.node).get("origin", "own")
         if any(body.node in learner["data"] for learner in self.learners.values()):
             self.former[body.node] = origin
-        need(body.node not in self.voters)
+        require(body.node not in self.voters)
         del self.members[body.node]
         self.lose(body.node, "node_left", before=float("inf"))
 
@@ -353,33 +353,33 @@ class PlainCluster(PlainExperiments):
         }  # fmt: skip
         held = self.roles.get(body.role)
         if held is None:
-            need(len(self.roles) < LEAST["roles"])
+            require(len(self.roles) < LEAST["roles"])
         elif held["term"] != body.term:
-            need(held["term"] < body.term)
+            require(held["term"] < body.term)
         elif (held["node"], held["session"]) == (body.node, body.session):
             taken.update(seq=held["seq"], until=max(until, held["until"]))
         else:
-            need(held["node"] == body.node or held["until"] <= self.now)
+            require(held["node"] == body.node or held["until"] <= self.now)
         self.roles[body.role] = taken
 
     def yield_role(self, body: asked.YieldRole) -> None:
         held = self.roles.get(body.role)
-        need(held is not None and (held["node"], held["session"]) == (body.node, body.session))
+        require(held is not None and (held["node"], held["session"]) == (body.node, body.session))
         del self.roles[body.role]
 
     def set_voters(self, body: asked.SetVoters) -> None:
         for node in body.voters:
-            need(self.member(node)["raft_address"] != "")
+            require(self.member(node)["raft_address"] != "")
         wanted = sorted(set(body.voters))
-        need(wanted != self.voters)
+        require(wanted != self.voters)
         self.voters = wanted
 
     def halt(self, _body: asked.HaltAll) -> None:
-        need(self.halted is None)
+        require(self.halted is None)
         self.halted = {"at": self.now}
 
     def resume(self, _body: asked.ResumeAll) -> None:
-        need(self.halted is not None)
+        require(self.halted is not None)
         self.halted = None
 
     # ---- learners ----
@@ -401,7 +401,7 @@ class PlainCluster(PlainExperiments):
                 del nets[name]
 
     def next_gauntlet(self, learner: Plain, candidate: str, form: Plain) -> str:
-        need(candidate in learner["nets"] and candidate != champion(learner))
+        require(candidate in learner["nets"] and candidate != champion(learner))
         number = learner["judged"] + 1
         if not form.get("dry_run"):
             learner["judged"] = number
@@ -419,11 +419,11 @@ class PlainCluster(PlainExperiments):
 
     def count_data(self, body: asked.ReportDataCount) -> None:
         known = self.learners[body.game]["data"]
-        need(body.node in self.members and (body.node in known or len(known) < LEAST["counted"]))
+        require(body.node in self.members and (body.node in known or len(known) < LEAST["counted"]))
         blank_count = {"games": 0, "rows": 0, "evaluations": 0, "newest_at": 0.0}
         old = known.get(body.node, blank_count)
         new = {name: max(value, getattr(body.count, name)) for name, value in old.items()}
-        need(new != old)
+        require(new != old)
         known[body.node] = new
 
     def count_canary(self, learner: Plain, job: Plain, *, failed: bool) -> None:
@@ -435,21 +435,21 @@ class PlainCluster(PlainExperiments):
 
     def qualify(self, body: asked.QualifyCandidate) -> None:
         task = self.held(body.job, body.fence)["task"]
-        need(task["kind"] == "gauntlet")
+        require(task["kind"] == "gauntlet")
         learner = self.learners[game_in(task)]
-        need(task["champion"] is not None and task["champion"] == champion(learner))
-        need(task["candidate"] not in learner["blocked"])
-        need(not task["form"]["asked"] and task["form"]["qualify_games"] <= body.games >= body.wins)
+        require(task["champion"] is not None and task["champion"] == champion(learner))
+        require(task["candidate"] not in learner["blocked"])
+        require(not task["form"]["asked"] and task["form"]["qualify_games"] <= body.games >= body.wins)
         odds = 10 ** (-150 / 400)  # a disaster is 150 Elo weaker, or more
-        need(body.wins / body.games > odds / (odds + GAMES[task["game"]] - 1))
+        require(body.wins / body.games > odds / (odds + GAMES[task["game"]] - 1))
         nets = learner["nets"]
-        need(task["candidate"] in nets)
-        need(learner["current"] is None or nets[learner["current"]]["at"] <= nets[task["candidate"]]["at"])
+        require(task["candidate"] in nets)
+        require(learner["current"] is None or nets[learner["current"]]["at"] <= nets[task["candidate"]]["at"])
         learner["current"] = task["candidate"]
 
     def add_net(self, body: asked.AddNet) -> None:
         learner = self.learners[body.game]
-        need(body.sha256 not in learner["nets"])
+        require(body.sha256 not in learner["nets"])
         net = plain(body)
         del net["kind"], net["game"]
         self.new_net(learner, {**net, "job": None})
@@ -457,11 +457,11 @@ class PlainCluster(PlainExperiments):
     def promote(self, body: asked.Promote) -> None:
         learner = self.learners[body.game]
         old = champion(learner)
-        need(old == body.expected and old != body.candidate and body.candidate in learner["nets"])
+        require(old == body.expected and old != body.candidate and body.candidate in learner["nets"])
         net = learner["nets"][body.candidate]
         if body.how == "gate":
-            need(body.candidate not in learner["blocked"])
-            need(net["status"] == "passed" and net["gauntlet"] == body.evidence and net["against"] == old)
+            require(body.candidate not in learner["blocked"])
+            require(net["status"] == "passed" and net["gauntlet"] == body.evidence and net["against"] == old)
         learner["blocked"].pop(body.candidate, None)
         if learner["current"] is None:
             learner["current"] = body.candidate
@@ -488,8 +488,8 @@ class PlainCluster(PlainExperiments):
 
     def roll_back(self, body: asked.RollBack) -> None:
         learner = self.learners[body.game]
-        need(champion(learner) == body.expected != body.to)
-        need(body.to in {reign["sha256"] for reign in learner["reigns"]})
+        require(champion(learner) == body.expected != body.to)
+        require(body.to in {reign["sha256"] for reign in learner["reigns"]})
         self.net(learner, body.expected, status="rolled back")
         self.net(learner, body.to, status="promoted")
         block(learner, body.expected, unblock=body.to)
@@ -505,7 +505,7 @@ class PlainCluster(PlainExperiments):
         self.learners[body.game]["sync_override"] = {"sha256": body.sha256, "strategy": body.strategy}
 
     def change_settings(self, body: asked.ChangeSettings) -> None:
-        need(body.expected == self.revision)
+        require(body.expected == self.revision)
         self.revision += 1
         for key in body.unset:
             self.settings.pop(key, None)
@@ -513,14 +513,14 @@ class PlainCluster(PlainExperiments):
 
     def set_baseline(self, body: asked.SetBaseline) -> None:
         learner = self.learners[body.game]
-        need(body.sha256 in learner["nets"])
+        require(body.sha256 in learner["nets"])
         self.net(learner, body.sha256, user_baseline={"elo": body.baseline.elo})
 
     def label_net(self, body: asked.LabelNet) -> None:
         nets = self.learners[body.game]["nets"]
-        need(body.sha256 in nets)
+        require(body.sha256 in nets)
         others = [net for game in self.learners.values() for key, net in game["nets"].items() if key != body.sha256]
-        need(not body.name or all(net.get("name") != body.name for net in others))
+        require(not body.name or all(net.get("name") != body.name for net in others))
         for field, text in (("name", body.name), ("note", body.note)):
             if text:
                 nets[body.sha256][field] = text
@@ -530,7 +530,7 @@ class PlainCluster(PlainExperiments):
 
     def hold_rollbacks(self, body: asked.HoldRollbacks) -> None:
         learner = self.learners[body.game]
-        need(learner["held"] != body.reason)
+        require(learner["held"] != body.reason)
         learner["held"] = body.reason
 
 

@@ -3,7 +3,7 @@
 from managers.state import commands
 from managers.state.experiments import ExperimentPlan
 from managers.state.tasks import TrialDesign, TrialOutcome, TrialTask
-from tests.property.plain_refusal import need
+from tests.property.plain_refusal import require
 
 DESIGN = TrialDesign(game="hex8_2p", players=[{"built_in": "random"}] * 2, trials=2, blocks=3, seed=1)
 PLAN = ExperimentPlan(name="", arms=[{"label": "a"}] * 2, design=DESIGN, share=0.5, budget_s=9, trial_s=1)
@@ -11,15 +11,15 @@ PLAN = ExperimentPlan(name="", arms=[{"label": "a"}] * 2, design=DESIGN, share=0
 
 class PlainExperiments:
     def running_experiment(self, number):
-        need(1 <= number <= len(self.experiments) and self.experiments[number - 1]["status"] == "running")
+        require(1 <= number <= len(self.experiments) and self.experiments[number - 1]["status"] == "running")
         return self.experiments[number - 1]
 
     def start_experiment(self, _body):
-        need(sum(experiment["status"] == "running" for experiment in self.experiments) < 20)
+        require(sum(experiment["status"] == "running" for experiment in self.experiments) < 20)
         usage = dict.fromkeys(("at", "busy", "slots", "used_s", "capacity_s"), 0)
         self.experiments.append({"status": "running", "results": {}, "usage": usage, "adopted": None})
 
-    def charge(self, number):
+    def count_publish(self, number):
         usage = self.running_experiment(number)["usage"]
         elapsed_s = min(45, self.now - usage["at"])
         usage["used_s"] += usage["busy"] * elapsed_s
@@ -28,21 +28,21 @@ class PlainExperiments:
         return usage
 
     def meter_experiment(self, body):
-        self.charge(body.experiment).update(busy=body.busy, slots=body.slots)
+        self.count_publish(body.experiment).update(busy=body.busy, slots=body.slots)
 
     def discard_trials(self, body):
         experiment = self.running_experiment(body.experiment)
         experiment["results"] = {number: node for number, node in experiment["results"].items() if node != body.node}
 
     def end_experiment(self, body):
-        self.charge(body.experiment)
+        self.count_publish(body.experiment)
         self.running_experiment(body.experiment)["status"] = body.status
         for name, job in list(self.active.items()):
             if job["task"].get("experiment") == body.experiment:
                 self.cancel(commands.Cancel(job=name, reason=""))
 
     def adopt_variant(self, body):
-        need(1 <= body.experiment <= len(self.experiments) and body.variant == 1)
+        require(1 <= body.experiment <= len(self.experiments) and body.variant == 1)
         self.change_settings(body.change)
         self.experiments[body.experiment - 1]["adopted"] = self.revision
 

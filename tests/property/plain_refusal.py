@@ -1,10 +1,10 @@
 """How the plain model of the state refuses a command."""
 
 
-class No(Exception):  # noqa: N818 - an answer
+class RefusedError(Exception):  # noqa: N818 - an answer
     """The state does not allow it."""
 
 
-def need(condition: object) -> None:
+def require(condition: object) -> None:
     if not condition:
-        raise No
+        raise RefusedError

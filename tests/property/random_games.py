@@ -54,7 +54,7 @@ def fingerprints(every: int = 10) -> dict[str, list[int]]:
     return found
 
 
-class Guarded:
+class BoundsCheckedView:
     """A memoryview that refuses negative and foreign indices, which Python would take as counted from the end."""
 
     def __init__(self, view: Any) -> None:
@@ -64,7 +64,7 @@ class Guarded:
         if isinstance(index, slice):
             if not 0 <= (index.start or 0) <= (len(self) if index.stop is None else index.stop) <= len(self):
                 raise IndexError(f"{index} is out of range")
-            return Guarded(self.view[index])
+            return BoundsCheckedView(self.view[index])
         if index < 0:
             raise IndexError(f"negative index {index}")
         return self.view[index]
@@ -84,7 +84,7 @@ def guard_kernels() -> None:
 
     def guarded(array: Any) -> Any:
         views = plain(array)
-        return [Guarded(view) for view in views] if isinstance(views, list) else Guarded(views)
+        return [BoundsCheckedView(view) for view in views] if isinstance(views, list) else BoundsCheckedView(views)
 
     jit.as_kernel_arg = guarded
 

@@ -124,9 +124,11 @@ class Commands(RuleBasedStateMachine):
         """The next command of some client."""
         client = self.dice.one(CLIENTS)
         self.sequences[client] = self.sequences.get(client, 0) + skip
-        return self.give(client, self.sequences[client], body, epoch)
+        return self.send_to_peers(client, self.sequences[client], body, epoch)
 
-    def give(self, client: str, sequence: int, body: asked.CommandPayload, epoch: int | None = None) -> str | None:
+    def send_to_peers(
+        self, client: str, sequence: int, body: asked.CommandPayload, epoch: int | None = None
+    ) -> str | None:
         command = asked.Command(client=client, sequence=sequence, at=self.at, epoch=epoch, body=body)
         content = encode_command(command, self.state)
         return self.send(content, asked.decode(content))
@@ -361,7 +363,7 @@ class Commands(RuleBasedStateMachine):
     # ---- learning ----
 
     @rule(seed=seeds)
-    def learn(self, seed: int) -> None:
+    def learn_addresses(self, seed: int) -> None:
         dice = self.roll(seed)
         self.learn_from(dice.one(list(GAMES)), dice.one(NETS), dice.one(VERDICTS), dice.one(STEMS))
 
@@ -512,7 +514,7 @@ class Commands(RuleBasedStateMachine):
         dice = self.roll(seed)
         self.ask(asked.Drain(node=dice.one(NODES), draining=False), skip=2)
         last = asked.decode(self.log[-1])
-        self.give(last.client, last.sequence - 1, asked.HaltAll(by="me", reason="late"))
+        self.send_to_peers(last.client, last.sequence - 1, asked.HaltAll(by="me", reason="late"))
 
     @rule(content=st.binary(max_size=8), version=st.sampled_from([0, SCHEMA_NEWEST + 1, None]))
     def noise(self, content: bytes, version: int | None) -> None:
@@ -531,7 +533,7 @@ class Commands(RuleBasedStateMachine):
         """Steps of all kinds, drawn by dice: hypothesis prefers a few kinds of rules in each of its runs."""
         ways = [
             self.change_members, self.change_roles, self.change_roles, self.enqueue, self.assign, self.order,
-            self.work, self.work, self.learn, self.learn, self.qualify, self.judge, self.judge, self.crown,
+            self.work, self.work, self.learn_addresses, self.learn_addresses, self.qualify, self.judge, self.judge, self.crown,
             self.crown, self.promote, self.promote, self.roll_back, self.watch, self.count, self.again, self.overtake,
             self.share_run,
         ]  # fmt: skip

@@ -39,7 +39,7 @@ from p2p.gossip.member import (
 )
 from p2p.gossip.neighbours import POSITION_MAX, ring_key
 from tests.property import SCALE
-from tests.unit.gossip.hand import Table
+from tests.unit.gossip.hand import GossipHarness
 
 numbers = st.integers(0, NUMBER_MAX)
 digests = st.integers(0, POSITION_MAX)
@@ -144,7 +144,7 @@ def test_a_record_has_every_field_that_older_nodes_require():
     )
 
 
-TABLE = Table("own", ["a", "b", "c"])
+TABLE = GossipHarness("own", ["a", "b", "c"])
 
 
 def harmless(frame: bytes) -> None:

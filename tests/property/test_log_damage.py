@@ -17,7 +17,7 @@ from managers.log.log_format import (
 )
 from ringrift_core.errors import StorageError
 from tests.property import SCALE
-from tests.sim.faulty_files import Disk, FaultyFiles
+from tests.sim.faulty_files import FaultyDisk, FaultyFiles
 from tests.sim.log_runs import dump, load
 
 SALT = bytes(range(16))
@@ -47,7 +47,7 @@ def damage(content: bytearray, kind: str, spot: float, given: int | bytes) -> in
 @given(BODIES, st.integers(0, 6), st.integers(0, 6), FLIP | CUT | JUNK, st.integers(0, 20))
 def test_a_closed_log_loses_nothing_to_damage_in_any_one_file(groups, first, second, change, which):
     """The newest file of a closed log holds no record, those before it must be whole."""
-    disk = Disk()
+    disk = FaultyDisk()
     history = written(disk, groups, {first, second}, close=True)
     names = sorted(disk.cached)
     damage(disk.cached[names[which % len(names)]].cached, *change)
@@ -58,7 +58,7 @@ def test_a_closed_log_loses_nothing_to_damage_in_any_one_file(groups, first, sec
 @given(BODIES, st.integers(0, 6), FLIP | CUT | JUNK)
 def test_a_killed_log_loses_nothing_but_what_the_damage_reaches(groups, compacted, change):
     """What stands before the damage is given back, or it is refused; a flip with a frame behind it always is."""
-    disk = Disk()
+    disk = FaultyDisk()
     history = written(disk, groups, {compacted}, close=False)
     newest = max(name for name in disk.cached if name.startswith("log-"))
     content = disk.cached[newest].cached
@@ -72,7 +72,7 @@ def test_a_killed_log_loses_nothing_but_what_the_damage_reaches(groups, compacte
         assert found is None
 
 
-def written(disk: Disk, groups: list[list[bytes]], compacted: set[int], *, close: bool) -> list[bytes]:
+def written(disk: FaultyDisk, groups: list[list[bytes]], compacted: set[int], *, close: bool) -> list[bytes]:
     """A log of these records with snapshots after some of the groups; all its records."""
     log = DurableLog(FaultyFiles(disk))
     log.recover()
@@ -87,7 +87,7 @@ def written(disk: Disk, groups: list[list[bytes]], compacted: set[int], *, close
     return history
 
 
-def recovered(disk: Disk) -> tuple[bytes, ...] | None:
+def recovered(disk: FaultyDisk) -> tuple[bytes, ...] | None:
     """All records of a log, None when it is refused."""
     try:
         found = DurableLog(FaultyFiles(disk)).recover()

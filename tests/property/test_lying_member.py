@@ -16,9 +16,9 @@ from managers.state.machine import StateMachine
 from p2p.gossip.events import FrameReceived, FrameRejected, PeerConnected
 from tests.commanded import digest
 from tests.property import SCALE
-from tests.property.deceived_cluster import GAME, Leader, deceived
-from tests.property.lies import Member, frames
-from tests.unit.gossip.hand import Table
+from tests.property.deceived_cluster import GAME, InMemoryLeader, deceived
+from tests.property.lies import LyingMember, frames
+from tests.unit.gossip.hand import GossipHarness
 
 MESSAGES = 400  # of each seed
 PASS_EVERY, SHOW_EVERY = 20, 200  # messages
@@ -27,15 +27,15 @@ CORES = 512  # of the largest machine that is usual
 COMMAND_BYTES = 64 << 10  # that a member adds to the state at most
 
 
-async def lead(messages: int, *, lies: bool, seed: int, is_released: bool = False, only: str = "") -> Leader:
+async def lead(messages: int, *, lies: bool, seed: int, is_released: bool = False, only: str = "") -> InMemoryLeader:
     """Two members that talk to a leader, one of them a liar or not; the leader decides, and shows what it knows."""
     async with deceived(work_max=WORK_FACTOR * usual_work() if lies else 1e9, is_released=is_released) as leader:
         for number in (5, 6):
             leader.do(AddNet(game=GAME, sha256=digest(number), size_bytes=900_000, version=number, parent=None))
             expected = leader.log.state.learner(GAME).champion
             leader.do(Promote(game=GAME, candidate=digest(number), expected=expected, how="manual", reason="a person"))
-        honest = Member(leader, "h", seed, 8)
-        other = Member(leader, "w", seed + 1, 64 if lies else CORES, lies=lies, only=only)
+        honest = LyingMember(leader, "h", seed, 8)
+        other = LyingMember(leader, "w", seed + 1, 64 if lies else CORES, lies=lies, only=only)
         for number in range(messages):
             await other.turn()
             if number % 3 == 0:
@@ -78,7 +78,7 @@ def test_a_missing_bound_is_found(monkeypatch):
 
 
 def test_gossip_goes_on_whatever_a_member_sends():
-    table, rng, refused = Table("v", ("h", "w", "x")), random.Random(1), 0
+    table, rng, refused = GossipHarness("v", ("h", "w", "x")), random.Random(1), 0
     table.step(PeerConnected("w"))
     for frame, _ in zip(frames(rng, "w", signature), range(1000 * SCALE), strict=False):
         effects = table.step(FrameReceived("w", frame))

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from ringrift_core.game import Game, GameBatch
-from tests.property.elsewhere import run_elsewhere
+from tests.property.elsewhere import run_in_subprocess
 from tests.property.random_games import KEYS, fingerprints, random_batch
 from tests.skips import slow
 
@@ -21,14 +21,14 @@ def compiled() -> dict[str, list[int]]:
 
 def test_uncompiled_kernels_play_the_same_games(compiled):
     """Through guards: an index that is negative or too large, or a value that does not fit its array, raises."""
-    other = run_elsewhere("random_games", "guarded", NUMBA_DISABLE_JIT="1")
+    other = run_in_subprocess("random_games", "guarded", NUMBA_DISABLE_JIT="1")
     assert not other["compiled"]
     assert other["hashes"] == compiled
 
 
 @slow("compiles for minutes what the guarded run covers", scale=2)
 def test_compiled_kernels_stay_within_bounds(compiled):
-    other = run_elsewhere("random_games", NUMBA_BOUNDSCHECK="1")
+    other = run_in_subprocess("random_games", NUMBA_BOUNDSCHECK="1")
     assert other["compiled"]
     assert other["hashes"] == compiled
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.property.elsewhere import run_elsewhere
+from tests.property.elsewhere import run_in_subprocess
 from tests.property.search_results import results
 from tests.skips import slow
 
@@ -27,7 +27,7 @@ def compiled() -> dict[str, Any]:
 )
 def test_every_mode_finds_the_same(compiled, arguments, environment):
     """A negative or foreign index raises."""
-    other = run_elsewhere("search_results", *arguments, **environment)
+    other = run_in_subprocess("search_results", *arguments, **environment)
     assert other["compiled"] == (not arguments)
     assert other["visits"] == compiled["visits"]
     assert other["wins"] == compiled["wins"]
@@ -36,4 +36,4 @@ def test_every_mode_finds_the_same(compiled, arguments, environment):
 
 
 def test_a_tree_that_does_not_play_forced_decisions_is_noticed():
-    assert run_elsewhere("search_results", "planted", NUMBA_DISABLE_JIT="1")["forced"] > 0
+    assert run_in_subprocess("search_results", "planted", NUMBA_DISABLE_JIT="1")["forced"] > 0

@@ -10,7 +10,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.manifest import QUARANTINE
 from ringrift_core.selfplay.shard_index import ShardIndex
-from tests.manifests import manifest, put
+from tests.manifests import manifest, write_manifest
 
 KEY = ConfigKey.parse("hex8_2p")
 SHARDS = 2
@@ -43,7 +43,7 @@ class Shards(RuleBasedStateMachine):
     @rule(where=WHERE, which=WHICH)
     def comes(self, where: int, which: int) -> None:
         self.bad(where, which).unlink(missing_ok=True)
-        put(self.folders[where], self.manifests[which])
+        write_manifest(self.folders[where], self.manifests[which])
 
     @rule(where=WHERE, which=WHICH)
     def goes(self, where: int, which: int) -> None:

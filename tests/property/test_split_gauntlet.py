@@ -87,7 +87,7 @@ class Run:
         self.written: dict[Path, tuple[Helper, ChunkRange]] = {}
 
     def result(self) -> tuple[GauntletResult, list[StoredMatch]]:
-        with TemporaryDirectory() as folder, patch.object(MatchSeries, "play", self.playing()):
+        with TemporaryDirectory() as folder, patch.object(MatchSeries, "play", self.processes()):
             self.folder = Path(folder)
             helpers = HelperHooks(self, lambda _: None, self.took, lambda: self.now, self.sleep)
             gauntlet = GameGauntlet(KEY, SETTINGS, self.folder / "results", helpers=helpers)
@@ -96,7 +96,7 @@ class Run:
             result = gauntlet.run(strong(), opponents, NOW)
             return result, sorted(read_rated_matches(self.folder / "results"), key=lambda it: it.model_dump_json())
 
-    def playing(self):
+    def processes(self):
         real = MatchSeries.play
 
         def play(series: MatchSeries, first: int, last: int) -> list[MatchGame]:
@@ -132,7 +132,7 @@ class Run:
                     self.written[path] = helper, chunk
         return found
 
-    def games(self, path: Path, series: MatchSeries, chunk: ChunkRange) -> Sequence[MatchGame]:
+    def load_games(self, path: Path, series: MatchSeries, chunk: ChunkRange) -> Sequence[MatchGame]:
         helper, claimed = self.written[path]
         assert chunk == claimed
         key = (series.name, *chunk, helper.ends)

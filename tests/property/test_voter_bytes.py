@@ -25,7 +25,7 @@ from p2p.consensus.pipe import (
     VoterChangeRequest,
     encode_message,
 )
-from tests.channels import A, B, acceptor, dialler, met
+from tests.channels import A, B, accepting_channel, connect_channels, dialing_channel
 from tests.property import SCALE
 
 INTS = st.integers(0, (1 << 63) - 1)
@@ -80,7 +80,7 @@ def test_any_content_of_a_frame_is_a_record_or_refused(content):
 @given(st.binary(max_size=400), st.integers(1, 50))
 @settings(max_examples=60 * SCALE, deadline=None)
 def test_strangers_get_neither_a_peer_nor_a_frame_out_of_a_channel(content, size):
-    for channel in (acceptor(), dialler()):
+    for channel in (accepting_channel(), dialing_channel()):
         try:
             for start in range(0, len(content), size):
                 assert channel.receive(content[start : start + size]).frames == ()
@@ -102,7 +102,7 @@ def test_any_content_of_a_hello_is_one_or_refused(content):
 @given(st.integers(1, 9), st.integers(0, 9), NAMES, NAMES, st.binary(min_size=32, max_size=32), st.binary(max_size=16))
 @settings(max_examples=60 * SCALE, deadline=None)
 def test_a_forged_hello_brings_nobody_in(oldest, newest, cluster, node, ephemeral, nonce):
-    for channel, side in ((acceptor(), "dialler"), (dialler(), "acceptor")):
+    for channel, side in ((accepting_channel(), "dialler"), (dialing_channel(), "acceptor")):
         for named in (node, A, B):
             content = encode_hello(HandshakeHello(side, oldest, newest, cluster, named, ephemeral, nonce))
             refused(channel, LENGTH.pack(len(content)) + content + bytes(200))
@@ -118,7 +118,7 @@ def refused(channel: SecureChannel, content: bytes) -> None:
 @given(st.lists(st.binary(max_size=60), min_size=1, max_size=5), st.data())
 @settings(max_examples=60 * SCALE, deadline=None)
 def test_whatever_is_done_to_a_stream_of_frames_only_a_beginning_of_it_is_taken(frames, data):
-    one, other = met(seed=data.draw(st.integers(0, 3)) * 2)
+    one, other = connect_channels(seed=data.draw(st.integers(0, 3)) * 2)
     sealed = [one.encrypt_frame(frame) for frame in frames]
     chance = random.Random(data.draw(st.integers(0, 1 << 32)))
     stream = bytearray(b"".join(chance.choices(sealed, k=len(sealed)) if data.draw(st.booleans()) else sealed))

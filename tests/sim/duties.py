@@ -11,13 +11,13 @@ from managers.rental.duties import find_upkeep_error
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import POLL_GAP_MAX_S, DutyRegistry
 from p2p.rental.renting import RENTAL, STEP_S
-from tests.sim.fleet import Fleet
+from tests.sim.fleet import SimulatedFleet
 
 
 class SimulatedDuties:
     """The owner's duties."""
 
-    def __init__(self, fleet: Fleet) -> None:
+    def __init__(self, fleet: SimulatedFleet) -> None:
         self._fleet, self._now = fleet, fleet.sim.now()
         self._conditions = ConditionRegistry(lambda: self._now)
         self._registry = DutyRegistry(self._conditions, lambda: self._now)

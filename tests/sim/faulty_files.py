@@ -28,7 +28,7 @@ class Inode:
 
 
 @dataclass
-class Faults:
+class DiskFaults:
     """When something goes wrong, counted in calls of the file layer; which calls are silently left out."""
 
     rng: random.Random = field(default_factory=lambda: random.Random(0))
@@ -37,7 +37,7 @@ class Faults:
     skipped: Callable[[str, str], bool] = lambda call, name: False  # a planted bug: this call is not made
 
 
-class Disk:
+class FaultyDisk:
     """What outlives a power cut, and who counts the calls."""
 
     def __init__(self) -> None:
@@ -46,9 +46,9 @@ class Disk:
         self.pending: list[tuple[str, Inode | None]] = []  # changes of names
         self.calls: list[str] = []
         self.off = False
-        self.faults = Faults()
+        self.faults = DiskFaults()
 
-    def power_up(self, faults: Faults) -> None:
+    def power_up(self, faults: DiskFaults) -> None:
         """Forget what was only in memory; the next user finds what the cut left, under the faults of its own."""
         rng = self.faults.rng
         for name, inode in self.pending:
@@ -60,7 +60,7 @@ class Disk:
         self.cached = dict(self.stored)
         self.pending, self.calls, self.off, self.faults = [], [], False, faults
 
-    def restart(self, faults: Faults) -> None:
+    def restart(self, faults: DiskFaults) -> None:
         """The process ended, the machine did not: nothing is lost, nothing is written."""
         self.calls, self.off, self.faults = [], False, faults
 
@@ -91,7 +91,7 @@ class Disk:
 class FaultyFile:
     """An open file of a faulty disk."""
 
-    def __init__(self, disk: Disk, name: str, inode: Inode) -> None:
+    def __init__(self, disk: FaultyDisk, name: str, inode: Inode) -> None:
         self._disk, self._name, self._inode = disk, name, inode
 
     def write(self, offset: int, content: bytes) -> None:
@@ -133,7 +133,7 @@ class FaultyFiles:
 
     where = "disk"
 
-    def __init__(self, disk: Disk) -> None:
+    def __init__(self, disk: FaultyDisk) -> None:
         self.disk = disk
 
     def lock(self) -> None:
@@ -153,7 +153,7 @@ class FaultyFiles:
     def create(self, name: str) -> FaultyFile:
         inode = Inode()
         assert name not in self.disk.cached
-        self.disk.call("create", name, lambda: self._named(name, inode))
+        self.disk.call("create", name, lambda: self._discover_voters(name, inode))
         return FaultyFile(self.disk, name, inode)
 
     def open(self, name: str) -> FaultyFile:
@@ -163,15 +163,15 @@ class FaultyFiles:
     def rename(self, name: str, to: str) -> None:
         def effect() -> None:
             inode = self.disk.cached[name]
-            self._named(name, None)
-            self._named(to, inode)
+            self._discover_voters(name, None)
+            self._discover_voters(to, inode)
 
         self.disk.call("rename", to, effect)
 
     def remove(self, name: str) -> None:
         if name not in self.disk.cached:
             raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT))
-        self.disk.call("remove", name, lambda: self._named(name, None))
+        self.disk.call("remove", name, lambda: self._discover_voters(name, None))
 
     def sync_folder(self) -> None:
         def effect() -> None:
@@ -181,7 +181,7 @@ class FaultyFiles:
 
         self.disk.call("sync_folder", "", effect)
 
-    def _named(self, name: str, inode: Inode | None) -> None:
+    def _discover_voters(self, name: str, inode: Inode | None) -> None:
         _set(self.disk.cached, name, inode)
         self.disk.pending.append((name, inode))
 

@@ -24,11 +24,11 @@ from managers.state.members import NodeOrigin
 from p2p.exchange.net_retention import ENDED_RUNS_BYTES
 from p2p.rental.renter import POLL_S, Renter
 from tests.clouds.account import Account
-from tests.clouds.market import HOUR, Market, Rented, State
-from tests.sim.loop import Client, Loop
+from tests.clouds.market import HOUR, Market, RentedMachine, State
+from tests.sim.loop import ClusterSim, SimProposer
 from tests.sim.loop_node import FakeNode
-from tests.sim.machines import GpuLearners
-from tests.sim.resources import Link, Volume
+from tests.sim.machines import GpuMachines
+from tests.sim.resources import DiskSpace, InternetLink
 
 CLUSTER = "0123abcd"
 NODES = ("a", "b")  # that have keys
@@ -42,7 +42,7 @@ END_S = 6 * HOUR  # for all machines to end
 
 
 @dataclass(slots=True)
-class Disks:
+class LedgerDisks:
     """The ledger on each node's disk."""
 
     ledgers: dict[str, Ledger] = field(default_factory=dict)
@@ -51,20 +51,20 @@ class Disks:
     grant: int = 0  # how often it was given to a process
 
 
-class Fleet:
+class SimulatedFleet:
     """Connects a cluster with a market."""
 
-    def __init__(self, sim: Loop, market: Market, account: Account):
+    def __init__(self, sim: ClusterSim, market: Market, account: Account):
         self.sim, self.market, self.account = sim, market, account
         self.rng = random.Random(sim.plan.seed)
         self.settings = sim.settings.rental
-        self.disks = Disks()
+        self.disks = LedgerDisks()
         self.renter: Renter | None = None  # of the process that runs now
-        self.meter = gpu_efficiency.EfficiencyMeter()
+        self.estimator = gpu_efficiency.EfficiencyMeter()
         self.killed_share = 0.0  # of the orders during which the process is killed
         self.drain_delay_s = 0.0  # of the response to a drain request, at most
         self.nodes: dict[str, FakeNode] = {}  # by machine, until it is destroyed
-        self._client = Client(sim, "RENTER")
+        self._client = SimProposer(sim, "RENTER")
         self._known: set[str] = set()  # machines that the running process has had in its ledger
         self._boots_t: dict[str, float] = {}
         self._readings: dict[str, TrafficReading] = {}
@@ -81,7 +81,7 @@ class Fleet:
     def view(self) -> ClusterView:
         sim = self.sim
         observed = RenterObservations(
-            sim.control.silent, sim.verification.withdrawn, traffic=self._readings, efficiency=self.meter.efficiency
+            sim.control.silent, sim.verification.withdrawn, traffic=self._readings, efficiency=self.estimator.efficiency
         )
         return build_cluster_view(sim.state, sim.settings, observed)
 
@@ -105,7 +105,7 @@ class Fleet:
     async def resume(self, node: str) -> None:
         await self._write(Drain(node=node, draining=False))
 
-    async def forget(self, node: str) -> None:
+    async def remove_node(self, node: str) -> None:
         await self._write(Leave(node=node))
 
     async def _write(self, body: CommandPayload) -> None:
@@ -135,10 +135,13 @@ class Fleet:
                 self._boots_t[name], node.session = inf, int(1000 * sim.now())
                 node.begin()
 
-    def _install(self, machine: Rented) -> FakeNode:
+    def _install(self, machine: RentedMachine) -> FakeNode:
         host, hardware, name = machine.host, machine.host.hardware, machine_node_name(machine.order.name)
-        speeds = GpuLearners(host.gpus / host.cores, SLOTS)
-        link, volume = Link.from_mbit(hardware.download_mbit, hardware.upload_mbit), Volume(machine.order.disk_gb * GB)
+        speeds = GpuMachines(host.gpus / host.cores, SLOTS)
+        link, volume = (
+            InternetLink.from_mbit(hardware.download_mbit, hardware.upload_mbit),
+            DiskSpace(machine.order.disk_gb * GB),
+        )
         link.down.carried["installation"] = INSTALL_GB * GB
         volume.add(INSTALLED_BYTES + ENDED_RUNS_BYTES, files=0)
         memory_bytes = int(hardware.memory_gb * GB)
@@ -159,17 +162,17 @@ class Fleet:
                     at=sim.now(), received_bytes=machine.received_bytes, sent_bytes=machine.sent_bytes
                 )
 
-    def _bill_traffic(self, name: str) -> Rented:
+    def _bill_traffic(self, name: str) -> RentedMachine:
         machine, link = self.market.every[name], self.nodes[name].link
         received, sent = link.down.carried.total(), link.up.carried.total()
-        self.market.transfer(name, received - machine.received_bytes, sent - machine.sent_bytes)
+        self.market.transfer_leadership(name, received - machine.received_bytes, sent - machine.sent_bytes)
         return machine
 
     def _poll_meter(self) -> None:
         sim = self.sim
         reports = {node.name: node.report() for node in self.nodes.values() if node.up}
         with sim.load.measure("GPU_EFFICIENCY", gpu_efficiency.POLL_S):
-            self.meter.record(sim.t, sim.state, reports, sim.control.silent, sim.verification.withdrawn)
+            self.estimator.record(sim.t, sim.state, reports, sim.control.silent, sim.verification.withdrawn)
 
     # -- processes that rent
 
@@ -222,7 +225,7 @@ class Fleet:
 
     # -- the truth
 
-    def ours(self) -> list[Rented]:
+    def ours(self) -> list[RentedMachine]:
         """The machines of this cluster that truly exist."""
         return [it for it in self.market.existing() if it.order.name.startswith(f"rr-{CLUSTER}-")]
 

@@ -22,7 +22,7 @@ NODES_MAX = 33
 FAULTS_S = 60.0  # so long faults happen
 
 
-class Watch:
+class GossipChecker:
     """Checks every change that a node reports."""
 
     def __init__(self, world: GossipSim) -> None:
@@ -133,7 +133,7 @@ def meet(world: GossipSim, node: SimNode, life: int) -> None:
 # -- scenarios: each is called about once a second
 
 
-def killed(world: GossipSim, watch: Watch) -> None:
+def killed(world: GossipSim, watch: GossipChecker) -> None:
     """Processes and machines end; most come back under the same id."""
     if world.rng.random() < 0.15:
         for node in some(world, 0.3):
@@ -142,26 +142,26 @@ def killed(world: GossipSim, watch: Watch) -> None:
                 world.after(world.rng.choice((0.3, 3, 20)), begin, world, node)
 
 
-def cut(world: GossipSim, watch: Watch) -> None:
+def cut(world: GossipSim, watch: GossipChecker) -> None:
     """A group and the others do not reach each other."""
     if world.rng.random() < 0.08:
         watch.cut({it.name for it in some(world, 1.0)}, world.rng.choice((2, 10, 40)))
 
 
-def deaf(world: GossipSim, watch: Watch) -> None:
+def deaf(world: GossipSim, watch: GossipChecker) -> None:
     """Nothing gets to a group, or nothing that it sends gets out."""
     if world.rng.random() < 0.08:
         watch.cut({it.name for it in some(world, 0.5)}, world.rng.choice((2, 10, 40)), both_ways=False)
 
 
-def starved(world: GossipSim, watch: Watch) -> None:
+def starved(world: GossipSim, watch: GossipChecker) -> None:
     """Nodes stand still, now and then for longer than a suspicion takes; packets are lost."""
     world.loss = 0.05
     for node in some(world, 0.1):
         node.stand_still(world.rng.choice((0.3, 1, 3, 12)))
 
 
-def hidden(world: GossipSim, watch: Watch) -> None:
+def hidden(world: GossipSim, watch: GossipChecker) -> None:
     """Half of the nodes are behind NAT, which forgets connections; nodes that others depend on end."""
     rng = world.rng
     if rng.random() < 0.15:
@@ -178,7 +178,7 @@ def hidden(world: GossipSim, watch: Watch) -> None:
         world.after(rng.choice((3, 20)), begin, world, node)
 
 
-def churn(world: GossipSim, watch: Watch) -> None:
+def churn(world: GossipSim, watch: GossipChecker) -> None:
     """Nodes leave in good order, and new ones come."""
     rng = world.rng
     if rng.random() < 0.2 and len(world.alive()) > 2:
@@ -191,7 +191,7 @@ def churn(world: GossipSim, watch: Watch) -> None:
         begin(world, node)
 
 
-def moved(world: GossipSim, watch: Watch) -> None:
+def moved(world: GossipSim, watch: GossipChecker) -> None:
     """Machines get other addresses, and nodes say other things of themselves.
 
     One stays where the others know it: if all move at once, nobody can know where anybody is.
@@ -207,7 +207,7 @@ def moved(world: GossipSim, watch: Watch) -> None:
     node.describe(replace(node.about, health=rng.choice(list(MemberHealth)), manifest=rng.randbytes(32)))
 
 
-def lost(world: GossipSim, watch: Watch) -> None:
+def lost(world: GossipSim, watch: GossipChecker) -> None:
     """More than a third vanish at once, as when a provider takes its machines back; some return."""
     if world.rng.random() < 0.03:
         for node in world.rng.sample(world.alive(), len(world.alive()) * 2 // 3):
@@ -216,7 +216,7 @@ def lost(world: GossipSim, watch: Watch) -> None:
                 world.after(world.rng.uniform(5, 40), begin, world, node)
 
 
-SCENARIOS: dict[str, Callable[[GossipSim, Watch], None]] = {
+SCENARIOS: dict[str, Callable[[GossipSim, GossipChecker], None]] = {
     it.__name__: it for it in (killed, cut, deaf, starved, hidden, churn, moved, lost)
 }
 
@@ -233,7 +233,7 @@ def run(scenario: str, seed: int, nodes: int | None = None) -> GossipSim:
     world.settled(names, names[(count + 1) // 2 :] if scenario == "hidden" else ())
     for node in world.alive():
         meet(world, node, node.life)
-    watch = Watch(world)
+    watch = GossipChecker(world)
     world.run(5)
     fault, until = SCENARIOS[scenario], world.now + FAULTS_S
     while world.now < until:

@@ -12,7 +12,7 @@ from ringrift_core.jobs.gpu_priority import REST_RATIO
 from ringrift_core.jobs.selfplay_quota import SPEED_TARGET
 
 if TYPE_CHECKING:
-    from tests.sim.loop_node import Attempt, FakeNode
+    from tests.sim.loop_node import FakeNode, JobAttempt
 
 MATCH_SHARE = 1 / (1 + REST_RATIO) / 2  # of a training GPU: while a match is not resting, both get equal time slices
 SLICE_S = 20.0  # between two updates of a match's speed
@@ -23,9 +23,9 @@ class GpuSharing:
 
     def __init__(self, node: "FakeNode") -> None:
         self._node = node
-        self._training: dict[Attempt, int] = {}  # GPUs on which each is making steps
-        self._shares: dict[Attempt, float] = {}  # of those GPUs
-        self._matches: dict[Attempt, float] = {}  # share of a GPU that each gets beside selfplay
+        self._training: dict[JobAttempt, int] = {}  # GPUs on which each is making steps
+        self._shares: dict[JobAttempt, float] = {}  # of those GPUs
+        self._matches: dict[JobAttempt, float] = {}  # share of a GPU that each gets beside selfplay
 
     @property
     def selfplay_share(self) -> float:
@@ -33,7 +33,7 @@ class GpuSharing:
         claimed += sum(self._matches.values())
         return max(0.0, 1 - claimed / self._node.gpus) if self._node.gpus else 1.0
 
-    def training_speed(self, attempt: "Attempt") -> float:
+    def training_speed(self, attempt: "JobAttempt") -> float:
         """Relative to a run that has its GPUs to itself."""
         if not self._is_full:
             return self._shares[attempt]
@@ -44,18 +44,18 @@ class GpuSharing:
     def _is_full(self) -> bool:
         return 0 < self._node.gpus <= sum(self._training.values())
 
-    def start_steps(self, attempt: "Attempt", gpus: int, *, is_ddp: bool = False) -> None:
+    def start_steps(self, attempt: "JobAttempt", gpus: int, *, is_ddp: bool = False) -> None:
         self._node.catch_up()
         self._training[attempt] = gpus
         self._shares[attempt] = SPEED_TARGET if gpus == 1 and not is_ddp else 1.0
 
-    def release(self, attempt: "Attempt") -> None:
+    def release(self, attempt: "JobAttempt") -> None:
         self._node.catch_up()
         self._training.pop(attempt, None)
         self._shares.pop(attempt, None)
         self._matches.pop(attempt, None)
 
-    def play_match(self, attempt: "Attempt", games: int, size: str) -> Iterator[float]:
+    def play_match(self, attempt: "JobAttempt", games: int, size: str) -> Iterator[float]:
         """Yields the seconds that pass."""
         self._node.catch_up()
         self._matches[attempt] = self._node.machines.match_share(size)

@@ -34,7 +34,7 @@ GAIN_ELO, GAIN_SPREAD = 60.0, 60.0  # of a net over its parent
 MATCH = "0123456789abcdef"
 
 
-class Strengths:
+class HiddenStrengths:
     """All nets of a world by digest, and the gauntlets that are stored in it."""
 
     def __init__(self, seed: int) -> None:

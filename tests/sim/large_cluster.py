@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass
 
 from config.schema import Settings
 from managers.deciders.training_coordinator import TrainingCoordinator
-from tests.sim.loop import Loop, Plan
+from tests.sim.loop import ClusterSim, SimPlan
 
 GAME = "hex8_2p"
 WRITE_S = (0.001, 0.002)  # for one command of a decision; the leader writes 128 at a time
@@ -22,7 +22,7 @@ AWAY_S = 120.0
 
 
 @dataclass(frozen=True, slots=True)
-class Findings:
+class LargeClusterResult:
     """How the cluster did."""
 
     all_busy_s: float  # from the start until every core has a job
@@ -34,7 +34,7 @@ class Findings:
     slowest_ms: dict[str, float]  # by decider
 
 
-def seconds_until(sim: Loop, holds: Callable[[], bool]) -> float:
+def seconds_until(sim: ClusterSim, holds: Callable[[], bool]) -> float:
     """Run until something holds."""
     began = sim.t
     while not holds():
@@ -43,7 +43,7 @@ def seconds_until(sim: Loop, holds: Callable[[], bool]) -> float:
     return sim.t - began
 
 
-def is_calm(sim: Loop) -> bool:
+def is_calm(sim: ClusterSim) -> bool:
     """Whether every core of the machines that are up runs a job, and there is no other selfplay job."""
     up = [node for node in sim.nodes.values() if node.up]
     running = {name for node in up for name in node.running}
@@ -52,12 +52,12 @@ def is_calm(sim: Loop) -> bool:
     )
 
 
-def run(machines: int, cores: int, calm_s: float = AWAY_S) -> Findings:
+def run(machines: int, cores: int, calm_s: float = AWAY_S) -> LargeClusterResult:
     """Simulate a cluster that begins with a net."""
     settings = Settings.model_validate({"games": (GAME,)})
     nodes = {f"n{number:04d}": cores for number in range(machines)}
     polled_s = dict.fromkeys(("JOB_REAPER", "QUEUE_POPULATOR", "DISPATCHER"), 1.0)  # as on a real node
-    sim = Loop(Plan(1, settings, nodes, write_s=WRITE_S, wake_s=1.0, polled_s=polled_s))
+    sim = ClusterSim(SimPlan(1, settings, nodes, write_s=WRITE_S, wake_s=1.0, polled_s=polled_s))
     sim.force(GAME, 1000.0)
     all_busy_s, jobs = seconds_until(sim, lambda: is_calm(sim)), len(sim.state.jobs.active)
 
@@ -79,7 +79,9 @@ def run(machines: int, cores: int, calm_s: float = AWAY_S) -> Findings:
     seconds_until(sim, lambda: all(node.up for node in lost))
     after_return_s = seconds_until(sim, lambda: is_calm(sim))
     slowest = {name: round(1000 * cpu_s, 1) for name, cpu_s in sim.load.slowest_s.items()}
-    return Findings(all_busy_s, jobs, training_s, after_loss_s, after_return_s, round(commands_per_s, 1), slowest)
+    return LargeClusterResult(
+        all_busy_s, jobs, training_s, after_loss_s, after_return_s, round(commands_per_s, 1), slowest
+    )
 
 
 def main() -> None:

@@ -16,7 +16,7 @@ from managers.state.cluster_state import CommandResult, TransitionKind
 from p2p.membership.heartbeat import BEATS_PER_LEASE
 
 if TYPE_CHECKING:
-    from tests.sim.loop import Loop
+    from tests.sim.loop import ClusterSim
 
 BASE_CORES, CORES_PER_NODE = 0.08, 0.00032
 HEARTBEAT_BYTES = (2100, 390)  # received and sent by the leader
@@ -30,7 +30,7 @@ CHARGE_S = 10.0
 class LeaderLoad:
     """CPU seconds by purpose; traffic goes to the owner's link."""
 
-    def __init__(self, sim: "Loop") -> None:
+    def __init__(self, sim: "ClusterSim") -> None:
         self._sim = sim
         self.timed_s, self.modelled_s = Counter(), Counter()
         self.slowest_s: dict[str, float] = {}  # of one pass
@@ -39,7 +39,7 @@ class LeaderLoad:
         self._commands = self._wakes = 0
         self._woken_t = 0.0
         self._passes: dict[str, float] = {}  # that a real node had made by the last simulated one
-        sim.every(CHARGE_S, self._charge)
+        sim.every(CHARGE_S, self._charge_gpu_time)
 
     @contextmanager
     def measure(self, name: str, interval_s: float, *, wakes: bool = False) -> Iterator[None]:
@@ -61,7 +61,7 @@ class LeaderLoad:
         if kinds - {TransitionKind.DATA_COUNTED} and sim.t >= self._woken_t + pause_s:
             self._wakes, self._woken_t = self._wakes + 1, sim.t
 
-    def _charge(self) -> None:
+    def _charge_gpu_time(self) -> None:
         sim, others = self._sim, len(self._sim.living.nodes) - 1
         self.modelled_s["HTTP and state"] += CHARGE_S * (BASE_CORES + CORES_PER_NODE * others)
         if others > 0:

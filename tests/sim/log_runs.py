@@ -8,13 +8,13 @@ from dataclasses import dataclass, field
 
 from managers.log.durable_log import DurableLog, RecoveredLog
 from ringrift_core.errors import StorageError
-from tests.sim.faulty_files import Disk, Faults, FaultyFiles, PowerCutError
+from tests.sim.faulty_files import DiskFaults, FaultyDisk, FaultyFiles, PowerCutError
 
 CODES = (errno.ENOSPC, errno.EIO, errno.EMFILE)
 
 
 @dataclass
-class Ledger:
+class WriteLedger:
     """What was acknowledged, what may be there or not, and what must never be there."""
 
     acknowledged: list[bytes] = field(default_factory=list)
@@ -27,7 +27,7 @@ class Ledger:
         self.made += 1
         return [b"%d.%d " % (self.made, i) + rng.randbytes(rng.choice((0, 3, 90))) for i in range(rng.randrange(1, 5))]
 
-    def compare(self, found: RecoveredLog, disk: Disk) -> None:
+    def compare(self, found: RecoveredLog, disk: FaultyDisk) -> None:
         """Assert that the log kept its promises; what it has given back is a promise from now on."""
         history = [*load(found.snapshot or b""), *found.records]
         assert len(history) == found.number + len(found.records)
@@ -55,7 +55,7 @@ def load(content: bytes) -> list[bytes]:
     return history
 
 
-def live(disk: Disk, ledger: Ledger, rng: random.Random, turns: int) -> None:
+def live(disk: FaultyDisk, ledger: WriteLedger, rng: random.Random, turns: int) -> None:
     """One process: recover, compare, append and compact, close or be killed; PowerCutError when the disk goes off."""
     log = DurableLog(FaultyFiles(disk), rng.randbytes)
     try:
@@ -74,7 +74,7 @@ def live(disk: Disk, ledger: Ledger, rng: random.Random, turns: int) -> None:
         log.close()
 
 
-def append(log: DurableLog, ledger: Ledger, rng: random.Random) -> bool:
+def append(log: DurableLog, ledger: WriteLedger, rng: random.Random) -> bool:
     """Append new records and write down what came of it; False when the log takes nothing more."""
     if log._unusable_reason:
         try:
@@ -96,7 +96,7 @@ def append(log: DurableLog, ledger: Ledger, rng: random.Random) -> bool:
     return True
 
 
-def compact(log: DurableLog, ledger: Ledger, rng: random.Random) -> None:
+def compact(log: DurableLog, ledger: WriteLedger, rng: random.Random) -> None:
     """Make a snapshot, sometimes with records appended between its steps."""
     state = dump(ledger.acknowledged)
     with closing(log.compaction(log.last, lambda: state)) as steps:
@@ -113,15 +113,15 @@ def cut_everywhere(seed: int, skipped: Callable[[str, str], bool] = lambda call,
     count = 0
     cut_at = -1
     while True:
-        rng, disk, ledger = random.Random(seed), Disk(), Ledger()
-        disk.faults = Faults(random.Random(seed * 10_007 + cut_at), None if cut_at < 0 else cut_at, {}, skipped)
+        rng, disk, ledger = random.Random(seed), FaultyDisk(), WriteLedger()
+        disk.faults = DiskFaults(random.Random(seed * 10_007 + cut_at), None if cut_at < 0 else cut_at, {}, skipped)
         try:
             live(disk, ledger, rng, turns=14)
         except PowerCutError:
             count += 1
-            disk.power_up(Faults(skipped=skipped))
+            disk.power_up(DiskFaults(skipped=skipped))
             live(disk, ledger, rng, turns=3)
-            disk.restart(Faults())
+            disk.restart(DiskFaults())
             live(disk, ledger, rng, turns=0)
         else:
             if cut_at >= 0:
@@ -131,12 +131,12 @@ def cut_everywhere(seed: int, skipped: Callable[[str, str], bool] = lambda call,
 
 def many_lives(seed: int, lives: int = 6) -> int:
     """Processes one after the other, with power cuts, kills and failing calls at random; the number of faults."""
-    rng, disk, ledger = random.Random(seed), Disk(), Ledger()
+    rng, disk, ledger = random.Random(seed), FaultyDisk(), WriteLedger()
     struck = 0
     for _ in range(lives):
         fail_at = {rng.randrange(80): rng.choice(CODES) for _ in range(rng.randrange(4))}
         cut_at = rng.randrange(100) if rng.random() < 0.7 else None
-        faults = Faults(random.Random(rng.random()), cut_at, fail_at)
+        faults = DiskFaults(random.Random(rng.random()), cut_at, fail_at)
         disk.restart(faults)
         try:
             live(disk, ledger, rng, turns=10)
@@ -145,7 +145,7 @@ def many_lives(seed: int, lives: int = 6) -> int:
         struck += disk.struck()
         if disk.off or rng.random() < 0.3:
             disk.off = True
-            disk.power_up(Faults())
-    disk.restart(Faults())
+            disk.power_up(DiskFaults())
+    disk.restart(DiskFaults())
     live(disk, ledger, rng, turns=1)
     return struck

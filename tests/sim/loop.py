@@ -45,11 +45,11 @@ from managers.state.machine import StateMachine
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.exchange.replicas import LiveNodes
 from tests.sim.leader_load import LeaderLoad
-from tests.sim.loop_checks import Checks
+from tests.sim.loop_checks import InvariantChecker
 from tests.sim.loop_node import FakeNode
-from tests.sim.machines import AnyMachines
-from tests.sim.nets import Nets
-from tests.sim.shards import Shards
+from tests.sim.machines import UniformMachines
+from tests.sim.nets import NetPlacement
+from tests.sim.shards import ShardPlacement
 from tests.sim.timeline import Timeline
 from tests.sim.verification import Verification
 
@@ -68,7 +68,7 @@ Told = Callable[[ClusterState, ClusterState, CommandResult], None]
 
 
 @dataclass(frozen=True, slots=True)
-class Faults:
+class FaultRates:
     """How much goes wrong, until when."""
 
     until_s: float = 0.0
@@ -82,19 +82,19 @@ def nobody(_before: ClusterState, _after: ClusterState, _result: CommandResult) 
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class SimPlan:
     """What is simulated."""
 
     seed: int
     settings: Settings
     nodes: Mapping[str, int] = field(default_factory=lambda: {"a": 4})  # cores by name
-    faults: Faults = Faults()
-    without: frozenset[str] = frozenset()  # parts that are left out
-    wakes: bool = True  # False: nobody is told that something has changed
+    faults: FaultRates = FaultRates()
+    without_rentals: frozenset[str] = frozenset()  # parts that are left out
+    on_gauntlet_progress: bool = True  # False: nobody is told that something has changed
     told: Told = nobody  # of every command, as a node tells its events
     gpus: Mapping[str, int] = field(default_factory=dict)  # by name; none where nothing is said
     memory_bytes: Mapping[str, int] = field(default_factory=dict)  # the same; 0: the node does not say
-    machines: AnyMachines = field(default_factory=AnyMachines)
+    machines: UniformMachines = field(default_factory=UniformMachines)
     write_s: tuple[float, float] = (0.01, 0.3)  # the least and the most that a command takes
     wake_s: float = WAKE_S
     polled_s: Mapping[str, float] = field(default_factory=dict)  # deciders that only run at this interval, for speed
@@ -104,10 +104,10 @@ class Plan:
     is_checked: bool = True  # False: no checks after commands and no history, for speed
 
 
-class Loop(Timeline):
+class ClusterSim(Timeline):
     """One simulated cluster; virtual time begins at 0. Its first node is the owner's, and leads."""
 
-    def __init__(self, plan: Plan) -> None:
+    def __init__(self, plan: SimPlan) -> None:
         super().__init__()
         self.plan = plan
         self.settings = plan.settings
@@ -115,7 +115,7 @@ class Loop(Timeline):
         self.machine = StateMachine()
         self.state = ClusterState()
         self.world = plan.machines.world(plan.seed)
-        self.checks = Checks(plan.settings, self.world)
+        self.checks = InvariantChecker(plan.settings, self.world)
         self.waits: dict[str, tuple[Condition, ...]] = {}
         self.history: list[tuple[float, Command, CommandResult]] = []
         self._ahead_s = 0.0  # of the loop's clock, after jumps
@@ -126,9 +126,9 @@ class Loop(Timeline):
         self.owner = next(iter(self.nodes.values()))
         self.living = LiveNodes(self.owner.name, frozenset({self.owner.name}))  # as the leader last saw them
         self.load, self.verification = LeaderLoad(self), Verification(self)
-        self.shards, self.nets = Shards(self), Nets(self)
-        self.people = Client(self, "people")
-        self.control = Control(self)
+        self.shards, self.nets = ShardPlacement(self), NetPlacement(self)
+        self.people = SimProposer(self, "people")
+        self.control = SimLeader(self)
         for node in self.nodes.values():
             node.begin()
         if plan.faults.until_s:
@@ -161,7 +161,7 @@ class Loop(Timeline):
 
     def _notify(self, result: CommandResult) -> None:
         """Wake the deciders, and the nodes that a command concerns."""
-        if result.accepted and self.plan.wakes:
+        if result.accepted and self.plan.on_gauntlet_progress:
             self.control.wake(result)
         for change in result.transitions:
             if change.job is not None and change.node in self.nodes:
@@ -175,7 +175,9 @@ class Loop(Timeline):
     def update_living(self, silent: Mapping[str, str]) -> None:
         """Recompute who keeps copies, and replace those of nodes that have gone."""
         members, before = self.state.members, self.living
-        nodes = frozenset(name for name, node in self.nodes.items() if node.joined and name in members) - set(silent)
+        nodes = frozenset(name for name, node in self.nodes.items() if node.concatenate and name in members) - set(
+            silent
+        )
         nodes, draining = nodes | {self.owner.name}, frozenset(name for name in nodes if members[name].draining)
         if (nodes, draining) != (before.nodes, before.draining):
             guests = frozenset(filter(self.state.is_known_guest, nodes))
@@ -251,10 +253,10 @@ class Loop(Timeline):
             self.after(float(self.rng.uniform(0.5, 2.0)), lambda: self._meddle(game))
 
 
-class Client:
+class SimProposer:
     """Asks for one command after the other, each until there is an answer, as managers/state/proposer.py does."""
 
-    def __init__(self, sim: Loop, name: str, reachable: Callable[[], bool] = lambda: True) -> None:
+    def __init__(self, sim: ClusterSim, name: str, reachable: Callable[[], bool] = lambda: True) -> None:
         self._sim = sim
         self._name = name
         self._reachable = reachable
@@ -311,10 +313,10 @@ class Client:
             self._sim.after(float(self._sim.rng.uniform(0.5, 15)), lambda: self._arrive(content))
 
 
-class Control:
+class SimLeader:
     """Whoever decides: the deciders, each looking at its own pace, and what they want carried out."""
 
-    def __init__(self, sim: Loop) -> None:
+    def __init__(self, sim: ClusterSim) -> None:
         self._sim = sim
         self._process_id = 0
         self._due: dict[str, float] = {}
@@ -334,7 +336,7 @@ class Control:
         self._dispatcher = Dispatcher(settings, scheduler, lambda: self._reliance.quarantined)
         self._reliance = MemberReliability(LiveSettings(settings), lambda: sim.t)
         self.silent: dict[str, str] = {}
-        self._rollback = RollbackManager(settings, lambda: sim.verification.withdrawn)
+        self._translate_rollback = RollbackManager(settings, lambda: sim.verification.withdrawn)
         self._deciders: dict[str, Decide] = {
             "QUEUE_POPULATOR": lambda state, now: populator.decide(state, now, self.silent, self._machines),
             "TRAINING_COORDINATOR": TrainingCoordinator(settings).decide,
@@ -343,15 +345,15 @@ class Control:
             "FEEDBACK_LOOP": FeedbackLoopController(settings).decide,
             "SHADOW_TOURNAMENT": ShadowTournament(settings, lambda: sim.verification.withdrawn).decide,
             "AUTO_PROMOTION": PromotionController(
-                LiveSettings(settings), lambda _, stem: sim.world.results[stem], sim.verification.objection
+                LiveSettings(settings), lambda _, stem: sim.world.results[stem], sim.verification.find_blocker
             ).decide,
             "ROLLBACK": self._roll_back,
-            "DISPATCHER": self._dispatch,
+            "DISPATCHER": self._dispatch_jobs,
             "JOB_REAPER": self._reap,
         }
-        for name in sim.plan.without:
+        for name in sim.plan.without_rentals:
             self._deciders.pop(name, None)
-        self._clients = {name: Client(sim, f"{name}/{self._process_id}") for name in self._deciders}
+        self._clients = {name: SimProposer(sim, f"{name}/{self._process_id}") for name in self._deciders}
         for name in self._deciders:
             self._look_by(name, self._process_id, float(sim.rng.uniform(0, sim.plan.wake_s)))
 
@@ -392,7 +394,7 @@ class Control:
         for body in decision.commands:
             self._clients[name].propose(body)
 
-    def _dispatch(self, state: ClusterState, now: float) -> Decision:
+    def _dispatch_jobs(self, state: ClusterState, now: float) -> Decision:
         return self._dispatcher.decide(state, now, self.silent, self._machines)
 
     def _listen(self) -> None:
@@ -418,7 +420,7 @@ class Control:
             if seen != known or self._sim.t - at >= REST_S:
                 self._settled[game] = seen, self._sim.t
                 due[game] = learner
-        return self._rollback.decide(state.model_copy(update={"learners": due}), now)
+        return self._translate_rollback.decide(state.model_copy(update={"learners": due}), now)
 
 
 def void(_result: CommandResult) -> None:

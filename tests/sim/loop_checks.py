@@ -10,15 +10,15 @@ from managers.state.commands import Assign, Command, CommandPayload, Complete, E
 from managers.state.jobs import Job
 from managers.state.learners import Learner
 from managers.state.tasks import GauntletTask, TrainingTask
-from tests.sim.hidden_strengths import Strengths
+from tests.sim.hidden_strengths import HiddenStrengths
 
 
 @dataclass(slots=True)
-class Checks:
+class InvariantChecker:
     """Raises AssertionError at the first command that breaks a rule."""
 
     settings: Settings
-    world: Strengths
+    world: HiddenStrengths
     fences: dict[str, int] = field(default_factory=dict)  # the assignment that counts, by job
     completed: set[str] = field(default_factory=set)
     queue_max: int = 0

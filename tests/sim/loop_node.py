@@ -36,16 +36,16 @@ from managers.state.tasks import (
 )
 from p2p.exchange.retention import SPARE_GB
 from ringrift_core.selfplay.spool import PACK_S
-from tests.commanded import named_origin
+from tests.commanded import origin_from_name
 from tests.sim.gpu_sharing import GpuSharing
-from tests.sim.machines import AnyMachines, mean_sims
-from tests.sim.resources import Link, Volume
-from tests.sim.selfplay import Output
+from tests.sim.machines import UniformMachines, mean_sims
+from tests.sim.resources import DiskSpace, InternetLink
+from tests.sim.selfplay import SelfplayOutput
 from tests.sim.shards import Shard
-from tests.sim.training_runs import HELPER_BEGIN_S, Run, claim_gpus, start_run, train, train_rival
+from tests.sim.training_runs import HELPER_BEGIN_S, TrainingPlan, claim_gpus, start_run, train, train_rival
 
 if TYPE_CHECKING:
-    from tests.sim.loop import Client, Loop
+    from tests.sim.loop import ClusterSim, SimProposer
 
 SHARD_S = 30.0  # between two shards of an own node
 PLENTY = 1000 * GB  # of memory
@@ -53,15 +53,15 @@ FUTURE_S = 3600.0  # by which the clock that dates files may be ahead
 
 
 @dataclass(slots=True, eq=False)
-class Attempt:
+class JobAttempt:
     """One assignment of a job, being worked on."""
 
     job: Job
-    client: "Client"
+    client: "SimProposer"
     began_t: float
     gpu: int | None = None  # that it was granted
     stopped: bool = False
-    run: Run | None = None  # of a training
+    run: TrainingPlan | None = None  # of a training
     outcome: JobOutcome | None = None  # of matches on a GPU, whose duration depends on it
     net: str = ""  # of selfplay, like the rest
     played_t: float = inf  # up to which its games have been played
@@ -75,22 +75,22 @@ class Attempt:
 class FakeNode:
     """One node; outlives its crashes with its disk."""
 
-    sim: "Loop"
+    sim: "ClusterSim"
     name: str
     cores: int
-    machines: AnyMachines
+    machines: UniformMachines
     gpus: int = 0
     memory_bytes: int = 0  # 0: it does not say
-    link: Link = field(default_factory=Link)
-    volume: Volume = field(default_factory=Volume)
+    link: InternetLink = field(default_factory=InternetLink)
+    volume: DiskSpace = field(default_factory=DiskSpace)
     session: int = 0
     fault: str = ""  # of the games that it writes, as in tests/soak/false_player.py
     is_audited: bool = False
     up: bool = False
-    joined: bool = False
+    concatenate: bool = False
     cut_until_t: float = 0.0
-    running: dict[str, Attempt] = field(default_factory=dict)
-    disk: dict[str, Output] = field(default_factory=lambda: defaultdict(Output))  # by configuration
+    running: dict[str, JobAttempt] = field(default_factory=dict)
+    disk: dict[str, SelfplayOutput] = field(default_factory=lambda: defaultdict(SelfplayOutput))  # by configuration
     written: list[Shard] = field(default_factory=list)
     owed_s: float = 0.0  # core-seconds that audits take from its selfplay
     played_s: dict[str, float] = field(default_factory=dict)  # core-seconds of selfplay, by configuration
@@ -101,7 +101,7 @@ class FakeNode:
     _count_t: float = 0.0  # when it may count again
     _capacity: ReportedCapacity | None = None  # cached, like the next
     _report: NodeReport | None = None
-    _counter: "Client | None" = None
+    _counter: "SimProposer | None" = None
     sharing: GpuSharing = field(init=False)
 
     def __post_init__(self) -> None:
@@ -122,7 +122,7 @@ class FakeNode:
     def begin(self) -> None:
         """A new life."""
         self.session += 1
-        self.up, self.joined = True, False
+        self.up, self.concatenate = True, False
         self._counter, self._report, settings = self._client("COUNTER"), None, self.sim.settings
         self.is_audited = trust.is_audited(
             self.sim.state, self.name, trust.TrustPolicy.from_settings(settings).trained_by
@@ -137,7 +137,7 @@ class FakeNode:
 
     @property
     def is_guest(self) -> bool:
-        return named_origin(self.name) is not NodeOrigin.OWN
+        return origin_from_name(self.name) is not NodeOrigin.OWN
 
     def machine(self) -> ReportedCapacity:
         """What the dispatcher reads of its heartbeats."""
@@ -183,7 +183,7 @@ class FakeNode:
 
     def _joined(self, result: CommandResult) -> None:
         assert result.accepted, result.reason
-        self.joined = True
+        self.concatenate = True
         session = self.session
         if (network := self.sim.settings.training.trusted_network) and not self.is_guest:
             address = str(ip_network(network)[1 + list(self.sim.nodes).index(self.name)])
@@ -191,11 +191,13 @@ class FakeNode:
             self._client("NETWORK").propose(report)
         self.sim.after(1.0, lambda: self._tick(session))
 
-    def _client(self, name: str) -> "Client":
-        from tests.sim.loop import Client
+    def _client(self, name: str) -> "SimProposer":
+        from tests.sim.loop import SimProposer
 
         session = self.session
-        return Client(self.sim, f"{self.name}/{session}/{name}", lambda: self.reachable and self.session == session)
+        return SimProposer(
+            self.sim, f"{self.name}/{session}/{name}", lambda: self.reachable and self.session == session
+        )
 
     # ---- jobs ----
 
@@ -203,14 +205,14 @@ class FakeNode:
         """A job of this node has changed, or something else that concerns it."""
         if job is not None:
             self._changed[job] = None
-        if self.sim.plan.wakes and not self._is_woken:
+        if self.sim.plan.on_gauntlet_progress and not self._is_woken:
             self._is_woken = True
             self.sim.after(float(self.sim.rng.uniform(0.05, 2.0)), self.reconcile)
 
     def reconcile(self) -> None:
         """Start and stop what the state says."""
         state, self._is_woken = self.sim.state, False
-        if not self.reachable or "JOB_MANAGER" in self.sim.plan.without:
+        if not self.reachable or "JOB_MANAGER" in self.sim.plan.without_rentals:
             return
         jobs = filter(None, map(state.jobs.active.get, (*self.running, *self._changed)))
         life = (self.name, self.session)
@@ -227,7 +229,7 @@ class FakeNode:
         """Fetch the inputs of a job, then start it."""
         sim, client = self.sim, self._client(f"jobs/{job.id}/{job.fence}")
         gpus = self.grants.try_allocate(job.id, job.process_kind) if uses_gpu(job.task) else ()
-        attempt = self.running[job.id] = Attempt(job, client, sim.t, gpus[0].index if gpus else None)
+        attempt = self.running[job.id] = JobAttempt(job, client, sim.t, gpus[0].index if gpus else None)
         self._capacity = self._report = None
         ready_t = max((sim.nets.fetch(self, job.game, net) for net in required_nets(job.task)), default=sim.t)
         if job.kind == "training":
@@ -235,11 +237,11 @@ class FakeNode:
             self.volume.add(attempt.run.folder_bytes)
             ready_t = max(ready_t, attempt.run.ready_t)
         elif is_child_task(job.task):
-            _, ready_t = sim.shards.fetch_window(job.task.training, self)
+            _, ready_t = sim.shards.fetch_replay_window(job.task.training, self)
             ready_t = max(ready_t, sim.t + HELPER_BEGIN_S * (job.kind == "helper"))
         self._later(attempt, ready_t - sim.t, lambda: self._start(attempt))
 
-    def _start(self, attempt: Attempt) -> None:
+    def _start(self, attempt: JobAttempt) -> None:
         job = attempt.job
         if job.status is JobStatus.LEASED:
             attempt.client.propose(Start(job=job.id, fence=job.fence))
@@ -268,7 +270,7 @@ class FakeNode:
                 self._later(attempt, seconds / 3, lambda: self._qualified(attempt))
             self._later(attempt, seconds, lambda: self._done(attempt))
 
-    def _play_matches(self, attempt: Attempt) -> Iterator[float]:
+    def _play_matches(self, attempt: JobAttempt) -> Iterator[float]:
         """A gauntlet or a shadow tournament on a GPU; yields the seconds that pass."""
         task = attempt.job.task
         size, attempt.outcome = self.sim.world.net_size(required_nets(task)[0]), self._outcome(attempt.job)
@@ -281,16 +283,16 @@ class FakeNode:
             self._qualified(attempt)
         yield from self.sharing.play_match(attempt, sum(matchup.games for matchup in attempt.outcome.rows), size)
 
-    def _advance(self, attempt: Attempt, phases: Iterator[float]) -> None:
+    def _advance(self, attempt: JobAttempt, phases: Iterator[float]) -> None:
         if (seconds := next(phases, None)) is None:
             self._done(attempt)
         else:
             self._later(attempt, seconds, lambda: self._advance(attempt, phases))
 
-    def _later(self, attempt: Attempt, delay_s: float, what: Callable[[], None]) -> None:
+    def _later(self, attempt: JobAttempt, delay_s: float, what: Callable[[], None]) -> None:
         self.sim.after(delay_s, lambda: None if attempt.stopped else what())
 
-    def _end(self, attempt: Attempt) -> None:
+    def _end(self, attempt: JobAttempt) -> None:
         """It does not run any more; what became of it may still have to be told."""
         if attempt.stopped:
             return
@@ -305,28 +307,28 @@ class FakeNode:
         if attempt.job.kind == "canary":
             self.canary_s[game] = self.canary_s.get(game, 0.0) + lasted_s
 
-    def _forget(self, attempt: Attempt) -> None:
+    def _forget(self, attempt: JobAttempt) -> None:
         self._end(attempt)
         if self.running.get(attempt.job.id) is attempt:
             del self.running[attempt.job.id]
             self._capacity = self._report = None
 
-    def _failed(self, attempt: Attempt, reason: str) -> None:
+    def _failed(self, attempt: JobAttempt, reason: str) -> None:
         self._end(attempt)
         wait_s = self.sim.settings.jobs.backoff_seconds * 2**attempt.job.attempts
         self._give_up(attempt, reason, wait_s)
 
-    def _give_up(self, attempt: Attempt, reason: str, wait_s: float | None) -> None:
+    def _give_up(self, attempt: JobAttempt, reason: str, wait_s: float | None) -> None:
         body = Fail(job=attempt.job.id, fence=attempt.job.fence, reason=reason, retry_after_s=wait_s)
         attempt.client.propose(body, lambda _: self._forget(attempt))
 
-    def _qualified(self, attempt: Attempt) -> None:
+    def _qualified(self, attempt: JobAttempt) -> None:
         job = attempt.job
         assert isinstance(job.task, GauntletTask)
         games, wins = self.sim.world.qualifying(job.task)
         attempt.client.propose(QualifyCandidate(job=job.id, fence=job.fence, games=games, wins=wins))
 
-    def _done(self, attempt: Attempt) -> None:
+    def _done(self, attempt: JobAttempt) -> None:
         job = attempt.job
         self._end(attempt)
 
@@ -372,7 +374,7 @@ class FakeNode:
 
     # ---- games ----
 
-    def plays(self, game: str) -> list[Attempt]:
+    def plays(self, game: str) -> list[JobAttempt]:
         """Its selfplay of a configuration by nets."""
         playing = (attempt for attempt in self.running.values() if attempt.net and attempt.job.game == game)
         return [attempt for attempt in playing if uses_gpu(attempt.job.task)]
@@ -403,7 +405,7 @@ class FakeNode:
         self._write_shards()
         self._count()
 
-    def _set_net(self, attempt: Attempt, net: str) -> None:
+    def _set_net(self, attempt: JobAttempt, net: str) -> None:
         task, cores = attempt.job.task, attempt.job.cores
         sims, size = mean_sims(task), self.sim.world.net_size(net)
         per_core = self.machines.games_per_s(sims, size)
@@ -447,7 +449,7 @@ class FakeNode:
         if session != self.session or not self.up:
             return
         sim.after((PACK_S if self.is_guest else SHARD_S) * sim.plan.coarseness, lambda: self._tick(session))
-        if not sim.plan.wakes:
+        if not sim.plan.on_gauntlet_progress:
             self.reconcile()
         self._write_shards()
         if sim.t >= self._count_t:
@@ -465,7 +467,7 @@ class FakeNode:
     def _count(self) -> None:
         """Report its games, as the data counter does."""
         sim, counter, self._count_t = self.sim, self._counter, self.sim.t
-        if counter is None or counter.busy or "DATA_COUNTER" in sim.plan.without:
+        if counter is None or counter.busy or "DATA_COUNTER" in sim.plan.without_rentals:
             return
         for game, output in self.disk.items():
             known = sim.state.learner(game).data.get(self.name)

@@ -16,7 +16,7 @@ from ringrift_core.nn.net_size import inference_cost
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.selfplay.games_in_play import GAME_S, GAMES_MIN
 from tests.cards import card_speed
-from tests.sim.hidden_strengths import Strengths
+from tests.sim.hidden_strengths import HiddenStrengths
 from tests.sim.sized_strengths import FITTED, SizedStrengths
 
 JUDGED_PER_SIM = 756 / 16  # positions of a game of hex8, for each simulation of its searches
@@ -27,15 +27,15 @@ SAMPLE_CPU_S = 16e-6  # in which a rank without loaders prepares a sample
 JOB_S = {"training": (60.0, 180.0), "gauntlet": (40.0, 200.0), "canary": (15.0, 45.0)}
 
 
-class AnyMachines:
+class UniformMachines:
     """Machines whose speed does not matter: jobs take about as long whatever they do."""
 
     start_s = 0.0  # of a selfplay job
     model = ""  # of their GPUs, if the speed of these is simulated
 
-    def world(self, seed: int) -> Strengths:
+    def world(self, seed: int) -> HiddenStrengths:
         """The nets of the world that they are in."""
-        return Strengths(seed)
+        return HiddenStrengths(seed)
 
     def games_per_s(self, _sims: float, _size: str) -> float:
         """Of a core, with its share of the GPUs."""
@@ -63,7 +63,7 @@ class AnyMachines:
 
 
 @dataclass(frozen=True)
-class Learners(AnyMachines):
+class CpuMachines(UniformMachines):
     """CPU machines that learn hex8, as measured on two cores.
 
     A game has 60 decisions with a full search each, which evaluate 756 positions with 16 simulations. A training run
@@ -73,7 +73,7 @@ class Learners(AnyMachines):
     law: ScalingLaw = field(default=FITTED, kw_only=True)
     start_s = 15.0
 
-    def world(self, seed: int) -> Strengths:
+    def world(self, seed: int) -> HiddenStrengths:
         return SizedStrengths(seed, self.position_s, self.law)
 
     def position_s(self, size: str) -> float:
@@ -108,7 +108,7 @@ class Learners(AnyMachines):
 
 
 @dataclass(frozen=True)
-class GpuLearners(Learners):
+class GpuMachines(CpuMachines):
     """Machines with the GPU of tests/cards/card_speed.py."""
 
     gpus_per_core: float  # a few simulated cores may stand for many real ones
@@ -166,4 +166,4 @@ def mean_sims(task: SelfplayTask) -> float:
     return full * task.sims + (1 - full) * cheap
 
 
-SMALL = Learners()
+SMALL = CpuMachines()

@@ -24,7 +24,7 @@ from managers.state.machine import StateMachine
 from managers.state.members import Member
 from managers.state.schema import SCHEMA_NEWEST
 from tests.commanded import GAME, digest, selfplay
-from tests.game_settings import settings_of
+from tests.game_settings import build_settings
 
 NOW = 1.79e9
 CORES = 16
@@ -87,7 +87,7 @@ def main() -> None:
     """Run it."""
     parser = argparse.ArgumentParser(prog="python -m tests.sim.month_state")
     parser.add_argument("machines", type=int)
-    state, machine, settings = month_state(parser.parse_args().machines), StateMachine(), settings_of()
+    state, machine, settings = month_state(parser.parse_args().machines), StateMachine(), build_settings()
     snapshot, scheduler = machine.dump(state), SelfplayScheduler(settings)
     cancel = Cancel(job=next(iter(state.jobs.active)), reason="a person")
     command = encode(Command(version=SCHEMA_NEWEST, client="a", sequence=1, at=NOW, body=cancel))

@@ -15,7 +15,7 @@ from p2p.exchange.retention import GB
 from p2p.exchange.spread import RelayChain
 
 if TYPE_CHECKING:
-    from tests.sim.loop import Loop
+    from tests.sim.loop import ClusterSim
     from tests.sim.loop_node import FakeNode
 
 READ_S = 4.0  # of CPU time, in which the leader validates a net
@@ -23,10 +23,10 @@ RUN_COPY_FILES = 4  # size of a run's saved state, in nets
 EVICTION_S = 600.0  # ten times the shipped interval, so disks get fuller than real ones
 
 
-class Nets:
+class NetPlacement:
     """All net files of a cluster."""
 
-    def __init__(self, sim: "Loop") -> None:
+    def __init__(self, sim: "ClusterSim") -> None:
         self._sim = sim
         self.held: dict[str, dict[str, int]] = defaultdict(dict)  # sizes by node and net, oldest first
         self._arrives_t: dict[str, dict[str, float]] = defaultdict(dict)  # by net and node

@@ -23,13 +23,13 @@ from managers.rental import demand
 from managers.rental.traffic import GB, TrafficPrice
 from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.clouds.account import RateLimitedAccount
-from tests.clouds.market import HOUR, MODERN, Habits, Host, Market
+from tests.clouds.market import HOUR, MODERN, Host, Market, MarketTimings
 from tests.sim.duties import SimulatedDuties
-from tests.sim.fleet import NODES, Fleet, kill
-from tests.sim.loop import Loop, Plan
-from tests.sim.machines import SMALL, GpuLearners
+from tests.sim.fleet import NODES, SimulatedFleet, kill
+from tests.sim.loop import ClusterSim, SimPlan
+from tests.sim.machines import SMALL, GpuMachines
 from tests.sim.night_figures import describe, list_figures
-from tests.sim.resources import Link, Volume
+from tests.sim.resources import DiskSpace, InternetLink
 from tests.sim.sized_strengths import LAWS
 from tests.sim.verification import FAULTS
 
@@ -58,11 +58,11 @@ class Scenario:
 
 
 @dataclass(slots=True)
-class Night:
+class NightResult:
     """What happened."""
 
     scenario: Scenario
-    fleet: Fleet
+    fleet: SimulatedFleet
     duties: SimulatedDuties
     polls: list[tuple[float, int, int, int]] = field(default_factory=list)  # time; rented, working, useful machines
     faulty: dict[str, float] = field(default_factory=dict)  # nodes, and since when in unix seconds
@@ -76,7 +76,7 @@ ALL = [
 ALL += [Scenario(100, size="huge"), Scenario(10, law="fitted"), Scenario(100, law="fitted")]
 
 
-def build_fleet(scenario: Scenario) -> Fleet:
+def build_fleet(scenario: Scenario) -> SimulatedFleet:
     """The owner's cluster and a market, at the start."""
     price = DOLLARS_PER_HOUR * scenario.gpus
     training = TrainingSettings(size=scenario.size, diloco=scenario.diloco)
@@ -92,14 +92,18 @@ def build_fleet(scenario: Scenario) -> Fleet:
     )
     games = sorted(map(str, CONFIG_KEYS), key=lambda game: game != "hex8_2p")[: scenario.games]
     coarseness = 1 if scenario.machines <= FINE_MAX else COARSENESS
-    plan = Plan(
+    plan = SimPlan(
         scenario.seed, Settings(games=tuple(games), rental=rental, training=training),
-        {"owner": OWNER_CORES}, machines=GpuLearners(1, law=LAWS[scenario.law]),
+        {"owner": OWNER_CORES}, machines=GpuMachines(1, law=LAWS[scenario.law]),
         write_s=(0.001, 0.002), wake_s=10.0 * coarseness, round_trip_s=0.1, coarseness=coarseness, is_checked=False,
         polled_s=POLLED_S,
     )  # fmt: skip
-    sim = Loop(plan)
-    sim.owner.machines, sim.owner.link, sim.owner.volume = SMALL, Link.from_mbit(*OWNER_MBIT), Volume(OWNER_FREE_BYTES)
+    sim = ClusterSim(plan)
+    sim.owner.machines, sim.owner.link, sim.owner.volume = (
+        SMALL,
+        InternetLink.from_mbit(*OWNER_MBIT),
+        DiskSpace(OWNER_FREE_BYTES),
+    )
     hardware = replace(MODERN, memory_gb=MODERN.memory_gb * scenario.gpus)
     hosts = [
         Host(
@@ -113,14 +117,14 @@ def build_fleet(scenario: Scenario) -> Fleet:
         )
         for number in range(scenario.machines + 100)
     ]
-    market = Market(hosts, sim.now, Habits(outbid_h=RECLAIMED_H), scenario.seed)
-    return Fleet(sim, market, RateLimitedAccount(market))
+    market = Market(hosts, sim.now, MarketTimings(outbid_h=RECLAIMED_H), scenario.seed)
+    return SimulatedFleet(sim, market, RateLimitedAccount(market))
 
 
-def simulate(scenario: Scenario, stop_s: float = inf) -> Night:
+def simulate(scenario: Scenario, stop_s: float = inf) -> NightResult:
     """Rent until the money or the night is over, or the owner stops it early."""
     fleet = build_fleet(scenario)
-    night = Night(scenario, fleet, SimulatedDuties(fleet))
+    night = NightResult(scenario, fleet, SimulatedDuties(fleet))
     sim = night.fleet.sim
     sim.every(POLL_S, lambda: _poll(night))
     for number in range(len(FAULTS) if scenario.faults else 0):
@@ -130,7 +134,7 @@ def simulate(scenario: Scenario, stop_s: float = inf) -> Night:
     return night
 
 
-async def _rent(night: Night, seconds: float) -> None:
+async def _rent(night: NightResult, seconds: float) -> None:
     process = asyncio.create_task(night.fleet.rent(NODES[0]))
     await asyncio.wait([process], timeout=seconds)
     if not process.done():
@@ -138,7 +142,7 @@ async def _rent(night: Night, seconds: float) -> None:
     await kill(process)
 
 
-def _poll(night: Night) -> None:
+def _poll(night: NightResult) -> None:
     fleet, sim = night.fleet, night.fleet.sim
     fleet.check()
     night.duties.poll()
@@ -147,7 +151,7 @@ def _poll(night: Night) -> None:
     night.polls.append((sim.t, len(fleet.ours()), working, useful))
 
 
-def _plant(night: Night, fault: str) -> None:
+def _plant(night: NightResult, fault: str) -> None:
     fleet = night.fleet
     node = fleet.rng.choice([node for node in fleet.nodes.values() if node.running and not node.fault])
     fleet.market.every[next(name for name in fleet.nodes if fleet.nodes[name] is node)].to_come.clear()  # it stays

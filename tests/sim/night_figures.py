@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING
 
 from managers.rental.traffic import GB
 from managers.state.learners import DataCount
-from tests.sim.loop import BEGAN_AT, Loop
+from tests.sim.loop import BEGAN_AT, ClusterSim
 from tests.sim.resources import MBIT
 from tests.sim.shards import Shard
 
 if TYPE_CHECKING:
-    from tests.sim.night import Night
+    from tests.sim.night import NightResult
 
 RAMP_MAX = 100  # machines; providers limit the rate of orders, so larger plans have no deadline
 STALLED = "duties reported as failing or overdue"
@@ -44,13 +44,13 @@ class Figure:
         return f"  {self.name:62}{self.value:10.2f}  {target:10}{verdict}".rstrip()
 
 
-def list_figures(night: "Night") -> list[Figure]:
+def list_figures(night: "NightResult") -> list[Figure]:
     """All figures of a night that is over."""
     duties = Figure(STALLED, len(night.duties.reported), most=0)
     return [*_renting(night), *_learning(night), *_resources(night), *_audits(night), duties]
 
 
-def describe(night: "Night") -> Iterator[str]:
+def describe(night: "NightResult") -> Iterator[str]:
     """Where time and traffic went."""
     sim, traffic, outcomes = night.fleet.sim, Counter(), Counter()
     for node in sim.nodes.values():
@@ -73,7 +73,7 @@ def describe(night: "Night") -> Iterator[str]:
     yield f"  rented and useful machines by hour: {[(poll[1], poll[3]) for poll in night.polls[29::60]]}"
 
 
-def _renting(night: "Night") -> Iterator[Figure]:
+def _renting(night: "NightResult") -> Iterator[Figure]:
     fleet, planned = night.fleet, night.scenario.machines
     rented_s = next((t for t, rented, _, _ in night.polls if rented >= 0.9 * planned), inf)
     yield Figure(RENTED, rented_s / 60, most=20 if planned <= RAMP_MAX else inf)
@@ -85,7 +85,7 @@ def _renting(night: "Night") -> Iterator[Figure]:
     yield Figure("traffic, % of the bill", 100 * traffic / fleet.bill(), most=10)
 
 
-def _learning(night: "Night") -> Iterator[Figure]:
+def _learning(night: "NightResult") -> Iterator[Figure]:
     sim, machines = night.fleet.sim, night.fleet.market.every.values()
     written = (shard for node in sim.nodes.values() if node is not sim.owner for shard in node.written)
     reached = [shard for shard in written if _classify(sim, shard) == "reached"]
@@ -110,7 +110,7 @@ def _learning(night: "Night") -> Iterator[Figure]:
     yield Figure("assumed Elo of the weakest champion", min(sim.world.elo.get(each.champion, 0) for each in learners))
 
 
-def _resources(night: "Night") -> Iterator[Figure]:
+def _resources(night: "NightResult") -> Iterator[Figure]:
     sim = night.fleet.sim
     yield Figure(OWNER_CORES, _owner_cpu_s(sim).total() / sim.t, most=1)
     for name, channel in (("down", sim.owner.link.down), ("up", sim.owner.link.up)):
@@ -123,7 +123,7 @@ def _resources(night: "Night") -> Iterator[Figure]:
     yield Figure("most shards and nets on one disk", max(volume.files_max for volume in volumes))
 
 
-def _audits(night: "Night") -> Iterator[Figure]:
+def _audits(night: "NightResult") -> Iterator[Figure]:
     sim = night.fleet.sim
     withdrawn = sim.verification.withdrawn
     yield Figure("honest machines withdrawn", len(withdrawn.keys() - night.faulty.keys()), most=0)
@@ -139,7 +139,7 @@ def _audits(night: "Night") -> Iterator[Figure]:
         yield Figure("machines replaced", len(night.fleet.market.every) - night.scenario.machines)
 
 
-def _classify(sim: Loop, shard: Shard) -> str:
+def _classify(sim: ClusterSim, shard: Shard) -> str:
     if shard.maker in sim.verification.withdrawn:
         return "retracted"
     if shard.games_total > (sim.state.learner(shard.game).data.get(shard.maker) or DataCount()).games:
@@ -147,10 +147,10 @@ def _classify(sim: Loop, shard: Shard) -> str:
     return "reached" if shard.draws else "in no window"
 
 
-def _paid_selfplay_s(sim: Loop) -> float:
+def _paid_selfplay_s(sim: ClusterSim) -> float:
     """Machine-seconds of rented selfplay jobs, with downloads, starts and audits, but not other jobs' GPU time."""
     return sum(sum(node.played_s.values()) / node.cores for node in sim.nodes.values() if node is not sim.owner)
 
 
-def _owner_cpu_s(sim: Loop) -> Counter:
+def _owner_cpu_s(sim: ClusterSim) -> Counter:
     return sim.load.timed_s + sim.load.modelled_s + Counter(renting=sim.coroutine_s)

@@ -29,7 +29,7 @@ from p2p.consensus.effects import (
 from p2p.consensus.raft import CompactionLimits, RaftNode
 from p2p.consensus.store import RaftStore
 from ringrift_core.errors import RulesError, StorageError
-from tests.sim.faulty_files import Disk, Faults, FaultyFiles, PowerCutError
+from tests.sim.faulty_files import DiskFaults, FaultyDisk, FaultyFiles, PowerCutError
 from tests.sim.log_runs import dump, load
 
 TICK_S = 0.05  # at least, besides the tick at every arrival
@@ -38,7 +38,7 @@ Node.__hash__ = lambda node: crc32(node.id.encode())  # the order of its sets mu
 
 
 @dataclass
-class Ledger:
+class RaftLedger:
     """What the cluster has said to anybody."""
 
     history: list[bytes] = field(default_factory=list)  # applied anywhere, by version - 1
@@ -60,12 +60,12 @@ class Ledger:
         raise AssertionError("a leader lacks what was agreed on")
 
 
-class Voter:
+class SimVoter:
     """One node: a disk, a raft in its present life, and the state that its bodies lead to."""
 
-    def __init__(self, name: str, world: "World") -> None:
+    def __init__(self, name: str, world: "RaftSim") -> None:
         self.name, self.world = name, world
-        self.disk = Disk()
+        self.disk = FaultyDisk()
         self.raft: RaftNode | None = None
         self.store: RaftStore | None = None
         self.state: list[bytes] = []
@@ -92,10 +92,10 @@ class Voter:
         except StorageError as error:
             if not self.disk.struck():
                 raise AssertionError(f"a sound log was refused: {error}") from error
-            self.world.died(self)
+            self.world.record_death(self)
             return
         except PowerCutError:
-            self.world.died(self)
+            self.world.record_death(self)
             return
         for other in self.world.voters.values():
             if other is not self and other.raft is not None:
@@ -128,7 +128,7 @@ class Voter:
         try:
             effects = self.raft.tick()
         except (PowerCutError, StorageError):
-            self.world.died(self)
+            self.world.record_death(self)
             return
         self.ticks += 1
         self.world.tick_later(self, max(TICK_S, self.raft.next_tick_in_s))
@@ -179,7 +179,7 @@ class Voter:
         return self.raft is not None and not (self.raft._vote_hold.is_active or self.raft._store.must_not_vote)
 
     @property
-    def leads(self) -> bool:
+    def is_leader(self) -> bool:
         """Whether it takes itself for the leader."""
         return self.raft is not None and self.standing is not None and self.standing.role is RaftRole.LEADER
 
@@ -195,7 +195,7 @@ class Connection:
     free_at: dict[str, float] = field(default_factory=dict)
 
 
-class World:
+class RaftSim:
     """Clock, network and voters; everything is drawn from one seed."""
 
     def __init__(self, seed: int, names: Iterable[str]) -> None:
@@ -203,14 +203,14 @@ class World:
         self.now = 1000.0
         self._queue: list[tuple[float, int, Callable[[], None]]] = []
         self._count = 0
-        self.ledger = Ledger()
-        self.voters = {name: Voter(name, self) for name in names}
+        self.ledger = RaftLedger()
+        self.voters = {name: SimVoter(name, self) for name in names}
         self.connections: dict[frozenset[str], Connection] = {}
         self.cut: set[frozenset[str]] = set()  # pairs that cannot connect
         self.deaths: Counter[str] = Counter()  # by the call of the file layer
         self.delay_s = (0.001, 0.02)
         self.skipped: Callable[[str, str], bool] = lambda call, name: False  # a planted bug of the file layer
-        self.new_faults: Callable[[], Faults] = Faults  # of each life
+        self.new_faults: Callable[[], DiskFaults] = DiskFaults  # of each life
         self.group = set(self.voters)  # who should vote at the end
         substitutes.patch_pysyncobj(lambda: self.now, self.rng)
 
@@ -230,7 +230,7 @@ class World:
         self.now = end
         return until is not None and until()
 
-    def tick_later(self, voter: Voter, delay_s: float) -> None:
+    def tick_later(self, voter: SimVoter, delay_s: float) -> None:
         """Tick after a while, unless something makes the voter tick before."""
         life, ticks = voter.life, voter.ticks
 
@@ -240,7 +240,7 @@ class World:
 
         self.after(delay_s, tick)
 
-    def dial(self, one: Voter, other: Voter) -> None:
+    def dial(self, one: SimVoter, other: SimVoter) -> None:
         """Connect two after a while, and again whenever the connection breaks."""
 
         def connect() -> None:
@@ -259,7 +259,7 @@ class World:
 
         self.after(self.rng.uniform(0.05, 0.3), connect)
 
-    def hang_up(self, pair: frozenset[str]) -> None:
+    def disconnect(self, pair: frozenset[str]) -> None:
         """Break a connection, of which each end hears; it will be dialled again."""
         found = self.connections.pop(pair, None)
         if found is None or not found.up:
@@ -273,7 +273,7 @@ class World:
         if one.raft is not None and other.raft is not None:
             self.dial(one, other)
 
-    def send(self, sender: Voter, receiver: Voter, frame: bytes) -> None:
+    def send(self, sender: SimVoter, receiver: SimVoter, frame: bytes) -> None:
         """Put a frame on its way."""
         found = self.connections.get(frozenset((sender.name, receiver.name)))
         if found is None:
@@ -300,18 +300,18 @@ class World:
         if found := self.connections.get(frozenset((sender, receiver))):
             found.stalled.add(sender)
 
-    def kill(self, voter: Voter) -> None:
+    def kill(self, voter: SimVoter) -> None:
         """kill -9."""
         if voter.raft is not None:
-            self.died(voter)
+            self.record_death(voter)
 
-    def died(self, voter: Voter) -> None:
+    def record_death(self, voter: SimVoter) -> None:
         """The process is gone; the others hear of it."""
         if voter.disk.off and voter.disk.calls:
             self.deaths[voter.disk.calls[-1].rstrip("0123456789")] += 1
         voter.raft, voter.store, voter.standing = None, None, None
         for pair in [pair for pair in self.connections if voter.name in pair]:
-            self.hang_up(pair)
+            self.disconnect(pair)
 
     def part(self, group: Iterable[str]) -> None:
         """Cut a group off from all others."""
@@ -319,14 +319,14 @@ class World:
         for pair in combinations(sorted(self.voters), 2):
             if len(inside & set(pair)) == 1:
                 self.cut.add(frozenset(pair))
-                self.hang_up(frozenset(pair))
+                self.disconnect(frozenset(pair))
 
     def heal(self) -> None:
         """All that live can reach each other again; what was stalled arrives late or breaks."""
         self.cut.clear()
         for pair, found in list(self.connections.items()):
             if found.stalled and self.rng.random() < 0.5:
-                self.hang_up(pair)
+                self.disconnect(pair)
             found.stalled.clear()
             late, found.waiting = found.waiting, {}
             for sender in sorted(late):
@@ -334,14 +334,14 @@ class World:
                 for frame in late[sender]:
                     self.send(self.voters[sender], self.voters[receiver], frame)
 
-    def alive(self) -> list[Voter]:
+    def alive(self) -> list[SimVoter]:
         """Those that run."""
         return [voter for voter in self.voters.values() if voter.raft is not None]
 
-    def leader(self) -> Voter | None:
+    def leader(self) -> SimVoter | None:
         """The one that leads and is followed by a majority of those that run, if there is one."""
         for voter in self.alive():
-            if voter.leads and voter.standing is not None:
+            if voter.is_leader and voter.standing is not None:
                 term = voter.standing.term
                 followers = [
                     it
@@ -352,14 +352,14 @@ class World:
                     return voter
         return None
 
-    def members(self) -> list[Voter]:
+    def members(self) -> list[SimVoter]:
         """Those who should vote."""
         return [self.voters[name] for name in sorted(self.group)]
 
     def settled(self) -> bool:
         """Whether one leads, all have everything, and everybody's proposals have an answer."""
         everyone = self.members()
-        leaders = [voter for voter in everyone if voter.leads]
+        leaders = [voter for voter in everyone if voter.is_leader]
         return (
             len(leaders) == 1
             and all(voter.raft is not None and len(voter.state) == len(self.ledger.history) for voter in everyone)
@@ -369,7 +369,7 @@ class World:
     def restore(self) -> None:
         """No faults from now on; whoever is down is started."""
         self.heal()
-        self.new_faults = Faults
+        self.new_faults = DiskFaults
         for voter in self.voters.values():
             voter.disk.faults.cut_at, voter.disk.faults.fail_at = None, {}
             if voter.raft is None:
@@ -398,13 +398,13 @@ class World:
         return {name: (len(voter.state), voter.standing) for name, voter in self.voters.items()}
 
 
-def grown(seed: int, count: int) -> World:
+def grown(seed: int, count: int) -> RaftSim:
     """A cluster that began with one node and a history, and grew to so many voters."""
     names = [f"n{i + 1}" for i in range(count)]
-    world = World(seed, names)
+    world = RaftSim(seed, names)
     first = world.voters["n1"]
     first.start(base=[b"old.1", b"old.2"])
-    assert world.run(3, lambda: first.leads)
+    assert world.run(3, lambda: first.is_leader)
     for name in names[1:]:
         world.voters[name].start()
         join(world, name)
@@ -412,7 +412,7 @@ def grown(seed: int, count: int) -> World:
     return world
 
 
-def join(world: World, name: str, seconds: float = 6.0) -> None:
+def join(world: RaftSim, name: str, seconds: float = 6.0) -> None:
     """Let a running node vote; wait until it does and has everything."""
     newcomer = world.voters[name]
 

@@ -5,25 +5,25 @@ from contextlib import suppress
 from copy import deepcopy
 
 from ringrift_core.errors import RulesError
-from tests.sim.faulty_files import Disk, Faults
+from tests.sim.faulty_files import DiskFaults, FaultyDisk
 from tests.sim.log_runs import CODES
-from tests.sim.raft_cluster import Voter, World, grown
+from tests.sim.raft_cluster import RaftSim, SimVoter, grown
 
-Fault = Callable[[World, Voter], None]
+Fault = Callable[[RaftSim, SimVoter], None]
 
 
-def kill(world: World, voter: Voter) -> None:
+def kill(world: RaftSim, voter: SimVoter) -> None:
     world.kill(voter)
     restart_later(world, voter, lost=world.rng.random() < 0.7)
 
 
-def kill_all(world: World, _: Voter) -> None:
+def kill_all(world: RaftSim, _: SimVoter) -> None:
     for voter in world.alive():
         world.kill(voter)
         restart_later(world, voter, lost=True)
 
 
-def restart_later(world: World, voter: Voter, *, lost: bool = False) -> None:
+def restart_later(world: RaftSim, voter: SimVoter, *, lost: bool = False) -> None:
     def restart() -> None:
         if voter.raft is None:
             voter.start(lost=lost)
@@ -31,24 +31,24 @@ def restart_later(world: World, voter: Voter, *, lost: bool = False) -> None:
     world.after(world.rng.choice((0.1, 0.5, 3.0)), restart)
 
 
-def isolate(world: World, voter: Voter) -> None:
+def isolate(world: RaftSim, voter: SimVoter) -> None:
     world.part([voter.name])
     world.after(world.rng.uniform(0.2, 4), world.heal)
 
 
-def split(world: World, _: Voter) -> None:
+def split(world: RaftSim, _: SimVoter) -> None:
     names = sorted(world.voters)
     world.part(world.rng.sample(names, len(names) // 2))
     world.after(world.rng.uniform(0.2, 4), world.heal)
 
 
-def break_link(world: World, voter: Voter) -> None:
+def break_link(world: RaftSim, voter: SimVoter) -> None:
     pairs = [pair for pair in world.connections if voter.name in pair]
     if pairs:
-        world.hang_up(world.rng.choice(sorted(pairs, key=sorted)))
+        world.disconnect(world.rng.choice(sorted(pairs, key=sorted)))
 
 
-def stall(world: World, voter: Voter) -> None:
+def stall(world: RaftSim, voter: SimVoter) -> None:
     """Nothing that the voter sends, or nothing that is sent to it, arrives; then the connections break."""
     outwards = world.rng.random() < 0.5
     for other in world.voters.values():
@@ -57,7 +57,7 @@ def stall(world: World, voter: Voter) -> None:
     world.after(world.rng.uniform(0.2, 3), world.heal)
 
 
-def transfer(world: World, _: Voter) -> None:
+def transfer(world: RaftSim, _: SimVoter) -> None:
     leader = world.leader()
     if leader is not None and leader.raft is not None:
         with suppress(RulesError):
@@ -65,7 +65,7 @@ def transfer(world: World, _: Voter) -> None:
             leader.tick()
 
 
-def unfit(world: World, voter: Voter) -> None:
+def unfit(world: RaftSim, voter: SimVoter) -> None:
     """A voter should not lead for a while."""
     raft = voter.raft
     if raft is not None:
@@ -73,18 +73,18 @@ def unfit(world: World, voter: Voter) -> None:
         world.after(world.rng.uniform(0.2, 4), lambda: setattr(raft, "may_lead", True))
 
 
-def slow_dumps(world: World, voter: Voter) -> None:
+def slow_dumps(world: RaftSim, voter: SimVoter) -> None:
     voter.slow_dumps = not voter.slow_dumps
 
 
-def power_cut(world: World, voter: Voter) -> None:
+def power_cut(world: RaftSim, voter: SimVoter) -> None:
     """In one of the next calls of the file layer."""
     if voter.raft is not None:
         voter.disk.faults.cut_at = len(voter.disk.calls) + world.rng.randrange(30)
         restart_when_down(world, voter)
 
 
-def failing_disk(world: World, voter: Voter) -> None:
+def failing_disk(world: RaftSim, voter: SimVoter) -> None:
     """One of the next calls of the file layer fails; a voter whose disk refuses ends."""
     if voter.raft is not None:
         number = len(voter.disk.calls) + world.rng.randrange(20)
@@ -92,15 +92,15 @@ def failing_disk(world: World, voter: Voter) -> None:
         restart_when_down(world, voter)
 
 
-def empty_disk(world: World, voter: Voter) -> None:
+def empty_disk(world: RaftSim, voter: SimVoter) -> None:
     """The node comes back without anything. One at a time: what only two had would be gone."""
     if all(it.is_sure for it in world.voters.values()):
         world.kill(voter)
-        voter.disk = Disk()
+        voter.disk = FaultyDisk()
         restart_later(world, voter)
 
 
-def old_copy(world: World, voter: Voter) -> None:
+def old_copy(world: RaftSim, voter: SimVoter) -> None:
     """The node comes back with its disk as it was a while ago; also one at a time."""
     copy = deepcopy(voter.disk)
 
@@ -114,7 +114,7 @@ def old_copy(world: World, voter: Voter) -> None:
         world.after(world.rng.uniform(0.1, 3), restore)
 
 
-def restart_when_down(world: World, voter: Voter) -> None:
+def restart_when_down(world: RaftSim, voter: SimVoter) -> None:
     def look() -> None:
         if voter.raft is not None:
             world.after(0.2, look)
@@ -130,7 +130,7 @@ FAULTS: tuple[Fault, ...] = (
 )  # fmt: skip
 
 
-def propose_always(world: World, every_s: float = 0.08) -> None:
+def propose_always(world: RaftSim, every_s: float = 0.08) -> None:
     """Somebody proposes something, again and again."""
 
     def propose() -> None:
@@ -142,7 +142,7 @@ def propose_always(world: World, every_s: float = 0.08) -> None:
     propose()
 
 
-def chaos(seed: int, count: int, seconds: float) -> World:
+def chaos(seed: int, count: int, seconds: float) -> RaftSim:
     """A cluster that grew under no fault, then faults of every kind, then rest."""
     world = grown(seed, count)
     propose_always(world)
@@ -155,13 +155,13 @@ def chaos(seed: int, count: int, seconds: float) -> World:
     return world
 
 
-def cut_everywhere(seed: int, deaths: int, count: int = 3) -> World:
+def cut_everywhere(seed: int, deaths: int, count: int = 3) -> RaftSim:
     """Voters of which each loses its power again and again, in any call of the file layer, until so many times.
 
     The first calls of a life read the log back; compactions come every few entries.
     """
     world = grown(seed, count)
-    world.new_faults = lambda: Faults(world.rng, world.rng.randrange(70))
+    world.new_faults = lambda: DiskFaults(world.rng, world.rng.randrange(70))
     propose_always(world, 0.03)
     for voter in world.voters.values():
         world.kill(voter)
@@ -171,7 +171,7 @@ def cut_everywhere(seed: int, deaths: int, count: int = 3) -> World:
     return world
 
 
-def always_restart(world: World, voter: Voter) -> None:
+def always_restart(world: RaftSim, voter: SimVoter) -> None:
     def look() -> None:
         if voter.raft is None:
             voter.start()
@@ -180,7 +180,7 @@ def always_restart(world: World, voter: Voter) -> None:
     look()
 
 
-def keep_changing(world: World, spare: str, end: float) -> None:
+def keep_changing(world: RaftSim, spare: str, end: float) -> None:
     """One node joins and is removed, again and again."""
 
     def change() -> None:
@@ -199,7 +199,7 @@ def keep_changing(world: World, spare: str, end: float) -> None:
     change()
 
 
-def changing(seed: int, seconds: float) -> World:
+def changing(seed: int, seconds: float) -> RaftSim:
     """Chaos while one of four nodes joins and leaves; it may be a member at the end or not."""
     world = grown(seed, 4)
     propose_always(world)

@@ -16,9 +16,9 @@ from config.rental import MachineRequest, RentalSettings
 from config.schema import Settings
 from managers.rental.provider import MachineOrder
 from tests.clouds.account import Account
-from tests.clouds.market import HOUR, Habits, Host, Market, Start
-from tests.sim.fleet import NODES, Fleet, kill
-from tests.sim.loop import Loop, Plan
+from tests.clouds.market import HOUR, Host, Market, MarketTimings, StartBehavior
+from tests.sim.fleet import NODES, SimulatedFleet, kill
+from tests.sim.loop import ClusterSim, SimPlan
 
 KILLED = 0.1  # share of orders during which the process is killed
 DRAIN_S = 1800.0  # for a response to a drain request, at most: nodes are slow when all drain
@@ -35,13 +35,13 @@ def market_of(rng: random.Random, trouble: float | None, now: Callable[[], float
             spot_dollars_per_hour=price * rng.uniform(0.3, 0.8) if rng.random() < 0.7 else None,
             gpu=rng.choice(("RTX 3060", "RTX 4090")),
             cores=rng.choice((1, 2, 4)),
-            start=rng.choices((Start.WELL, Start.HANGS, Start.FAILS), (10, 1, 1))[0],
+            start=rng.choices((StartBehavior.WELL, StartBehavior.HANGS, StartBehavior.FAILS), (10, 1, 1))[0],
             dearer=rng.choices((1.0, 3.0), (15, 1))[0],
         )
         for at in range(rng.randint(4, 40))
     ]
     drawn = rng.choice((0.0, 0.05, 0.2))
-    habits = Habits(
+    habits = MarketTimings(
         trouble=drawn if trouble is None else trouble, outbid_h=rng.choice((0.5, 5.0)), lost_h=rng.choice((2.0, 50.0))
     )
     return Market(hosts, now, habits, rng.randrange(1 << 30))
@@ -58,7 +58,7 @@ def settings_of(rng: random.Random) -> RentalSettings:
     )
 
 
-async def live(fleet: Fleet, hours: float) -> float:
+async def live(fleet: SimulatedFleet, hours: float) -> float:
     """Nodes rent for some hours: they end at any moment, and go on or are replaced.
 
     Returns the dollars that were spent while no process could end machines.
@@ -76,7 +76,7 @@ async def live(fleet: Fleet, hours: float) -> float:
     return unwatched
 
 
-async def watch(fleet: Fleet, until_t: float, process: "asyncio.Task[None] | None" = None) -> None:
+async def watch(fleet: SimulatedFleet, until_t: float, process: "asyncio.Task[None] | None" = None) -> None:
     """Check the market until a time, or until the process has ended; now and then a person halts or resumes."""
     sim, began = fleet.sim, fleet.sim.now()
     while sim.t < until_t and not (process and process.done()):
@@ -89,7 +89,7 @@ async def watch(fleet: Fleet, until_t: float, process: "asyncio.Task[None] | Non
             assert sim.now() - max(began, fleet.renter.ledger.charged_at) < UNWATCHED_S, "nobody watches the budget"
 
 
-async def life(fleet: Fleet, hours: float) -> None:
+async def life(fleet: SimulatedFleet, hours: float) -> None:
     """AssertionError if more is spent, rented or left over than allowed."""
     fleet.market.script("rent", None)
     foreign = fleet.market.rent("h0", FOREIGN)
@@ -105,14 +105,14 @@ async def life(fleet: Fleet, hours: float) -> None:
     assert watched <= fleet.settings.budget_dollars, f"{watched:.2f} dollars were spent, not counting pauses"
 
 
-def run(seed: int, trouble: float | None = None) -> Fleet:
+def run(seed: int, trouble: float | None = None) -> SimulatedFleet:
     """The same seed gives the same run; `trouble`: the share of calls that fail, instead of a drawn one."""
     rng = random.Random(seed)
     market = market_of(rng, trouble, lambda: sim.now())  # noqa: PLW0108 - it does not exist yet
     settings = Settings(games=("hex8_2p",), rental=settings_of(rng))
     evaluation = frozenset({"FEEDBACK_LOOP", "SHADOW_TOURNAMENT", "AUTO_PROMOTION", "ROLLBACK"})  # only takes time
-    sim = Loop(Plan(seed, settings, {"owner": 0}, without=evaluation, wake_s=30.0, coarseness=8))
-    fleet = Fleet(sim, market, Account(market, asyncio.sleep, ends=seed % 2 == 0))
+    sim = ClusterSim(SimPlan(seed, settings, {"owner": 0}, without_rentals=evaluation, wake_s=30.0, coarseness=8))
+    fleet = SimulatedFleet(sim, market, Account(market, asyncio.sleep, ends=seed % 2 == 0))
     sim.run_async(life(fleet, hours=rng.uniform(1, 8)))
     return fleet
 

@@ -8,7 +8,7 @@ MBIT = 125_000  # bytes per second
 
 
 @dataclass(slots=True)
-class Channel:
+class LinkDirection:
     """One direction of a link; it carries one transfer after the other."""
 
     bytes_per_s: float = inf
@@ -23,23 +23,23 @@ class Channel:
 
 
 @dataclass(slots=True)
-class Link:
+class InternetLink:
     """A connection to the internet; unlimited by default."""
 
-    down: Channel = field(default_factory=Channel)
-    up: Channel = field(default_factory=Channel)
+    down: LinkDirection = field(default_factory=LinkDirection)
+    up: LinkDirection = field(default_factory=LinkDirection)
 
     @staticmethod
-    def from_mbit(down: float, up: float) -> "Link":
-        return Link(Channel(down * MBIT), Channel(up * MBIT))
+    def from_mbit(down: float, up: float) -> "InternetLink":
+        return InternetLink(LinkDirection(down * MBIT), LinkDirection(up * MBIT))
 
-    def send(self, receiver: "Link", t: float, size_bytes: float, purpose: str) -> float:
+    def send(self, receiver: "InternetLink", t: float, size_bytes: float, purpose: str) -> float:
         """Queue a transfer at both ends; return when it has arrived."""
         return max(self.up.carry(t, size_bytes, purpose), receiver.down.carry(t, size_bytes, purpose))
 
 
 @dataclass(slots=True)
-class Volume:
+class DiskSpace:
     """The space on a disk. It accepts more than fits, so that a run shows by how much it was too small."""
 
     size_bytes: float = 1e18

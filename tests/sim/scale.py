@@ -10,8 +10,8 @@ from dataclasses import asdict, dataclass
 from itertools import pairwise
 
 from config.schema import Settings
-from tests.sim.loop import Loop, Plan
-from tests.sim.machines import GpuLearners, Learners
+from tests.sim.loop import ClusterSim, SimPlan
+from tests.sim.machines import CpuMachines, GpuMachines
 from tests.sim.sized_strengths import LAWS
 
 GAME = "hex8_2p"
@@ -23,7 +23,7 @@ BEGIN_S = 15.0  # of a selfplay job, in which its core waits
 def plan_of(
     count: int, size: str = "auto", sharing: int | str = "auto", *, diloco: bool = False, lan_gbit: float = 0,
     law: str = "fitted",
-) -> Plan:  # fmt: skip
+) -> SimPlan:  # fmt: skip
     """A laptop for 0 GPUs; ten nodes stand for larger clusters than that, because the deciders see only sums."""
     training = {
         "size": size,
@@ -33,16 +33,16 @@ def plan_of(
     }
     settings = Settings.model_validate({"games": (GAME,), "training": training})
     if not count:
-        return Plan(1, settings, {"a": 2}, machines=Learners(law=LAWS[law]))
+        return SimPlan(1, settings, {"a": 2}, machines=CpuMachines(law=LAWS[law]))
     nodes, cores = [f"n{number}" for number in range(min(count, 10))], 16 if count == 1 else 8
     each = count // len(nodes)
     gpus = dict.fromkeys(nodes, each)  # no batch fills more than eight of them
-    machines = GpuLearners(each / cores, law=LAWS[law])
-    return Plan(1, settings, dict.fromkeys(nodes, cores), gpus=gpus, machines=machines, lan_mbit=1000 * lan_gbit)
+    machines = GpuMachines(each / cores, law=LAWS[law])
+    return SimPlan(1, settings, dict.fromkeys(nodes, cores), gpus=gpus, machines=machines, lan_mbit=1000 * lan_gbit)
 
 
 @dataclass(frozen=True, slots=True)
-class LastHour:
+class LastHourStats:
     """How the loop did in the last hour."""
 
     gpus: int
@@ -57,7 +57,7 @@ class LastHour:
     elo: float  # hidden strength of the current net
 
 
-def last_hour(sim: Loop, count: int) -> LastHour:
+def last_hour(sim: ClusterSim, count: int) -> LastHourStats:
     """Let a loop go on for an hour."""
     rows, commands, began = sim.state.learner(GAME).total_data.rows, len(sim.history), sim.now()
     busy_s = all_s = 0.0
@@ -69,7 +69,7 @@ def last_hour(sim: Loop, count: int) -> LastHour:
     made = [net for net in learner.nets.values() if net.at >= began]
     selfplay = [job for job in (*jobs.active.values(), *jobs.finished.values()) if job.kind == "selfplay"]
     begun = sum((job.started_at or 0) >= began for job in selfplay)
-    return LastHour(
+    return LastHourStats(
         gpus=count,
         hours=round(sim.t / HOUR_S, 1),
         longest_without_net_s=round(max(after.at - before.at for before, after in pairwise(learner.nets.values()))),
@@ -95,7 +95,9 @@ def main() -> None:
     parser.add_argument("--law", choices=LAWS, default="fitted")
     asked = parser.parse_args()
     sharing = asked.machines or "auto"
-    sim = Loop(plan_of(asked.gpus, asked.size, sharing, diloco=asked.diloco, lan_gbit=asked.lan_gbit, law=asked.law))
+    sim = ClusterSim(
+        plan_of(asked.gpus, asked.size, sharing, diloco=asked.diloco, lan_gbit=asked.lan_gbit, law=asked.law)
+    )
     sim.run((asked.hours - 1) * HOUR_S)
     print(json.dumps(asdict(last_hour(sim, asked.gpus))))
 

@@ -7,7 +7,7 @@ UNFINISHED_S = 3600.0  # for which the games of an ended job wait for the next o
 
 
 @dataclass(slots=True)
-class Output:
+class SelfplayOutput:
     """Work goes into the games in play first; it is lost with them if no job finishes them."""
 
     net: str = ""  # that played last

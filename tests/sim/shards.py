@@ -22,7 +22,7 @@ from ringrift_core.selfplay.merge_limits import MERGED_SAMPLES_MAX
 from ringrift_core.training.shard_choice import ShardSelector
 
 if TYPE_CHECKING:
-    from tests.sim.loop import Loop
+    from tests.sim.loop import ClusterSim
     from tests.sim.loop_node import FakeNode
 
 GAME_BYTES, FILE_BYTES, LISTING_BYTES = 1600, 4000, 400  # measured on hex8_2p
@@ -72,10 +72,10 @@ class Replica:
     own: bool
 
 
-class Shards:
+class ShardPlacement:
     """All shards of a cluster."""
 
-    def __init__(self, sim: "Loop") -> None:
+    def __init__(self, sim: "ClusterSim") -> None:
         self._sim = sim
         self._rng = Random(sim.plan.seed)
         self.by_game: dict[str, list[Shard]] = defaultdict(list)  # oldest first
@@ -112,7 +112,7 @@ class Shards:
         for shard in list(self.held[node.name]):
             self._delete(node, shard)
 
-    def fetch_window(self, task: TrainingTask, node: "FakeNode") -> tuple[list[Shard], float]:
+    def fetch_replay_window(self, task: TrainingTask, node: "FakeNode") -> tuple[list[Shard], float]:
         """Bring a run's shards to a machine; return its window, and when the machine has what it reads."""
         sim, choice, listed = self._sim, ShardSelector.from_run(task), self._list_usable(task.game)
         chosen = choice.select_shards(choice.order_by_priority(listed))

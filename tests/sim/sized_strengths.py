@@ -17,7 +17,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.contest import MATCH_GAMES_MAX
 from ringrift_core.nn.net_size import WEIGHT_BYTES, count_parameters
 from ringrift_core.players.names import EXPERT_ELOS
-from tests.sim.hidden_strengths import Strengths
+from tests.sim.hidden_strengths import HiddenStrengths
 
 REPORT = json.loads((Path(__file__).parents[2] / "docs/learning/hex8_2p-scaling.json").read_text())
 ZERO_ELO = EXPERT_ELOS[GAME] - next(net["elo"] for net in REPORT["nets"] if net["core_minutes"] is None)
@@ -28,7 +28,7 @@ LAWS = {"fitted": FITTED, "steep": STEEP}
 DOUBLED_ELO = 105.0  # worth of twice the simulations: four times as many win 77 % (docs/measurements.md#search)
 
 
-class SizedStrengths(Strengths):
+class SizedStrengths(HiddenStrengths):
     """All nets of a world, with their sizes."""
 
     def __init__(self, seed: int, position_s: Callable[[str], float], law: ScalingLaw) -> None:

@@ -7,7 +7,7 @@ import pytest
 from managers.log import durable_log
 from managers.log.durable_log import DurableLog
 from managers.log.log_files import LogFile
-from tests.sim.faulty_files import Disk, FaultyFiles
+from tests.sim.faulty_files import FaultyDisk, FaultyFiles
 from tests.sim.log_runs import cut_everywhere, many_lives
 
 SEEDS = 6
@@ -35,7 +35,7 @@ def test_no_series_of_cuts_kills_and_failing_calls_loses_or_invents_a_record():
 
 def test_every_new_name_is_synced_at_once():
     """Of a snapshot no power cut would show that it was not: the snapshot before it makes up for it."""
-    disk = Disk()
+    disk = FaultyDisk()
     log = DurableLog(FaultyFiles(disk))
     log.recover()
     log.append([b"one"])

@@ -7,7 +7,7 @@ from p2p.consensus import timing
 from p2p.consensus.wire import PreVote
 from p2p.gossip.member import MemberStatus
 from p2p.gossip.profile import INTERNET, LAN
-from tests.unit.p2p.consensus.hand import Hand
+from tests.unit.p2p.consensus.hand import RaftHarness
 
 
 @pytest.mark.parametrize("nodes", [2, 12])
@@ -25,9 +25,9 @@ def test_gossip_changes_its_profile_with_the_round_trips(nodes: int):
 
 @pytest.mark.parametrize(("chosen", "campaigns"), [(timing.LAN, True), (timing.WAN, False)])
 def test_a_follower_with_wan_timeouts_waits_longer_for_its_leader(chosen: timing.RaftTiming, *, campaigns: bool):
-    voter = Hand()
+    voter = RaftHarness()
     voter.raft.set_timeouts(chosen)
     voter.append(1, (3, 0))
     voter.effects.clear()
     voter.tick(timing.LAN.timeout_max_s)
-    assert any(isinstance(message, PreVote) for message in voter.sent()) == campaigns
+    assert any(isinstance(message, PreVote) for message in voter.copy_to_device()) == campaigns

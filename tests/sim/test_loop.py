@@ -9,7 +9,7 @@ import pytest
 from config.schema import Settings
 from managers.deciders.job_memory import CUDA_BYTES, NET_BYTES
 from tests.property import SCALE
-from tests.sim.loop import Faults, Loop, Plan
+from tests.sim.loop import ClusterSim, FaultRates, SimPlan
 
 SEEDS = 24
 FAULTY_S = 900.0
@@ -19,7 +19,7 @@ PATIENCE_S = 8 * 3600.0  # after the faults
 GAMES = ("hex8_2p", "square8_2p", "hex8_3p", "square8_4p")
 
 
-def plan_of(seed: int) -> Plan:
+def plan_of(seed: int) -> SimPlan:
     """A cluster, its settings and its faults, all drawn by the seed."""
     rng = np.random.default_rng([seed, 1])
 
@@ -52,10 +52,10 @@ def plan_of(seed: int) -> Plan:
     gpus = {name: one_of(0, 0, 1, 2) for name in nodes}
     each_bytes = {name: NET_BYTES + (CUDA_BYTES if count else 0) for name, count in gpus.items()}
     memory_bytes = {name: one_of(0, 2, 3 + count) * each_bytes[name] for name, count in nodes.items()}
-    return Plan(seed, settings, nodes, Faults(FAULTY_S), gpus=gpus, memory_bytes=memory_bytes)
+    return SimPlan(seed, settings, nodes, FaultRates(FAULTY_S), gpus=gpus, memory_bytes=memory_bytes)
 
 
-def better(sim: Loop) -> bool:
+def better(sim: ClusterSim) -> bool:
     """Whether every configuration has a champion of the gate that is stronger than its first one."""
     for game in sim.settings.games:
         reigns = sim.state.learner(game).reigns
@@ -66,7 +66,7 @@ def better(sim: Loop) -> bool:
 
 @pytest.mark.parametrize("seed", range(SEEDS * SCALE))
 def test_whatever_goes_wrong_champions_appear_and_improve_and_a_weakened_one_is_taken_back(seed):
-    sim = Loop(plan_of(seed))
+    sim = ClusterSim(plan_of(seed))
     sim.run(FAULTY_S)
     assert sim.run(PATIENCE_S, lambda: better(sim)), told(sim)
     assert all(sum(node.played_s.get(game, 0.0) for node in sim.nodes.values()) > 0 for game in sim.settings.games)
@@ -74,7 +74,7 @@ def test_whatever_goes_wrong_champions_appear_and_improve_and_a_weakened_one_is_
     assert sim.machine.load(sim.machine.dump(sim.state)) == sim.state
 
 
-def weaken(sim: Loop, game: str) -> None:
+def weaken(sim: ClusterSim, game: str) -> None:
     """Somebody forces a much weaker champion; the rollback is there within some minutes of canary games."""
     before = sim.state.learner(game).champion
     assert before is not None
@@ -88,12 +88,12 @@ def weaken(sim: Loop, game: str) -> None:
     assert canary_s(sim, game) - seen_s <= CANARY_S
 
 
-def canary_s(sim: Loop, game: str) -> float:
+def canary_s(sim: ClusterSim, game: str) -> float:
     """Seconds of shadow tournaments so far."""
     return sum(node.canary_s.get(game, 0.0) for node in sim.nodes.values())
 
 
-def told(sim: Loop) -> str:
+def told(sim: ClusterSim) -> str:
     """Where a loop stands that does not come to its end."""
     lines = [f"seed {sim.plan.seed}, {sim.t:.0f} s"]
     for game in sim.settings.games:

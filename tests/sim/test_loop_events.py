@@ -13,7 +13,7 @@ from managers.events.node_events import NodeEventPublisher
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import HaltAll
 from ringrift_core.errors import RulesError
-from tests.sim.loop import Faults, Loop, Plan, Told, nobody
+from tests.sim.loop import ClusterSim, FaultRates, SimPlan, Told, nobody
 
 GAMES = ("hex8_2p", "square8_3p")
 SETTINGS = Settings.model_validate(
@@ -62,7 +62,7 @@ def telling(kind: type[EventRouter]) -> Told:
 
 def run(told: Told) -> tuple[bytes, list[tuple[float, str, int]]]:
     """Everything there is at the end of a loop, and everything that was asked on the way; with faults at first."""
-    sim = Loop(Plan(5, SETTINGS, {"a": 4, "b": 3}, Faults(900.0, every_s=60.0), told=told))
+    sim = ClusterSim(SimPlan(5, SETTINGS, {"a": 4, "b": 3}, FaultRates(900.0, every_s=60.0), told=told))
     sim.run(SECONDS)
     return sim.machine.dump(sim.state), [(at, command.model_dump_json(), it.seq) for at, command, it in sim.history]
 
@@ -95,7 +95,7 @@ def test_no_event_of_a_loop_under_faults_is_left_untold(caplog: pytest.LogCaptur
     listening = router()
     told = NodeEventPublisher(listening, "a", lambda: 0.0).publish_transitions
     with caplog.at_level(logging.ERROR):
-        sim = Loop(Plan(6, SETTINGS, {"a": 4}, Faults(900.0, every_s=40.0, failing_share=0.4), told=told))
+        sim = ClusterSim(SimPlan(6, SETTINGS, {"a": 4}, FaultRates(900.0, every_s=40.0, failing_share=0.4), told=told))
         sim.run(1800)
     assert caplog.records == []
     seqs = [event.seq for event in listening.get_recent_events(HISTORY_MAX)]
@@ -105,12 +105,12 @@ def test_no_event_of_a_loop_under_faults_is_left_untold(caplog: pytest.LogCaptur
 
 def test_a_listener_that_meddles_is_found(unheard):
     """What a subscriber that the loop hangs on would look like: the runs differ."""
-    made: list[Loop] = []
+    made: list[ClusterSim] = []
 
     def meddle(before: ClusterState, after: ClusterState, result: CommandResult) -> None:
         if result.accepted and not before.learners and after.learners:
             made[0].people.propose(HaltAll(by="a listener", reason="it heard something"))
 
-    made.append(Loop(Plan(5, SETTINGS, {"a": 4, "b": 3}, Faults(900.0, every_s=60.0), told=meddle)))
+    made.append(ClusterSim(SimPlan(5, SETTINGS, {"a": 4, "b": 3}, FaultRates(900.0, every_s=60.0), told=meddle)))
     made[0].run(SECONDS)
     assert made[0].machine.dump(made[0].state) != unheard[0]

@@ -3,8 +3,8 @@
 import pytest
 
 from config.schema import Settings
-from tests.sim.loop import Faults, Loop, Plan
-from tests.sim.machines import SMALL, GpuLearners
+from tests.sim.loop import ClusterSim, FaultRates, SimPlan
+from tests.sim.machines import SMALL, GpuMachines
 
 GAME = "hex8_2p"
 LOOK_S = 20.0
@@ -18,7 +18,7 @@ def test_selfplay_keeps_the_gpus_busy_training_always_has_one_and_no_core_idles(
             "training": {"trigger_threshold_games": 120, "bootstrap_steps": 60, "steps": 40},
         }
     )
-    sim = Loop(Plan(3, settings, {"c": 4, "g": 4}, gpus={"g": 2}))
+    sim = ClusterSim(SimPlan(3, settings, {"c": 4, "g": 4}, gpus={"g": 2}))
     looks = busy = trained = trained_on_gpu = idle_cores = 0
     for _ in range(int(3600 / LOOK_S)):
         sim.run(LOOK_S)
@@ -40,7 +40,7 @@ def test_selfplay_keeps_the_gpus_busy_training_always_has_one_and_no_core_idles(
 def test_one_core_nodes_that_share_runs_keep_learning_through_crashes_and_leader_changes():
     training = {"machines": 3, "steps": 1500, "passes": 100}  # runs that are long enough for helpers to join
     settings = Settings.model_validate({"games": (GAME,), "training": training})
-    sim = Loop(Plan(1, settings, dict.fromkeys("abc", 1), machines=SMALL, faults=Faults(until_s=3600)))
+    sim = ClusterSim(SimPlan(1, settings, dict.fromkeys("abc", 1), machines=SMALL, faults=FaultRates(until_s=3600)))
     sim.run(3600)
     assert {"failed", "lost"} & {job.status for job in sim.state.jobs.finished.values() if job.kind == "helper"}
     calm_at = sim.now()
@@ -54,7 +54,9 @@ def lan(mbit):
     training = {"trusted_network": "10.0.0.0/24", "size": "small", "batch_size": 4096, "bootstrap_steps": 2000}
     settings = Settings.model_validate({"games": ("hex8_2p",), "training": training | {"steps": 2000}})
     nodes = dict.fromkeys("abcd", 2)
-    return Loop(Plan(1, settings, nodes, gpus=dict.fromkeys(nodes, 1), machines=GpuLearners(0.5), lan_mbit=mbit))
+    return ClusterSim(
+        SimPlan(1, settings, nodes, gpus=dict.fromkeys(nodes, 1), machines=GpuMachines(0.5), lan_mbit=mbit)
+    )
 
 
 def run_until_grouped(sim):

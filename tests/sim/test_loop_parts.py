@@ -8,7 +8,7 @@ from config.schema import Settings
 from managers.state.cluster_state import TransitionKind
 from managers.state.learners import NetStatus
 from managers.state.tasks import TrainingTask
-from tests.sim.loop import Faults, Loop, Plan
+from tests.sim.loop import ClusterSim, FaultRates, SimPlan
 
 GAME = "hex8_2p"
 LONG_S = 3600.0
@@ -25,37 +25,39 @@ ONE_NET = SETTINGS.model_copy(
 )
 
 
-def loop(*without: str, settings: Settings = SETTINGS, seed: int = 3, wakes: bool = True, **nodes: int) -> Loop:
+def loop(*without: str, settings: Settings = SETTINGS, seed: int = 3, wakes: bool = True, **nodes: int) -> ClusterSim:
     """A quiet loop: nothing goes wrong by itself."""
-    return Loop(Plan(seed, settings, nodes or {"a": 4}, without=frozenset(without), wakes=wakes))
+    return ClusterSim(
+        SimPlan(seed, settings, nodes or {"a": 4}, without_rentals=frozenset(without), on_gauntlet_progress=wakes)
+    )
 
 
-def happened(sim: Loop, what: TransitionKind) -> int:
+def happened(sim: ClusterSim, what: TransitionKind) -> int:
     """How often something happened."""
     return sum(it.what is what for _, _, result in sim.history for it in result.transitions)
 
 
-def played(sim: Loop) -> bool:
+def played(sim: ClusterSim) -> bool:
     return sim.state.learner(GAME).total_data.games > 0
 
 
-def trained(sim: Loop) -> bool:
+def trained(sim: ClusterSim) -> bool:
     return bool(sim.state.learner(GAME).nets)
 
 
-def crowned(sim: Loop) -> bool:
+def crowned(sim: ClusterSim) -> bool:
     return sim.state.learner(GAME).champion is not None
 
 
-def improved(sim: Loop) -> bool:
+def improved(sim: ClusterSim) -> bool:
     return len(sim.state.learner(GAME).reigns) > 2
 
 
-def watched(sim: Loop) -> bool:
+def watched(sim: ClusterSim) -> bool:
     return bool(sim.state.learner(GAME).seen)
 
 
-def taken_back(sim: Loop) -> bool:
+def taken_back(sim: ClusterSim) -> bool:
     """A weak champion is forced upon it, and taken back."""
     if not sim.run(LONG_S, lambda: crowned(sim)):
         return False
@@ -63,7 +65,7 @@ def taken_back(sim: Loop) -> bool:
     return sim.run(900, lambda: bool(sim.state.learner(GAME).rollbacks))
 
 
-def rejudged(sim: Loop) -> bool:
+def rejudged(sim: ClusterSim) -> bool:
     """A gauntlet is given up; its candidate gets another one."""
 
     def waits() -> bool:
@@ -78,7 +80,7 @@ def rejudged(sim: Loop) -> bool:
     return sim.run(120, lambda: sim.state.learner(GAME).nets[name].status is not NetStatus.UNJUDGED)
 
 
-def recovered(sim: Loop) -> bool:
+def recovered(sim: ClusterSim) -> bool:
     """The node that trains is never heard again; another one ends the training."""
 
     def training_node() -> str | None:
@@ -91,7 +93,7 @@ def recovered(sim: Loop) -> bool:
     return sim.run(LONG_S, lambda: trained(sim))
 
 
-def by(seconds: float, what: Callable[[Loop], bool]) -> Callable[[Loop], bool]:
+def by(seconds: float, what: Callable[[ClusterSim], bool]) -> Callable[[ClusterSim], bool]:
     return lambda sim: sim.run(seconds, lambda: what(sim))
 
 
@@ -138,8 +140,8 @@ def test_where_nobody_is_told_of_changes_the_loop_goes_on_all_the_same(seed):
 
 def test_one_seed_replays_everything():
     def run() -> list[tuple[float, str, int]]:
-        plan = Plan(11, SETTINGS, {"a": 3, "b": 2}, Faults(900.0, every_s=60.0))
-        sim = Loop(plan)
+        plan = SimPlan(11, SETTINGS, {"a": 3, "b": 2}, FaultRates(900.0, every_s=60.0))
+        sim = ClusterSim(plan)
         sim.run(1500)
         return [(t, command.model_dump_json(), result.seq) for t, command, result in sim.history]
 
@@ -150,7 +152,7 @@ def test_one_seed_replays_everything():
 
 def test_the_faults_that_are_drawn_really_happen():
     twice = SETTINGS.model_copy(update={"jobs": SETTINGS.jobs.model_copy(update={"attempts_max": 2})})
-    sim = Loop(Plan(9, twice, {"a": 3, "b": 2}, Faults(3600.0, every_s=40.0, failing_share=0.4)))
+    sim = ClusterSim(SimPlan(9, twice, {"a": 3, "b": 2}, FaultRates(3600.0, every_s=40.0, failing_share=0.4)))
 
     sim.run(3600)
     assert min(sim.checks.repeated, sim.checks.refused, sim.checks.late) > 0
@@ -181,7 +183,7 @@ def test_a_halt_stops_everything_and_its_end_starts_it_again():
 def test_no_configuration_starves_although_others_train_and_are_judged(cores):
     games = ("hex8_2p", "hex8_3p", "square8_2p", "square8_4p")
     form = SETTINGS.model_dump() | {"games": games, "selfplay": {"bootstrap": "none", "minutes_per_job": 10.0}}
-    sim = Loop(Plan(4, Settings.model_validate(form), {"a": cores}, without=frozenset({"ROLLBACK"})))
+    sim = ClusterSim(SimPlan(4, Settings.model_validate(form), {"a": cores}, without_rentals=frozenset({"ROLLBACK"})))
     sim.run(2 * 3600)
     for node in sim.nodes.values():
         node.crash(1.0)  # what runs is counted when it ends

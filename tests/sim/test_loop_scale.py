@@ -9,19 +9,19 @@ from itertools import pairwise
 import pytest
 
 from tests.property import SCALE
-from tests.sim.loop import Loop
-from tests.sim.scale import GAME, HOUR_S, LastHour, last_hour, plan_of
+from tests.sim.loop import ClusterSim
+from tests.sim.scale import GAME, HOUR_S, LastHourStats, last_hour, plan_of
 
 HOURS = 3 if SCALE == 1 else 24
 
 
 @cache
-def simulation(gpus: int, size: str, machines: int | str) -> tuple[Loop, list[LastHour]]:
+def simulation(gpus: int, size: str, machines: int | str) -> tuple[ClusterSim, list[LastHourStats]]:
     """A cluster that the tests share, and the hours that it has run so far."""
-    return Loop(plan_of(gpus, size, machines, law="steep")), []
+    return ClusterSim(plan_of(gpus, size, machines, law="steep")), []
 
 
-def after(gpus: int, hours: int, size: str = "auto", machines: int | str = "auto") -> LastHour:
+def after(gpus: int, hours: int, size: str = "auto", machines: int | str = "auto") -> LastHourStats:
     sim, history = simulation(gpus, size, machines)
     while len(history) < hours:
         history.append(last_hour(sim, gpus))

@@ -9,13 +9,13 @@ from managers.deciders.decision import Decision
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.rental import view_builder
 from managers.rental.demand import DemandLimit
-from tests.sim.night import Night, Scenario, simulate
+from tests.sim.night import NightResult, Scenario, simulate
 from tests.sim.night_figures import NET_WAIT, OWNER_CORES, REACHED, RENTED, list_figures
 
 SHORT = Scenario(machines=10, hours=3)
 
 
-def missed(night: Night) -> list[str]:
+def missed(night: NightResult) -> list[str]:
     """The owner's cores are left out, because they depend on the machine that runs the test."""
     return [figure.name for figure in list_figures(night) if not figure.is_met and figure.name != OWNER_CORES]
 

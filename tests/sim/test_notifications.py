@@ -19,7 +19,7 @@ from p2p.node.cluster_sender import ClusterNotificationSender
 from p2p.notify.notifier import NotificationSender, Notifier, build_notify_service
 from p2p.notify.records import Delivery, NotificationLogs
 from p2p.notify.webhook import Webhook
-from tests.prepared_status import NOW, board, champion
+from tests.prepared_status import NOW, champion_status, game_status
 from tests.virtual_time import run_virtual
 
 URLS = {"notify.url": "http://127.0.0.1/first"}
@@ -40,7 +40,7 @@ class SimNode:
         )
 
     state = property(lambda self: self.world.state)
-    leads = property(lambda self: self.state.roles[LEADER].node == self.name and self.world.has_quorum)
+    is_leader = property(lambda self: self.state.roles[LEADER].node == self.name and self.world.has_quorum)
 
     def resume(self):
         self.running = asyncio.create_task(self.run())
@@ -55,9 +55,9 @@ class SimNode:
         while True:
             view = Connectivity(self.state, self.state.members.keys() - world.down, world.down, world.stopped)
             conditions = [*self.detector.update(clock(), view), *self.notifier.conditions()]
-            conditions += world.leader_conditions if self.leads else ()
+            conditions += world.leader_conditions if self.is_leader else ()
             observer = TrackerContext(
-                self.name, self.leads, world.has_quorum, self.state.members, world.down, world.duties
+                self.name, self.is_leader, world.has_quorum, self.state.members, world.down, world.duties
             )
             self.changes += self.tracker.update(clock(), conditions, observer)
             await sleep(1)
@@ -336,13 +336,13 @@ async def test_an_undeliverable_message_is_a_condition_and_is_retried(world, per
 @pytest.mark.parametrize(("leader", "senders"), [("current", ["a"]), ("without a URL", ["b"]), ("old", [])])
 @virtual
 async def test_a_new_champion_is_sent_once_in_the_released_payload(world, leader, senders):
-    world.status.games = (board(champion=champion(1)),)
+    world.status.games = (game_status(champion=champion_status(1)),)
     await world.form()
     if leader != "current":
         world.kill("a")
         world.start("a", {})
         world.old_release = {"a"} if leader == "old" else set()
-    world.status.games = (board(champion=champion(0, version=5).model_copy(update={"since": clock()})),)
+    world.status.games = (game_status(champion=champion_status(0, version=5).model_copy(update={"since": clock()})),)
     await sleep(100)
     world.kill("a", cleanly=True)
     world.old_release = set()

@@ -5,14 +5,14 @@ from copy import deepcopy
 import pytest
 
 from p2p.consensus.doubt import VOTE_HOLD_S, StartupVoteHold
-from tests.sim.raft_cluster import Ledger, World, grown
+from tests.sim.raft_cluster import RaftLedger, RaftSim, grown
 from tests.sim.raft_runs import transfer
 from tests.sim.test_raft import write
 
 SEEDS = 12
 
 
-class Silent(Ledger):
+class Silent(RaftLedger):
     """Compares nothing: the voters are about to forget what was acknowledged."""
 
     def applied(self, version: int, body: bytes) -> None:
@@ -25,7 +25,7 @@ class Silent(Ledger):
         pass
 
 
-def forgetful(seed: int) -> World:
+def forgetful(seed: int) -> RaftSim:
     """All of three voters are off; `n1` alone has the latest bodies, since `n2` got an old copy and `n3` was away."""
     world = grown(seed, 3)
     write(world, "n1", 3)
@@ -39,12 +39,12 @@ def forgetful(seed: int) -> World:
     return world
 
 
-def start(world: World, *names: str) -> None:
+def start(world: RaftSim, *names: str) -> None:
     for name in names:
         world.voters[name].start()
 
 
-def same(world: World) -> bool:
+def same(world: RaftSim) -> bool:
     """Whether one leads, and all have one state."""
     return world.leader() is not None and len({tuple(voter.state) for voter in world.voters.values()}) == 1
 

@@ -15,8 +15,8 @@ from p2p.consensus.pre_vote import PreVoteTracker
 from p2p.consensus.raft import LAST_RESORT_S, RaftNode
 from p2p.consensus.store import RaftStore
 from tests.property import SCALE
-from tests.sim.faulty_files import Disk
-from tests.sim.raft_cluster import Voter, World, grown
+from tests.sim.faulty_files import FaultyDisk
+from tests.sim.raft_cluster import RaftSim, SimVoter, grown
 from tests.sim.raft_runs import changing, chaos, cut_everywhere
 
 COMPACTION = {"write .tmp-snapshot-", "sync .tmp-snapshot-", "rename snapshot-", "remove snapshot-", "remove log-"}
@@ -45,7 +45,7 @@ def test_an_isolated_leader_is_replaced_and_stands_down():
     world = grown(1, 3)
     one = world.voters["n1"]
     world.part(["n1"])
-    assert world.run(3, lambda: world.leader() is not None and not one.leads)
+    assert world.run(3, lambda: world.leader() is not None and not one.is_leader)
     one.propose()
     assert not one.asked  # refused at once
     assert one.standing is not None
@@ -113,7 +113,7 @@ def test_an_idle_group_sends_little_and_still_notices_a_dead_leader_soon():
     assert leader is not None
     send = world.send
 
-    def counted(sender: Voter, receiver: Voter, frame: bytes) -> None:
+    def counted(sender: SimVoter, receiver: SimVoter, frame: bytes) -> None:
         sent[sender.name] += 1
         send(sender, receiver, frame)
 
@@ -143,7 +143,7 @@ def test_leadership_goes_where_it_is_asked_to_go():
     assert one.raft is not None
     one.raft.transfer_leadership("n3")
     one.tick()
-    assert world.run(0.5, lambda: world.voters["n3"].leads)
+    assert world.run(0.5, lambda: world.voters["n3"].is_leader)
     world.finish()
 
 
@@ -165,7 +165,7 @@ def test_a_leader_that_should_not_lead_hands_over_and_is_elected_only_as_a_last_
 
 def test_a_voter_without_its_disk_votes_only_when_it_has_everything_again():
     world = emptied()
-    assert not world.run(VOTE_HOLD_S + 6, lambda: world.voters["n2"].leads or world.voters["n3"].leads)
+    assert not world.run(VOTE_HOLD_S + 6, lambda: world.voters["n2"].is_leader or world.voters["n3"].is_leader)
     world.finish()
     world.kill(world.voters["n1"])
     assert world.run(4, lambda: world.leader() is not None)
@@ -209,7 +209,7 @@ def test_an_election_without_asking_before_is_found(monkeypatch):
 def test_an_emptied_voter_that_votes_at_once_is_found(monkeypatch):
     monkeypatch.setattr(RaftStore, "must_not_vote", property(lambda store: False))
     world = emptied()
-    assert world.run(VOTE_HOLD_S + 6, lambda: world.voters["n2"].leads)
+    assert world.run(VOTE_HOLD_S + 6, lambda: world.voters["n2"].is_leader)
     with pytest.raises(AssertionError, match="different bodies"):
         write(world, "n2", 3)
 
@@ -221,7 +221,7 @@ def search() -> None:
         changing(seed, 6)
 
 
-def write(world: World, name: str, count: int) -> None:
+def write(world: RaftSim, name: str, count: int) -> None:
     """Bodies one after the other, each acknowledged."""
     for _ in range(count):
         world.voters[name].propose()
@@ -246,14 +246,14 @@ def flap(seed: int = 3) -> tuple[bool, int]:
     return world.leader() is leader, leader.standing.term - term
 
 
-def emptied() -> World:
+def emptied() -> RaftSim:
     """Of three voters two have a body; one of them is cut off, the other one has lost its disk."""
     world = grown(8, 3)
     world.kill(world.voters["n2"])
     write(world, "n1", 1)
     world.part(["n1"])
     world.kill(world.voters["n3"])
-    world.voters["n3"].disk = Disk()
+    world.voters["n3"].disk = FaultyDisk()
     world.voters["n2"].start()
     world.voters["n3"].start()
     return world

@@ -16,7 +16,7 @@ from tests.sim.resources import MBIT
 from tests.sim.shards import Shard
 
 if TYPE_CHECKING:
-    from tests.sim.loop_node import Attempt, FakeNode
+    from tests.sim.loop_node import FakeNode, JobAttempt
 
 RUN_FILES = 9  # size of a run's folder at its peak, in nets
 ROUND_S = 10.0  # between two counts of a run's helpers
@@ -30,7 +30,7 @@ LAN_LATENCY_S = 1e-4
 
 
 @dataclass(frozen=True, slots=True)
-class Run:
+class TrainingPlan:
     """What a run needs."""
 
     window: list[Shard]
@@ -39,17 +39,17 @@ class Run:
     folder_bytes: int
 
 
-def start_run(node: "FakeNode", job: Job) -> Run:
+def start_run(node: "FakeNode", job: Job) -> TrainingPlan:
     """Begin the transfers of a run."""
     sim, task = node.sim, job.task
     sizes = [size for size in (task.size or sim.world.net_size(task.parent), task.rival_size) if size]
-    window, ready_t = sim.shards.fetch_window(task, node)
-    return Run(
+    window, ready_t = sim.shards.fetch_replay_window(task, node)
+    return TrainingPlan(
         window, ready_t, sizes, RUN_FILES * WEIGHT_BYTES * sum(count_parameters(job.game, size) for size in sizes)
     )
 
 
-def train(node: "FakeNode", attempt: "Attempt") -> Iterator[float]:
+def train(node: "FakeNode", attempt: "JobAttempt") -> Iterator[float]:
     """Make a run; yields the seconds that pass."""
     sim, task, began_t = node.sim, attempt.job.task, node.sim.t
     yield node.machines.job_s(task, sim.rng)
@@ -63,7 +63,7 @@ def train(node: "FakeNode", attempt: "Attempt") -> Iterator[float]:
     sim.nets.copy_run(node, attempt.run.folder_bytes // RUN_FILES, sim.t - began_t)
 
 
-def train_rival(node: "FakeNode", attempt: "Attempt") -> Iterator[float]:
+def train_rival(node: "FakeNode", attempt: "JobAttempt") -> Iterator[float]:
     """Train a larger net beside the loop; yields the seconds that pass."""
     task = attempt.job.task.training
     yield node.machines.job_s(task, node.sim.rng)
@@ -71,7 +71,7 @@ def train_rival(node: "FakeNode", attempt: "Attempt") -> Iterator[float]:
     yield _steps_s(node, task, task.size) / node.sharing.training_speed(attempt)
 
 
-def claim_gpus(node: "FakeNode", attempt: "Attempt", task: TrainingTask, *, is_ddp: bool = False) -> None:
+def claim_gpus(node: "FakeNode", attempt: "JobAttempt", task: TrainingTask, *, is_ddp: bool = False) -> None:
     """A job begins to make steps."""
     node.sharing.start_steps(attempt, local_gpu_count(node, task.batch), is_ddp=is_ddp)
 
@@ -86,7 +86,7 @@ def _depth_worth(window: list[Shard]) -> float:
     return 1 + (DEEP_WORTH - 1) * deep_rows / max(1, sum(shard.rows for shard in window))
 
 
-def _make_steps(node: "FakeNode", attempt: "Attempt", pace: TrainingPace) -> Iterator[float]:
+def _make_steps(node: "FakeNode", attempt: "JobAttempt", pace: TrainingPace) -> Iterator[float]:
     """Train one net, with the helper jobs that are running at each time."""
     sim, job = node.sim, attempt.job
     attempt.client.propose(ReportTrainingPace(job=job.id, fence=job.fence, pace=pace))

@@ -17,7 +17,7 @@ from ringrift_core.selfplay.suspicion import AuditCounts, CheatingTest
 from tests.sim.shards import Shard
 
 if TYPE_CHECKING:
-    from tests.sim.loop import Loop
+    from tests.sim.loop import ClusterSim
     from tests.sim.loop_node import FakeNode
 
 # Measured on hex8_2p at 16 simulations: games per CPU second, if all are replayed and a sixteenth is searched again
@@ -43,7 +43,7 @@ BATCH_GAMES = 32  # after which an auditor may stop
 class Verification:
     """Audits, the verification of unaudited guests, and that of gauntlets."""
 
-    def __init__(self, sim: "Loop") -> None:
+    def __init__(self, sim: "ClusterSim") -> None:
         self._sim = sim
         self._rng = np.random.default_rng([sim.plan.seed, 2])
         self._schedule = AuditSchedule(self._rng)
@@ -73,7 +73,7 @@ class Verification:
         self._unverified.add(outcome.result)
         self._gauntlets[task.game, outcome.verdict] = task, outcome
 
-    def objection(self, _learner: Learner, net: NetRecord) -> PromotionBlocker | None:
+    def find_blocker(self, _learner: Learner, net: NetRecord) -> PromotionBlocker | None:
         """Why a net that has passed cannot be promoted yet."""
         return VERIFYING if net.gauntlet in self._unverified else None
 

@@ -21,7 +21,7 @@ from p2p.backup.restore import restore
 from p2p.exchange import retention
 from ringrift_core.selfplay.manifest import PARTS_MAX
 from ringrift_core.selfplay.shard import read_shard
-from tests.e2e.exchange_world import World, run
+from tests.e2e.exchange_world import ExchangeCluster, run
 from tests.exchange_files import GAME
 from tests.played_games import played_games
 from tests.training_shards import shard
@@ -34,7 +34,7 @@ def count_games(root: Path) -> Counter[str]:
     return Counter(game for path in root.glob("data/*/*/*.npz") for game in read_shard(path).game_ids())
 
 
-async def back_up_during_churn(world: World, target: Path, number: int) -> None:
+async def back_up_during_churn(world: ExchangeCluster, target: Path, number: int) -> None:
     node, rng = world["n1"], random.Random(number)
     paused, resumed, files, moments = threading.Event(), threading.Event(), count(), count()
     pause_at, resume_at, delete = rng.randrange(NEW_SHARDS // 2), rng.randrange(4), node.exchange.table.delete
@@ -70,7 +70,7 @@ def check_backups(root: Path, backups: int) -> Counter[str]:
     """Returns what was checked, and what happened during the backups."""
     totals = Counter[str]()
 
-    async def test(world: World) -> None:
+    async def test(world: ExchangeCluster) -> None:
         folder = world["n1"].folder
         for number in range(backups):
             for index, game in enumerate(played_games(GAME, NEW_SHARDS, number)):

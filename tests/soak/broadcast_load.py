@@ -23,7 +23,7 @@ from ringrift_core.nn.checkpoint import save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointMetadata
 from ringrift_core.nn.net import Net
 from ringrift_core.registry.admission import admit_verified
-from tests.soak.servers import NAMES, Servers, crown, hindered, servers
+from tests.soak.servers import NAMES, ServerCluster, crown, hindered, servers
 
 OTHER = "square8_2p"
 PLAYER = "c"
@@ -49,7 +49,7 @@ def nets(models: Path, net: Net, seconds: float, turn: int) -> list[str]:
     return found
 
 
-def broadcast(cluster: Servers, leader: str, candidates: Sequence[str], until: float) -> int:
+def broadcast(cluster: ServerCluster, leader: str, candidates: Sequence[str], until: float) -> int:
     """Send out one champion after the other until a moment; return how many all nodes have installed."""
     sent = 0
     places = [NodeFolder(cluster.folder / name).models / f"canonical_{OTHER}.pth" for name in NAMES]

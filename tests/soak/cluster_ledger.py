@@ -23,7 +23,7 @@ HELP = frozenset({"part"})  # kinds of which a job that went with its node is ov
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class JobSnapshot:
     """A job as its latest event says."""
 
     place: Place
@@ -34,11 +34,11 @@ class Standing:
 
 
 @dataclass(slots=True)
-class Ledger:
+class ClusterLedger:
     """Everything that was ever told or acknowledged, and the contradictions that were found on the way."""
 
     events: dict[Place, Fact] = field(default_factory=dict)
-    jobs: dict[str, Standing] = field(default_factory=dict)
+    jobs: dict[str, JobSnapshot] = field(default_factory=dict)
     offices: dict[int, str] = field(default_factory=dict)  # who led, by epoch
     acknowledged: int = 0  # the highest seq that was answered to a write
     faults: list[str] = field(default_factory=list)
@@ -69,7 +69,7 @@ class Ledger:
         """All events in their order."""
         return sorted(self.events.items(), key=lambda it: it[0])
 
-    def active(self, kind: str = "") -> tuple[Standing, ...]:
+    def active(self, kind: str = "") -> tuple[JobSnapshot, ...]:
         """The jobs that run, as far as was told."""
         return tuple(it for it in self.jobs.values() if it.status == "running" and kind in {"", it.kind})
 
@@ -132,7 +132,7 @@ class Ledger:
             elif (there["status"], there["fence"]) != (told.status, told.fence):
                 yield f"{node} says that {name} is {there['status']} (fence {there['fence']}); it was told to be {told}"
 
-    def forgotten(self, node: str, rows: Iterable[Fact], since: int) -> Iterator[str]:
+    def dropped_until(self, node: str, rows: Iterable[Fact], since: int) -> Iterator[str]:
         """What was told and is not among all the events that a node remembers behind a seq, or says to have missed."""
         rows = list(rows)
         there = {row["event_id"] for row in rows}
@@ -143,14 +143,14 @@ class Ledger:
                 yield f"{node} does not remember event {seq}.{index}: {told['type']} {told['payload']}"
 
 
-def standing_of(place: Place, told: Fact, before: Standing | None) -> Standing:
+def standing_of(place: Place, told: Fact, before: JobSnapshot | None) -> JobSnapshot:
     """What an event of a job makes of it."""
     payload, status = told["payload"], STATUSES[told["type"]]
     if told["type"] in TRIED_AGAIN and payload["attempts_left"]:
         status = "queued"
     fence = payload.get("fence") or (0 if before is None else before.fence)
     node = payload.get("node_id") or ("" if before is None else before.node)
-    return Standing(place, payload["work_type"], status, fence, node)
+    return JobSnapshot(place, payload["work_type"], status, fence, node)
 
 
 def lives(history: Iterable[tuple[Place, Fact]]) -> dict[str, list[tuple[Place, Fact]]]:
@@ -164,7 +164,7 @@ def lives(history: Iterable[tuple[Place, Fact]]) -> dict[str, list[tuple[Place, 
 
 def life_faults(name: str, lived: Iterable[tuple[Place, Fact]]) -> Iterator[str]:
     """A job ends once, at last, by whoever has its latest fence, and fences rise; only help may be lost for good."""
-    standing: Standing | None = None
+    standing: JobSnapshot | None = None
     for place, told in lived:
         what, payload = told["type"], told["payload"]
         if standing is None and what != "WORK_QUEUED":

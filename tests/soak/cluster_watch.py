@@ -12,18 +12,18 @@ from contextlib import closing
 from time import monotonic
 from typing import Any
 
-from tests.mesh_cluster import Cluster
-from tests.soak.cluster_ledger import TYPES, Ledger
+from tests.mesh_cluster import ProcessCluster
+from tests.soak.cluster_ledger import TYPES, ClusterLedger
 
 PATH = f"/events?since=0&types={','.join(TYPES)}"
 SILENT_S = 20.0  # a stream shows that it lives each 15 s
 PAUSE_S = 0.2
 
 
-class Watch:
+class ClusterObserver:
     """Listens while the block runs; everything of the ledger is to be asked under `lock`."""
 
-    def __init__(self, cluster: Cluster, ledger: Ledger) -> None:
+    def __init__(self, cluster: ProcessCluster, ledger: ClusterLedger) -> None:
         self.ledger = ledger
         self.lock = threading.Condition()
         self._cluster = cluster
@@ -31,7 +31,7 @@ class Watch:
         self._news: list[tuple[float, str, dict[str, Any]]] = []  # since the last look: when, type, event
         self._threads = [threading.Thread(target=self._follow, args=(name,), daemon=True) for name in cluster.ports]
 
-    def __enter__(self) -> "Watch":
+    def __enter__(self) -> "ClusterObserver":
         for thread in self._threads:
             thread.start()
         return self
@@ -44,7 +44,7 @@ class Watch:
         with self.lock:
             self._news.clear()
 
-    def until(self, what: Callable[[Ledger, list[dict[str, Any]]], bool], timeout_s: float) -> bool:
+    def until(self, what: Callable[[ClusterLedger, list[dict[str, Any]]], bool], timeout_s: float) -> bool:
         """Wait for something in the ledger or in the news since `forget`; whether it came."""
         with self.lock:
             return self.lock.wait_for(lambda: what(self.ledger, [it for _, _, it in self._news]), timeout_s)

@@ -19,7 +19,7 @@ from ringrift_core.players.names import expert_net_path
 from tests.containers import specs
 from tests.containers.network import PodNetwork
 from tests.containers.runtime import Container
-from tests.fetched_programs import fetched_program
+from tests.fetched_programs import require_program
 from tests.waiting import wait_until
 
 VOTERS = ("ringrift-0", "ringrift-1", "ringrift-2")
@@ -80,7 +80,7 @@ class Deployment:
     def wait(self, condition, limit_s=RECOVERY_S):
         return wait_until(lambda: self.check_invariants() or condition(), self.find_fault, limit_s=limit_s, poll_s=2)
 
-    def hold(self, seconds, condition=lambda: True):
+    def hold_for(self, seconds, condition=lambda: True):
         deadline = time.monotonic() + seconds
         while time.monotonic() < deadline:
             self.check_invariants()
@@ -141,7 +141,7 @@ class Kubernetes(Deployment):
                 self.network.records[f"{name}.{service}.{self.domain}"] = pod.address
 
     def recover_after_dns_delay(self, title):
-        self.hold(DNS_TTL_S)
+        self.hold_for(DNS_TTL_S)
         with step(f"{title}; from the DNS update"):
             self.publish()
             self.wait_for_recovery()
@@ -311,7 +311,7 @@ def run_compose(cluster):
             cluster.start(name, address=addresses[index - 1])
         cluster.wait_for_recovery()
     with step("Prometheus scrapes all nodes and loads the alerts"):
-        cluster.start("prometheus", specs.ContainerSpec([fetched_program("prometheus")], {}, (65534, 65534)))
+        cluster.start("prometheus", specs.ContainerSpec([require_program("prometheus")], {}, (65534, 65534)))
 
         def query(path):
             return cluster.containers["prometheus"].request(f"/api/v1/{path}", port=9090, token=None)[1].get("data", {})

@@ -20,7 +20,7 @@ JOB = "--job"
 COUNTED = ("games", "decisions")
 
 
-class Counting(JobControl):
+class CountingReporter(JobControl):
     """The reports of a job, the latest counts in a file."""
 
     def emit(self, report: dict[str, object]) -> None:
@@ -41,7 +41,7 @@ def counts_in(folder: Path) -> Mapping[str, Mapping[str, int]]:
 if __name__ == "__main__":
     if sys.argv[1] == JOB:
         del sys.argv[1]
-        setattr(job, "JobControl", Counting)  # noqa: B010 - mypy refuses to assign to a type
+        setattr(job, "JobControl", CountingReporter)  # noqa: B010 - mypy refuses to assign to a type
         sys.exit(job.main())
     defaults = LocalLauncher.__init__.__kwdefaults__ or {}
     command = (sys.executable, "-m", "tests.soak.counting_node", JOB)

@@ -23,7 +23,7 @@ from managers.runtime.node_folder import NodeFolder
 from tests.browser.chromium import Page, chromium
 from tests.e2e.loop_process import GAME
 from tests.killer.cluster import learning_settings
-from tests.mesh_cluster import Cluster, JsonResponse, agreed
+from tests.mesh_cluster import JsonResponse, ProcessCluster, is_converged
 from tests.tidy import ROOT
 from tests.unit.registry.nets import saved_net
 
@@ -47,12 +47,12 @@ PROMOTE = """fetch('/admin/promote', { method: 'POST', headers: { 'Content-Type'
   .then(answer => answer.status)"""
 
 
-class Visit:
+class DashboardSession:
     """A person before the page of one node of a cluster."""
 
-    def __init__(self, cluster: Cluster, page: Page, node: str) -> None:
+    def __init__(self, cluster: ProcessCluster, page: Page, node: str) -> None:
         self.cluster = cluster
-        self.page = page
+        self.list_games = page
         self.node = node
         self.figures: dict[str, object] = {}
         self.faults: list[str] = []
@@ -60,18 +60,18 @@ class Visit:
     async def until(self, expression: str, limit_s: float) -> float:
         """Wait until an expression is true on the page; the seconds that took. After the limit it is a fault."""
         began = monotonic()
-        while not await self.page.js(expression):
+        while not await self.list_games.js(expression):
             if monotonic() - began > limit_s:
                 self.faults.append(f"not within {limit_s:g} s: {expression}")
                 break
             await asyncio.sleep(0.02)
         return round(monotonic() - began, 2)
 
-    async def go(self, view: str) -> None:
+    async def train_to_end(self, view: str) -> None:
         """Open a view as a person does."""
-        await self.page.click(f"document.querySelector('nav a[href=\"#{view}\"]')")
-        await self.page.until(f"document.querySelector('nav [aria-current]')?.hash === '#{view}'")
-        await self.page.until("document.querySelector('main h1') && !document.querySelector('[aria-busy]')")
+        await self.list_games.click(f"document.querySelector('nav a[href=\"#{view}\"]')")
+        await self.list_games.until(f"document.querySelector('nav [aria-current]')?.hash === '#{view}'")
+        await self.list_games.until("document.querySelector('main h1') && !document.querySelector('[aria-busy]')")
 
     def limit(self, name: str, value_s: float, limit_s: float) -> None:
         """Enter a figure that has a limit."""
@@ -83,46 +83,48 @@ class Visit:
 
     async def opens(self) -> None:
         """The first sentence is there soon; the first time nothing is in the browser's cache."""
-        await self.page.call("Page.addScriptToEvaluateOnNewDocument", source=WATCH)
+        await self.list_games.call("Page.addScriptToEvaluateOnNewDocument", source=WATCH)
         times = []
         for _ in range(OPENED):
-            await self.page.open(f"http://127.0.0.1:{self.cluster.ports[self.node]}/dashboard")
-            times.append(round(float(str(await self.page.until("window.firstMs"))) / 1000, 2))
+            await self.list_games.open(f"http://127.0.0.1:{self.cluster.ports[self.node]}/dashboard")
+            times.append(round(float(str(await self.list_games.until("window.firstMs"))) / 1000, 2))
         self.limit("first_sentence_s", times[0], FIRST_S)
         self.figures["first_sentence_again_s"] = sorted(times[1:])[len(times) // 2 - 1]
-        await self.page.js("window.isSame = true")  # gone after a reload
+        await self.list_games.js("window.isSame = true")  # gone after a reload
 
     async def shows_a_job_moving(self) -> None:
         """How far a job is changes on the page by itself."""
-        await self.go("jobs")
+        await self.train_to_end("jobs")
         await self.until(f"/\\d/.test({PROGRESS})", 60)
         self.figures["job_moved_s"] = await self.next_progress()
 
     async def next_progress(self) -> float:
         """Seconds until the page shows that a job has gone on, with fresh data."""
-        before = json.dumps(await self.page.js(PROGRESS))
+        before = json.dumps(await self.list_games.js(PROGRESS))
         return await self.until(f"{PROGRESS} !== {before} && !document.querySelector('.fresh.old, .banner')", 60)
 
     async def outlives_the_leader(self) -> None:
         """After a kill -9 of the leader the page goes on, and soon changes are possible again."""
-        found = await asyncio.to_thread(self.cluster.until, agreed)
+        found = await asyncio.to_thread(self.cluster.until, is_converged)
         leader = str(found[0]["leader_id"])
         assert leader != self.node
-        await self.go("jobs")
+        await self.train_to_end("jobs")
         self.cluster.kill(leader)
         killed = monotonic()
-        await asyncio.to_thread(self.cluster.until, lambda found: agreed(found) and found[0]["leader_id"] != leader)
+        await asyncio.to_thread(
+            self.cluster.until, lambda found: is_converged(found) and found[0]["leader_id"] != leader
+        )
         self.figures["next_leader_s"] = round(monotonic() - killed, 2)
         await self.next_progress()
         self.limit("goes_on_after_kill_s", round(monotonic() - killed, 2), GOES_ON_S)
-        await self.go("overview")
-        if "No majority" in str(await self.page.js("document.querySelector('h1').innerText")):
+        await self.train_to_end("overview")
+        if "No majority" in str(await self.list_games.js("document.querySelector('h1').innerText")):
             self.faults.append("two of three nodes are said to be no majority")
         start(self.cluster, leader)
 
     async def shows_a_promotion(self) -> None:
         """The next champion appears by itself."""
-        await self.go("overview")
+        await self.train_to_end("overview")
         before = champion(await asyncio.to_thread(self.cluster.request, self.node))
         began = monotonic()
         while (now := champion(await asyncio.to_thread(self.cluster.request, self.node))) == before:
@@ -143,29 +145,29 @@ class Visit:
             shutil.copy(net.path, models / net.path.name)
         wish = {"model_path": net.path.name, "board_type": "hex8", "num_players": 2, "force": True, "reason": "by hand"}
         promote = PROMOTE.replace("BODY", json.dumps(wish))
-        refused = await self.page.js(promote)
-        await self.page.click(BUTTON.replace("WHERE", "header").replace("TEXT", "Sign in"))
+        refused = await self.list_games.js(promote)
+        await self.list_games.click(BUTTON.replace("WHERE", "header").replace("TEXT", "Sign in"))
         await self.types(TOKEN)
-        await self.page.until("!document.querySelector('dialog[open]')")
+        await self.list_games.until("!document.querySelector('dialog[open]')")
         for _ in range(60):  # 503: the node whose leader was killed is still coming back
-            if (accepted := await self.page.js(promote)) != 503:
+            if (accepted := await self.list_games.js(promote)) != 503:
                 break
             await asyncio.sleep(1)
         self.figures["promote"] = [refused, accepted]
         await self.until(
             f"fetch('/status').then(it => it.json()).then(it => it.champions['{GAME}'].sha256 === '{net.sha256}')", 60
         )
-        await self.page.click(BUTTON.replace("WHERE", "header").replace("TEXT", "Sign out"))
+        await self.list_games.click(BUTTON.replace("WHERE", "header").replace("TEXT", "Sign out"))
 
-        await self.go("models")
-        await self.page.click(BUTTON.replace("WHERE", "main").replace("TEXT", "^Roll back"))
-        await self.page.until("document.querySelector('dialog[open] input[type=password]')")
+        await self.train_to_end("models")
+        await self.list_games.click(BUTTON.replace("WHERE", "main").replace("TEXT", "^Roll back"))
+        await self.list_games.until("document.querySelector('dialog[open] input[type=password]')")
         await self.types(GAME, "wrong")
-        await self.page.until("document.querySelector('dialog .error').innerText")
-        self.figures["rollback_refused"] = await self.page.js("document.querySelector('dialog .error').innerText")
+        await self.list_games.until("document.querySelector('dialog .error').innerText")
+        self.figures["rollback_refused"] = await self.list_games.js("document.querySelector('dialog .error').innerText")
         if champion(await asyncio.to_thread(self.cluster.request, self.node))["sha256"] != net.sha256:
             self.faults.append("a wrong token has rolled back")
-        await self.page.js("document.querySelector('dialog input[type=password]').select()")
+        await self.list_games.js("document.querySelector('dialog input[type=password]').select()")
         await self.types(TOKEN)
         self.figures["rollback_s"] = await self.until("!document.querySelector('dialog[open]')", 30)
         await self.until(  # a node that follows hears of it a moment later
@@ -176,25 +178,25 @@ class Visit:
 
     async def types(self, *fields: str) -> None:
         """Fill the fields of the dialog, one after the other, and send it."""
-        await self.page.until("document.activeElement.closest('dialog[open]')")
+        await self.list_games.until("document.activeElement.closest('dialog[open]')")
         for number, text in enumerate(fields):
-            await self.page.press(*(("Tab",) if number else ()), *text)
-        await self.page.press("Enter")
+            await self.list_games.press(*(("Tab",) if number else ()), *text)
+        await self.list_games.press("Enter")
 
-    async def fits(self) -> None:
+    async def can_fit(self) -> None:
         """No view scrolls sideways."""
         for view in VIEWS:
-            await self.page.look(1280)
-            await self.go(view)
+            await self.list_games.look(1280)
+            await self.train_to_end(view)
             for width in WIDTHS:
-                await self.page.look(width)
-                if (wide := await self.page.js("document.documentElement.scrollWidth")) != width:
+                await self.list_games.look(width)
+                if (wide := await self.list_games.js("document.documentElement.scrollWidth")) != width:
                     self.faults.append(f"{view} is {wide} px wide in a window of {width}")
 
     def ends(self) -> JsonResponse:
         """All figures and faults."""
-        refusals = sorted({it.split("/", 3)[-1] for it in self.page.errors if it.startswith(REFUSED)})
-        self.faults += [it for it in self.page.errors if not it.startswith(REFUSED)]
+        refusals = sorted({it.split("/", 3)[-1] for it in self.list_games.errors if it.startswith(REFUSED)})
+        self.faults += [it for it in self.list_games.errors if not it.startswith(REFUSED)]
         return {**self.figures, "refused_requests": refusals, "faults": self.faults}
 
 
@@ -205,7 +207,7 @@ def champion(status: JsonResponse) -> dict[str, Any]:
     return next((it["champion"] for it in games if it["game"] in champions and it["champion"]), {})
 
 
-def start(cluster: Cluster, name: str) -> None:
+def start(cluster: ProcessCluster, name: str) -> None:
     """Start a node that learns and takes changes with the token only."""
     path = os.pathsep.join((str(ROOT), os.environ.get("PYTHONPATH", "")))
     cluster.start(name, NAMES.replace(name, ""), environment={"PYTHONPATH": path, "RINGRIFT_ADMIN_TOKEN": TOKEN})
@@ -213,23 +215,23 @@ def start(cluster: Cluster, name: str) -> None:
 
 def three(found: Sequence[JsonResponse]) -> bool:
     """Whether all are together."""
-    return len(found) == len(NAMES) and agreed(found) and found[0]["voters"] == [*NAMES]
+    return len(found) == len(NAMES) and is_converged(found) and found[0]["voters"] == [*NAMES]
 
 
 async def run(folder: Path) -> JsonResponse:
     """The whole visit."""
-    cluster = Cluster(folder, NAMES, learning_settings(), ("-m", "tests.soak.cluster_node"))
+    cluster = ProcessCluster(folder, NAMES, learning_settings(), ("-m", "tests.soak.cluster_node"))
     try:
         for name in NAMES:
             start(cluster, name)
         leader = (await asyncio.to_thread(cluster.until, three))[0]["leader_id"]
         async with chromium(folder / "profile") as page:
-            visit = Visit(cluster, page, next(name for name in NAMES if name != leader))
+            visit = DashboardSession(cluster, page, next(name for name in NAMES if name != leader))
             await page.look(1280)
             await visit.opens()
             for step in (
                 visit.shows_a_job_moving, visit.shows_a_promotion, visit.outlives_the_leader,
-                visit.changes_with_a_token_only, visit.fits,
+                visit.changes_with_a_token_only, visit.can_fit,
             ):  # fmt: skip
                 try:
                     await step()

@@ -18,7 +18,7 @@ from managers.runtime.node_folder import NodeFolder
 from ringrift_core.game.config_key import ConfigKey
 from tests.browser.chromium import Page, chromium
 from tests.browser.playing import PLY, play_by_keys, play_by_mouse
-from tests.mesh_cluster import SETTINGS, Cluster, JsonResponse
+from tests.mesh_cluster import SETTINGS, JsonResponse, ProcessCluster
 from tests.unit.registry.nets import saved_net
 
 GAMES = (("hex8_2p", "mouse"), ("square8_2p", "mouse"), ("hex8_2p", "keys"), ("hexagonal_3p", "mouse"))
@@ -26,7 +26,7 @@ NODE = "a"
 SIMS = 16
 
 
-def crown(cluster: Cluster, game: str) -> None:
+def crown(cluster: ProcessCluster, game: str) -> None:
     """Make a net champion by hand, and wait until the node has installed it."""
     key = ConfigKey.parse(game)
     net, models = saved_net(cluster.folder, 1, key=key), NodeFolder(cluster.folder / NODE).models
@@ -65,7 +65,7 @@ async def play(page: Page, url: str, game: str, by: str) -> JsonResponse:
 async def run(folder: Path, wanted: int) -> bool:
     """Play the games; whether there was no error."""
     games = sorted({game for game, _ in GAMES[:wanted]})
-    cluster = Cluster(folder, NODE, (*SETTINGS, f"games={json.dumps(games)}"))
+    cluster = ProcessCluster(folder, NODE, (*SETTINGS, f"games={json.dumps(games)}"))
     is_fine = True
     try:
         cluster.start(NODE)

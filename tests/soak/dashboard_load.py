@@ -26,7 +26,7 @@ import psutil
 from benchmarks.node_http import HEALTH, HEALTH_EVERY_S, Latencies, ask_regularly
 from benchmarks.node_process import HERE, Connection, cpu_s
 from tests.browser.chromium import Page, chromium
-from tests.mesh_cluster import Cluster
+from tests.mesh_cluster import ProcessCluster
 from tests.soak.broadcast_load import Turn, lines, played_per_s
 
 NODE = "a"
@@ -112,7 +112,7 @@ def answering_s(node: psutil.Process) -> float:
 
 async def run(folder: Path, clients: int, turns: int, seconds: float) -> dict[str, object]:
     """All figures."""
-    cluster = Cluster(folder, (NODE,))
+    cluster = ProcessCluster(folder, (NODE,))
     cluster.start(NODE, (), *SETTINGS, module=("-m", "benchmarks.load_node"))
     port, node = cluster.ports[NODE], psutil.Process(cluster.processes[NODE].pid)
     found: dict[str, list[tuple[Turn, float]]] = {"without": [], "with": []}

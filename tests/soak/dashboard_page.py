@@ -15,8 +15,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from tests.browser.chromium import Page, chromium
-from tests.browser.prepared import Cluster
-from tests.browser.server import Prepared, prepared_server
+from tests.browser.prepared import FakeCluster
+from tests.browser.server import FakeDashboardApi, fake_server
 from tests.browser.test_dashboard import go
 
 WORK = ("ScriptDuration", "LayoutDuration", "RecalcStyleDuration")  # what a redraw consists of, in seconds
@@ -30,7 +30,7 @@ async def metrics(page: Page) -> dict[str, float]:
     return {it["name"]: it["value"] for it in (await page.call("Performance.getMetrics"))["metrics"]}
 
 
-async def redraw_ms(page: Page, prepared: Prepared) -> float:
+async def redraw_ms(page: Page, prepared: FakeDashboardApi) -> float:
     """The mean of some redraws after the first."""
     await go(page, "machines")
     prepared.events_per_s = 2.0  # after each the page asks again
@@ -54,8 +54,8 @@ async def held(page: Page) -> dict[str, int]:
 async def run(machines: int, events: int) -> dict[str, object]:
     """All figures."""
     with TemporaryDirectory(ignore_cleanup_errors=True) as folder:
-        async with prepared_server(Path(folder)) as prepared, chromium(Path(folder) / "profile") as page:
-            prepared.cluster = Cluster(machines=machines)
+        async with fake_server(Path(folder)) as prepared, chromium(Path(folder) / "profile") as page:
+            prepared.cluster = FakeCluster(machines=machines)
             await page.call("Performance.enable")
             await page.look(1280)
             await page.open(prepared.url)

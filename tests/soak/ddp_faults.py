@@ -26,7 +26,7 @@ from tests.training_shards import KEY, games, shard, spec
 from tests.waiting import wait_until
 
 
-class Group:
+class DdpGroup:
     """Does the nodes' part; `a` is the host."""
 
     def __init__(self, folder, machines):
@@ -83,7 +83,7 @@ class Group:
 def running_group(folder, names, kind="public"):
     (folder / "data").mkdir()
     shard(folder / "data", games(count=100))
-    group = Group(folder, len(names))
+    group = DdpGroup(folder, len(names))
     hosts(group.net, "up", *(f"{name}/{kind}" for name in names))
     try:
         for name in names:

@@ -22,7 +22,7 @@ from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.selfplay.fault import ShardError
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.selfplay.shard_folder import list_shard_paths
-from tests.soak.servers import GAME, Servers, agreed, hindered, promote, servers
+from tests.soak.servers import GAME, ServerCluster, hindered, is_converged, promote, servers
 
 NAMES = "abcde"
 FULL = "e"  # the node whose disk is full
@@ -47,7 +47,7 @@ def fill(folder: Path) -> Path:
     return file
 
 
-def faults(cluster: Servers, champion: str) -> Iterator[str]:
+def faults(cluster: ServerCluster, champion: str) -> Iterator[str]:
     """What is half installed or lost; a node may lack the champion, but may not have another file in its place."""
     for name in NAMES:
         folder = NodeFolder(cluster.folder / name)
@@ -67,13 +67,13 @@ def faults(cluster: Servers, champion: str) -> Iterator[str]:
         yield f"{left} of {SHARDS} shards are left"
 
 
-def has_champion(cluster: Servers, name: str, champion: str) -> bool:
+def has_champion(cluster: ServerCluster, name: str, champion: str) -> bool:
     """Whether a node has installed it."""
     path = NodeFolder(cluster.folder / name).models / f"canonical_{GAME}.pth"
     return path.exists() and file_sha256(path) == champion
 
 
-def kill_in_the_middle(cluster: Servers, leader: str, others: Iterable[str]) -> None:
+def kill_in_the_middle(cluster: ServerCluster, leader: str, others: Iterable[str]) -> None:
     """Kill the leader when another node has a part of the champion."""
     folders, end = [NodeFolder(cluster.folder / name).incoming_nets for name in others], monotonic() + PARTIAL_S
     while not any(folder.exists() and any(folder.iterdir()) for folder in folders):
@@ -82,7 +82,7 @@ def kill_in_the_middle(cluster: Servers, leader: str, others: Iterable[str]) -> 
     cluster.kill(leader)
 
 
-def run(cluster: Servers) -> list[str]:
+def run(cluster: ServerCluster) -> list[str]:
     """All steps; returns what is wrong at the end."""
     began, shards = monotonic(), NodeFolder(cluster.folder / MAKER).shards(GAME)
     shards.mkdir(parents=True)
@@ -91,13 +91,13 @@ def run(cluster: Servers) -> list[str]:
         maker.write(number, datetime.now(UTC) - timedelta(seconds=SHARDS - number))
     for name in NAMES:
         cluster.start(name, "", f"exchange.shards_gb={QUOTA_GB}")
-    cluster.until(agreed)
+    cluster.until(is_converged)
     said(f"five nodes agree; {MAKER} has {SHARDS} shards, of which the others may keep a part", began)
     filler = fill(cluster.folder / FULL)
     net = cluster.folder / "big.pth"
     create_net_file(net, GAME, "base", 1)
     champion = file_sha256(net)
-    leader = str(cluster.until(agreed)[0]["leader_id"])
+    leader = str(cluster.until(is_converged)[0]["leader_id"])
     source, *others = [name for name in NAMES if name not in {leader, FULL}]  # `source` has trained it
     promote(cluster, source, net)
     kill_in_the_middle(cluster, leader, others)

@@ -12,7 +12,7 @@ from p2p.client.nets import NetClient
 from p2p.client.node_http import NodeHttp
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net_path
-from tests.mesh_cluster import Cluster
+from tests.mesh_cluster import ProcessCluster
 from tests.waiting import wait_until
 
 GAME = "hex8_2p"
@@ -34,7 +34,7 @@ def start_guest(cluster, port_name):
 
 def main(folder):
     folder.mkdir(parents=True)
-    cluster = Cluster(folder, ["owner", "first", "second"])
+    cluster = ProcessCluster(folder, ["owner", "first", "second"])
     try:
         cluster.start("owner", (), *OWNER)
         guests = {start_guest(cluster, name) for name in ("first", "second")}

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import psutil
 
-from tests.mesh_cluster import SETTINGS, Cluster, agreed
+from tests.mesh_cluster import SETTINGS, ProcessCluster, is_converged
 from tests.waiting import wait_until
 
 GAME, NODES, SHARE = "hex8_2p", "abc", 0.3
@@ -30,7 +30,7 @@ def start(cluster, node):
 
 
 def await_leader(cluster):
-    statuses = cluster.until(lambda statuses: agreed(statuses) and len(statuses[0]["voters"]) == len(NODES))
+    statuses = cluster.until(lambda statuses: is_converged(statuses) and len(statuses[0]["voters"]) == len(NODES))
     return statuses[0]["leader_id"]
 
 
@@ -84,11 +84,11 @@ def run_experiment(cluster, request, games, verdict):
 
 def main(folder):
     folder.mkdir(parents=True)
-    cluster = Cluster(folder, NODES, (*SETTINGS, *LEARNING))
+    cluster = ProcessCluster(folder, NODES, (*SETTINGS, *LEARNING))
     try:
         for node in NODES:
             start(cluster, node)
-            cluster.until(agreed)
+            cluster.until(is_converged)
         promotion = {"model_path": "expert", "board_type": "hex8", "num_players": 2, "force": True}
         cluster.request(await_leader(cluster), "POST", "/admin/promote", promotion)
         for experiment in EXPERIMENTS:

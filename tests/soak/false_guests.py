@@ -22,7 +22,7 @@ from managers.runtime.node_folder import NodeFolder
 from p2p.membership.invitation import redeem_join_token
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net_path
-from tests.mesh_cluster import SETTINGS, Cluster, agreed
+from tests.mesh_cluster import SETTINGS, ProcessCluster, is_converged
 from tests.soak.false_player import LIE, OTHER_NET
 
 GAME = "hex8_2p"
@@ -38,7 +38,7 @@ def games_of(folder: Path) -> int:
     return sum(it["counts"]["games"] for it in manifests if it["blob"]["sha256"][:16] not in merged)
 
 
-class Costs:
+class CpuCosts:
     """The CPU seconds of processes by their command, as last seen."""
 
     def __init__(self) -> None:
@@ -60,7 +60,7 @@ class Costs:
         return sum(seconds for (found, _), seconds in self._seen.items() if found == kind)
 
 
-def invited(cluster: Cluster) -> str:
+def invited(cluster: ProcessCluster) -> str:
     """The name of a new guest, whose folder is ready."""
     (row,) = cluster.request("a", "POST", "/admin/tokens", {})["tokens"]  # type: ignore[misc]
     name: str = row["node"]
@@ -68,7 +68,7 @@ def invited(cluster: Cluster) -> str:
     return name
 
 
-def rows(cluster: Cluster, path: str, name: str) -> list[dict[str, Any]]:
+def rows(cluster: ProcessCluster, path: str, name: str) -> list[dict[str, Any]]:
     """A list in an answer of the leader."""
     found: Any = cluster.request("a", "GET", path).get(name, [])
     return list(found)
@@ -82,7 +82,7 @@ def ringrift(*words: str | Path) -> None:
 def found_out(folder: Path, lie: str, other_net: Path | None, minutes: float, *, audited: bool) -> dict[str, object]:
     """What it took to find a liar."""
     learning = (f"games=[{GAME}]", "training.trigger_threshold_games=1000000", "selfplay.bootstrap_games=1000000")
-    cluster = Cluster(folder, [*OWN, "honest", "liar", "third"], (*SETTINGS, *learning))
+    cluster = ProcessCluster(folder, [*OWN, "honest", "liar", "third"], (*SETTINGS, *learning))
     rights = ("jobs.trained_by=invited",) if audited else ()
     plays = (*PLAYS, f"node.spot={audited}")
     try:
@@ -90,7 +90,7 @@ def found_out(folder: Path, lie: str, other_net: Path | None, minutes: float, *,
         cluster.until(lambda found: found[0]["role"] == "leader")
         for name in OWN[1:]:
             cluster.start(name, "a", *rights)
-        cluster.until(lambda found: agreed(found) and len(found[0]["voters"]) == len(OWN))  # type: ignore[arg-type]
+        cluster.until(lambda found: is_converged(found) and len(found[0]["voters"]) == len(OWN))  # type: ignore[arg-type]
         other_net = other_net or folder / "other.pth"
         if not other_net.exists():
             ringrift("net", "new", other_net, "--game", GAME, "--from", expert_net_path(ConfigKey.parse("hex8_3p")))
@@ -103,7 +103,7 @@ def found_out(folder: Path, lie: str, other_net: Path | None, minutes: float, *,
             cluster.start(third, (), *plays)
         lies = {LIE: lie, OTHER_NET: str(other_net)}
         cluster.start(liar, (), *plays, module=("-m", "tests.soak.false_player"), environment=lies)
-        costs, began, named = Costs(), monotonic(), list[str]()
+        costs, began, named = CpuCosts(), monotonic(), list[str]()
         while not named and monotonic() < began + 60 * minutes:
             sleep(LOOK_S)
             costs.look({name: process.pid for name, process in cluster.processes.items()})

@@ -13,7 +13,7 @@ from time import monotonic, sleep
 
 import psutil
 
-from tests.mesh_cluster import SETTINGS, Cluster
+from tests.mesh_cluster import SETTINGS, ProcessCluster
 from tests.soak.false_guests import GAME, PLAYS, invited, rows
 
 PLAYERS = 3
@@ -40,7 +40,7 @@ def learned(folder: Path, *, with_guests: bool) -> dict[str, float]:
     """What it takes to train the first net."""
     folder.mkdir(parents=True)
     names = [f"player{number}" for number in range(PLAYERS)]
-    cluster = Cluster(folder, ["a", *names], SETTINGS_OF_ALL)
+    cluster = ProcessCluster(folder, ["a", *names], SETTINGS_OF_ALL)
     try:
         cluster.start("a", (), "node.disable_local_tasks=false", "node.cores=1")
         cluster.until(lambda found: found[0]["role"] == "leader")

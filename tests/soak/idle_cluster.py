@@ -22,14 +22,14 @@ from managers.runtime.node_folder import NodeFolder
 from p2p.exchange.replicas import LiveNodes, choose_replica_nodes
 from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, PARTS_MAX
 from ringrift_core.storage import make_folder
-from tests.soak.servers import GAME, Servers, agreed, hindered, servers
+from tests.soak.servers import GAME, ServerCluster, hindered, is_converged, servers
 
 SETTLED_S = 60.0  # after all agree; until then voters are added and states copied
 TOLD = 3  # addresses that each node is told
 LETTERS = "abcdefghijklmnopqrstuvwxyz"
 
 
-def traffic(cluster: Servers, name: str) -> tuple[int, int]:
+def traffic(cluster: ServerCluster, name: str) -> tuple[int, int]:
     """Bytes and packets that a host has sent and received."""
     words = ["ip", "netns", "exec", f"{cluster.net}.{name}", "cat", "/proc/net/dev"]
     lines = subprocess.run(words, capture_output=True, text=True, check=True, timeout=60.0).stdout.splitlines()
@@ -37,7 +37,7 @@ def traffic(cluster: Servers, name: str) -> tuple[int, int]:
     return int(fields[0]) + int(fields[8]), int(fields[1]) + int(fields[9])
 
 
-def cpu(cluster: Servers, name: str) -> dict[str, float]:
+def cpu(cluster: ServerCluster, name: str) -> dict[str, float]:
     """CPU seconds of a node's processes so far."""
     found: dict[str, float] = {}
     node = psutil.Process(cluster.processes[name].pid)
@@ -86,7 +86,7 @@ def main() -> int:
             cluster.start(name)
             sleep(2.0)
         voters = max(it for it in (1, 3, 5) if it <= wish.nodes)
-        cluster.until(lambda found: agreed(found) and all(len(list(it["voters"])) == voters for it in found))
+        cluster.until(lambda found: is_converged(found) and all(len(list(it["voters"])) == voters for it in found))
         sleep(SETTLED_S)
         status = cluster.request(names[0])
         before = {name: (traffic(cluster, name), cpu(cluster, name)) for name in names}

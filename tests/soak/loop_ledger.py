@@ -23,7 +23,7 @@ UNENDED = {JobStatus.QUEUED, JobStatus.LEASED, JobStatus.RUNNING}
 
 
 @dataclass(slots=True)
-class Ledger:
+class LoopLedger:
     """Acknowledged facts, the latest of each kind where a later one replaces it."""
 
     seq: int = 0

@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 from time import monotonic
 
-from tests.mesh_cluster import agreed
+from tests.mesh_cluster import is_converged
 from tests.soak.servers import promote, servers
 from tests.unit.registry.nets import saved_net
 
@@ -35,7 +35,7 @@ def main(folder: Path) -> None:
         began = monotonic()
         for name in "abc":
             cluster.start(name)
-        cluster.until(lambda found: agreed(found) and len(found[0]["voters"]) == 3)
+        cluster.until(lambda found: is_converged(found) and len(found[0]["voters"]) == 3)
         joined_s = monotonic() - began
         found = cluster.until(lambda found: all(f"than {MTU} bytes in both" in str(it["findings"]) for it in found))
         named_s, net = monotonic() - began, saved_net(folder, 1)

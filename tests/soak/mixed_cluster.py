@@ -6,14 +6,14 @@ from contextlib import contextmanager
 from itertools import cycle
 from time import monotonic
 
-from tests.mesh_cluster import Cluster
+from tests.mesh_cluster import ProcessCluster
 from tests.tidy import ROOT
 
 VOTERS = "abc"
 WRITE_PAUSE_S = 0.5
 
 
-class MixedCluster(Cluster):
+class MixedCluster(ProcessCluster):
     """A cluster whose nodes start from either source tree."""
 
     def __init__(self, folder, names, settings, released):

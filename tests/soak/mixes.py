@@ -17,7 +17,16 @@ from pathlib import Path
 from time import monotonic, sleep
 
 from tests.mesh_cluster import JsonResponse
-from tests.soak.servers import HEALTHY_S, PORT, Servers, agreed, hindered, hosts, rented_environment, servers
+from tests.soak.servers import (
+    HEALTHY_S,
+    PORT,
+    ServerCluster,
+    hindered,
+    hosts,
+    is_converged,
+    rented_environment,
+    servers,
+)
 
 OUTER = 33526  # of the first container's port; the next one has the next
 KINDS = ("public", "mapped", "nat", "spot")
@@ -51,7 +60,7 @@ def run(folder: Path, seed: int) -> JsonResponse:
         began = monotonic()
         if {*kinds.values()} == {"nat"}:
             return found | advised(cluster, began)
-        cluster.until(lambda them: len(them) == len(kinds) and agreed(them) and all(map(is_well, them)))
+        cluster.until(lambda them: len(them) == len(kinds) and is_converged(them) and all(map(is_well, them)))
         healthy_s = monotonic() - began
         found |= {"healthy_s": round(healthy_s, 1), "ok": healthy_s <= HEALTHY_S}
         written_s = outlived(cluster, kinds)
@@ -65,7 +74,7 @@ def is_well(status: JsonResponse) -> bool:
     return "'status': 'ok'" in str(status["health"])
 
 
-def advised(cluster: Servers, began: float) -> JsonResponse:
+def advised(cluster: ServerCluster, began: float) -> JsonResponse:
     """Whether every node says what to change, where nobody can dial anybody."""
     while monotonic() - began < HEALTHY_S:
         if all("--advertise" in (cluster.folder / f"{name}.log").read_text() for name in cluster.processes):
@@ -74,7 +83,7 @@ def advised(cluster: Servers, began: float) -> JsonResponse:
     return {"advised_s": None, "ok": False}
 
 
-def outlived(cluster: Servers, kinds: Mapping[str, str]) -> float | None:
+def outlived(cluster: ServerCluster, kinds: Mapping[str, str]) -> float | None:
     """The leader's host vanishes: seconds until the next write; None where fewer than two steady hosts are left."""
     sleep(15.0)  # until enough nodes vote
     leader = str(cluster.request(next(iter(kinds)))["leader_id"])

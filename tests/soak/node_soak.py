@@ -52,7 +52,7 @@ PATHS = tuple(it.pattern for it in OPEN if "{" not in it.pattern)
 Visit = Callable[[Connection, random.Random], Awaitable[None]]
 
 
-class Sample(NamedTuple):
+class ProcessSample(NamedTuple):
     """The process at one moment."""
 
     at_s: float
@@ -63,12 +63,12 @@ class Sample(NamedTuple):
 
 
 @dataclass(slots=True)
-class Run:
+class SoakResult:
     """What happened."""
 
     visits: Counter[str] = field(default_factory=Counter)
     faults: Counter[str] = field(default_factory=Counter)  # answers that should not be
-    samples: list[Sample] = field(default_factory=list)
+    samples: list[ProcessSample] = field(default_factory=list)
 
 
 # ---- visits ----
@@ -124,7 +124,7 @@ VISITS: tuple[tuple[Visit, int], ...] = (
 )  # fmt: skip
 
 
-async def client(port: int, number: int, seed: int, end: float, run: Run) -> None:
+async def client(port: int, number: int, seed: int, end: float, run: SoakResult) -> None:
     """Come and go until the end."""
     chance = random.Random(seed * 1_000_003 + number)
     visits, weights = zip(*VISITS, strict=True)
@@ -134,7 +134,7 @@ async def client(port: int, number: int, seed: int, end: float, run: Run) -> Non
         run.visits[await visited(port, number % SITES, visit, chance, run)] += 1
 
 
-async def visited(port: int, site: int, visit: Visit, chance: random.Random, run: Run) -> str:
+async def visited(port: int, site: int, visit: Visit, chance: random.Random, run: SoakResult) -> str:
     """What became of a visit: its name, or that the client was turned away."""
     connection = None
     try:
@@ -153,15 +153,15 @@ async def visited(port: int, site: int, visit: Visit, chance: random.Random, run
 # ---- samples ----
 
 
-def sample(node: NodeProcess, began: float) -> Sample:
+def sample(node: NodeProcess, began: float) -> ProcessSample:
     """The process now; on a thread."""
     process = node.process
     with process.oneshot():
         memory, threads = process.memory_info().rss / 2**20, process.num_threads()
-    return Sample(monotonic() - began, memory, process.num_fds(), threads, node.metric("tasks"))
+    return ProcessSample(monotonic() - began, memory, process.num_fds(), threads, node.metric("tasks"))
 
 
-async def sampled(node: NodeProcess, began: float, end: float, run: Run) -> None:
+async def sampled(node: NodeProcess, began: float, end: float, run: SoakResult) -> None:
     """Sample until the end; where the node has no place for the question there is one sample less."""
     await asyncio.sleep(WARM_S)
     while monotonic() < end:
@@ -172,14 +172,14 @@ async def sampled(node: NodeProcess, began: float, end: float, run: Run) -> None
         await asyncio.sleep(SAMPLE_S)
 
 
-class Rise(NamedTuple):
+class Trend(NamedTuple):
     """A line through samples."""
 
     rise: float  # over all of them
     error: float  # standard error of that
 
 
-def rise_of(times: Sequence[float], values: Sequence[float]) -> Rise:
+def rise_of(times: Sequence[float], values: Sequence[float]) -> Trend:
     """The line of least squares; ValueError with fewer than three samples."""
     if len(times) < 3:
         raise ValueError(f"{len(times)} samples make no line with an error")
@@ -190,10 +190,10 @@ def rise_of(times: Sequence[float], values: Sequence[float]) -> Rise:
     rest = value - value.mean() - slope * at
     error = (float(rest @ rest) / (len(times) - 2) / spread) ** 0.5
     span = float(at[-1] - at[0])
-    return Rise(slope * span, error * span)
+    return Trend(slope * span, error * span)
 
 
-def judged(samples: Sequence[Sample]) -> dict[str, Rise]:
+def judged(samples: Sequence[ProcessSample]) -> dict[str, Trend]:
     """The rise of every number over the last two thirds."""
     first, last = samples[0].at_s, samples[-1].at_s
     late = [it for it in samples if it.at_s >= first + (last - first) / 3]
@@ -204,7 +204,7 @@ def judged(samples: Sequence[Sample]) -> dict[str, Rise]:
     return {name: rise_of(times, [fmean(getattr(it, name) for it in block) for block in blocks]) for name in GROWTH_MAX}
 
 
-def grown(rises: Mapping[str, Rise]) -> list[str]:
+def grown(rises: Mapping[str, Trend]) -> list[str]:
     """What grows."""
     return [name for name, found in rises.items() if found.rise - ERRORS * found.error > GROWTH_MAX[name]]
 
@@ -212,9 +212,9 @@ def grown(rises: Mapping[str, Rise]) -> list[str]:
 # ---- the soak ----
 
 
-async def soaked(node: NodeProcess, clients: int, seconds: float, seed: int) -> Run:
+async def soaked(node: NodeProcess, clients: int, seconds: float, seed: int) -> SoakResult:
     """All clients at once, until the end."""
-    run, began = Run(), monotonic()
+    run, began = SoakResult(), monotonic()
     end = began + WARM_S + seconds
     async with asyncio.TaskGroup() as group:
         group.create_task(sampled(node, began, end, run))
@@ -223,7 +223,7 @@ async def soaked(node: NodeProcess, clients: int, seconds: float, seed: int) -> 
     return run
 
 
-async def left(node: NodeProcess, before: Sample) -> list[str]:
+async def left(node: NodeProcess, before: ProcessSample) -> list[str]:
     """What has not come back to what it was, in LOST_S."""
     until = monotonic() + LOST_S
     while True:
@@ -253,7 +253,7 @@ async def soak(node: NodeProcess, clients: int, seconds: float, seed: int) -> di
     }  # fmt: skip
 
 
-def _rounded(it: Sample) -> dict[str, float]:
+def _rounded(it: ProcessSample) -> dict[str, float]:
     return {name: round(value, 1) for name, value in it._asdict().items()}
 
 

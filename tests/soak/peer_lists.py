@@ -16,7 +16,7 @@ from itertools import permutations
 from pathlib import Path
 from time import monotonic, sleep
 
-from tests.mesh_cluster import Cluster, JsonResponse
+from tests.mesh_cluster import JsonResponse, ProcessCluster
 
 LISTS: Mapping[str, Mapping[str, str]] = {
     "disjoint": {"a": "b", "b": "a", "c": "d", "d": "c"},
@@ -30,10 +30,10 @@ LONGEST_S = 90.0
 POLL_S = 0.2
 
 
-class Watch:
+class LeaderHistory:
     """What the nodes of one cluster, or several, have ever said."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: ProcessCluster) -> None:
         self.cluster = cluster
         self.ids: dict[str, set[str]] = {}  # that a node has led, or lived in, by node
         self.leaders: dict[tuple[str, int], set[str]] = {}  # by cluster and epoch
@@ -71,10 +71,10 @@ class Watch:
         for name, status in self.latest.items():
             led = status.get("leader_id") or status.get("waits_for")
             if not led:
-                found.append(f"{name} is led by nobody and waits for nothing: {self.cluster.short(status)}")
+                found.append(f"{name} is led by nobody and waits for nothing: {self.cluster.summarize_status(status)}")
         return found
 
-    def clusters(self) -> dict[str, list[str]]:
+    def cluster_ids(self) -> dict[str, list[str]]:
         """Who is in which cluster."""
         found: dict[str, list[str]] = {}
         for name, ids in sorted(self.ids.items()):
@@ -88,7 +88,7 @@ def stand(status: JsonResponse) -> tuple[object, ...]:
     return tuple(str(status.get(name)) for name in ("cluster_id", "role", "leader_id", "epoch", "voters"))
 
 
-def start(watch: Watch, lists: Mapping[str, str], order: Iterable[str], apart_s: float) -> None:
+def start(watch: LeaderHistory, lists: Mapping[str, str], order: Iterable[str], apart_s: float) -> None:
     """Start nodes with lists of peers, one after the other."""
     for name in order:
         watch.cluster.start(name, lists[name])
@@ -109,15 +109,15 @@ def run(folder: Path, every: int) -> Iterable[JsonResponse]:
         for number, order in enumerate(orders(sorted(lists), every)):
             place = folder / f"{kind.replace(' ', '-')}-{''.join(order)}"
             place.mkdir(parents=True)
-            cluster = Cluster(place, "".join(sorted(lists)))
-            watch = Watch(cluster)
+            cluster = ProcessCluster(place, "".join(sorted(lists)))
+            watch = LeaderHistory(cluster)
             try:
                 start(watch, lists, order, APART_S[number % len(APART_S)])
                 watch.settle()
                 yield {
                     "lists": kind,
                     "order": "".join(order),
-                    "clusters": sorted("".join(names) for names in watch.clusters().values()),
+                    "clusters": sorted("".join(names) for names in watch.cluster_ids().values()),
                     "waits": {name: it["waits_for"] for name, it in watch.latest.items() if "waits_for" in it},
                     "faults": watch.faults(),
                 }

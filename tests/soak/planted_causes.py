@@ -19,7 +19,7 @@ from time import monotonic, sleep
 from typing import Any
 
 from tests.killer.cluster import learning_settings
-from tests.mesh_cluster import Cluster, JsonResponse
+from tests.mesh_cluster import JsonResponse, ProcessCluster
 from tests.soak.cluster_node import PLANTED
 from tests.tidy import ROOT
 
@@ -30,7 +30,7 @@ SOON = ("selfplay.bootstrap_games=8", "jobs.attempts_max=1", "safety.max_consecu
 
 
 @dataclass(frozen=True, slots=True)
-class Cause:
+class PlantedProblem:
     """What is planted, and the words by which it is known again."""
 
     words: str
@@ -39,16 +39,16 @@ class Cause:
 
 
 CAUSES = {
-    "disk": Cause("trainer: disk: .* free some space", settings=(f"node.disk_floor_gb={NO_DISK_GB}",)),
-    "crashes": Cause("Training of hex8_2p is stuck. Failed ", planted="crashing"),
-    "memory": Cause("Training of hex8_2p is stuck. .* GB of memory; trainer has the most", planted="poor"),
+    "disk": PlantedProblem("trainer: disk: .* free some space", settings=(f"node.disk_floor_gb={NO_DISK_GB}",)),
+    "crashes": PlantedProblem("Training of hex8_2p is stuck. Failed ", planted="crashing"),
+    "memory": PlantedProblem("Training of hex8_2p is stuck. .* GB of memory; trainer has the most", planted="poor"),
 }
 
 
-def named(folder: Path, cause: Cause) -> JsonResponse:
+def named(folder: Path, cause: PlantedProblem) -> JsonResponse:
     """Seconds until a node names a cause, and its first sentences."""
     folder.mkdir(parents=True)
-    cluster = Cluster(folder, (NODE,), (*learning_settings(), *SOON), ("-m", "tests.soak.cluster_node"))
+    cluster = ProcessCluster(folder, (NODE,), (*learning_settings(), *SOON), ("-m", "tests.soak.cluster_node"))
     path = os.pathsep.join((str(ROOT), os.environ.get("PYTHONPATH", "")))
     began, told = monotonic(), ""
     try:

@@ -17,15 +17,15 @@ from typing import Self
 from managers.state.ports import ExitCause, JobExit, JobMessage, JobUsage, LaunchRequest, LeftoverJob
 from p2p.cli.node import main
 from p2p.node import orchestrator
-from tests.exchange_files import NOON, put_shard
+from tests.exchange_files import NOON, write_fake_shard
 
 GO = "go"
 SHARD_S = 8  # four such jobs write as many files as a machine with a GPU
 SHARD_BYTES = 4000
-SHARD_GAMES = 2  # as `put_shard` says
+SHARD_GAMES = 2  # as `write_fake_shard` says
 
 
-class Pretender:
+class FakeJobProcess:
     """In place of the process of a job."""
 
     def __init__(self, order: LaunchRequest) -> None:
@@ -44,7 +44,7 @@ class Pretender:
             seconds += 1
             if self._out is not None and seconds % SHARD_S == 0:
                 hour = (datetime.now(UTC) - NOON) // timedelta(seconds=1) / 3600
-                made = await asyncio.to_thread(put_shard, self._out, os.urandom(SHARD_BYTES), hour=hour)
+                made = await asyncio.to_thread(write_fake_shard, self._out, os.urandom(SHARD_BYTES), hour=hour)
                 games += SHARD_GAMES
                 yield {"event": "shard", "name": f"{made.stem}.npz"}
             yield {"event": "progress", "games": games}
@@ -63,7 +63,7 @@ class Pretender:
         return JobUsage(0, 0.0, 0.0)
 
 
-class PretendingLauncher:
+class FakeJobLauncher:
     """In place of LocalLauncher."""
 
     def __init__(self, *_arguments: object, **_options: object) -> None:
@@ -75,9 +75,9 @@ class PretendingLauncher:
     async def __aexit__(self, *_: object) -> None:
         """Nothing is left."""
 
-    async def start(self, order: LaunchRequest) -> Pretender:
+    async def start(self, order: LaunchRequest) -> FakeJobProcess:
         """Start nothing."""
-        return Pretender(order)
+        return FakeJobProcess(order)
 
     async def sweep(self) -> list[LeftoverJob]:
         """Nothing was left."""
@@ -85,5 +85,5 @@ class PretendingLauncher:
 
 
 if __name__ == "__main__":
-    setattr(orchestrator, "LocalLauncher", PretendingLauncher)  # noqa: B010 - mypy refuses to assign to a class
+    setattr(orchestrator, "LocalLauncher", FakeJobLauncher)  # noqa: B010 - mypy refuses to assign to a class
     main()

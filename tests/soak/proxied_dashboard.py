@@ -18,12 +18,12 @@ from managers.runtime.node_folder import NodeFolder
 from tests.browser import chromium as browser
 from tests.browser.chromium import Page, chromium
 from tests.browser.playing import NEXT, OVER, PLY
-from tests.mesh_cluster import Cluster, agreed
+from tests.mesh_cluster import ProcessCluster, is_converged
 from tests.ports import free_ports
 from tests.soak.dashboard_cluster import BUTTON, REFUSED
 from tests.soak.servers import TOKENS
 from tests.unit.registry.nets import saved_net
-from tests.web_servers import HOST, LANGUAGES, guide_block, program, web_server
+from tests.web_servers import HOST, LANGUAGES, find_program, guide_block, web_server
 
 NAMES = "abc"
 FRONT = "c"  # the node behind the web server
@@ -50,7 +50,7 @@ async def sign_in(page: Page, token: str) -> None:
     await page.until("document.querySelector('nav a') && !document.querySelector('.signin')")
 
 
-async def visit(page: Page, cluster: Cluster, url: str, view_token: str, plies_max: int) -> object:
+async def visit(page: Page, cluster: ProcessCluster, url: str, view_token: str, plies_max: int) -> object:
     """All that a person does; returns the plies of the game."""
     net, models = saved_net(cluster.folder, next(SEEDS)), NodeFolder(cluster.folder / FRONT).models
     models.mkdir(exist_ok=True)
@@ -79,14 +79,14 @@ async def visit(page: Page, cluster: Cluster, url: str, view_token: str, plies_m
 
 async def run(folder: Path, wish: argparse.Namespace, *, tls: bool, node_tls: bool) -> None:
     """One cluster, behind each server in turn."""
-    cluster, (port,) = Cluster(folder, NAMES), free_ports(1)
+    cluster, (port,) = ProcessCluster(folder, NAMES), free_ports(1)
     url = f"{'https' if tls else 'http'}://{HOST}:{port}/ringrift/"
     if node_tls:
         cluster.use_tls()
     try:
         for name in NAMES[:-1]:
             cluster.start(name, NAMES[:-1], environment=TOKENS)
-        await asyncio.to_thread(cluster.until, agreed)
+        await asyncio.to_thread(cluster.until, is_converged)
         cluster.start(FRONT, NAMES[:-1], f"node.public_url={url}", environment=TOKENS)
         front = cluster.processes.pop(FRONT)  # it answers nobody without a token
         try:
@@ -113,7 +113,7 @@ async def run(folder: Path, wish: argparse.Namespace, *, tls: bool, node_tls: bo
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description="Uses the dashboard of a cluster through web servers.")
     parser.add_argument("folder", type=Path)
-    parser.add_argument("--servers", nargs="+", default=[it for it in LANGUAGES if it != "traefik" or program(it)])
+    parser.add_argument("--servers", nargs="+", default=[it for it in LANGUAGES if it != "traefik" or find_program(it)])
     parser.add_argument("--plies", type=int, default=10_000, help="of each game, at most")
     wish = parser.parse_args()
     browser.WAIT_S = 300.0  # a promotion loads PyTorch

@@ -15,10 +15,10 @@ import time
 from pathlib import Path
 
 from config.environment import cache_dir
-from tests.mesh_cluster import Cluster
+from tests.mesh_cluster import ProcessCluster
 from tests.soak.easy_gate import H0
 from tests.waiting import wait_until
-from tests.webhook_receiver import receiving
+from tests.webhook_receiver import running_receiver
 
 NODES, SERVE = ("a", "b", "c"), "serve"
 POLL_S = 2.0
@@ -34,7 +34,7 @@ NEED_RENTALS = frozenset({"rental", "verification", "guest_replication"})
 class Observer:
     """Collects the alarms and the duties of all processes."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: ProcessCluster) -> None:
         self._cluster = cluster
         self.alarms: dict[tuple[str, str], str] = {}  # messages, by source and type
         self.waited: dict[str, float] = {}  # the largest share of each duty's deadline
@@ -65,7 +65,7 @@ class Observer:
                 self.succeeded.add(duty["name"])
 
 
-def start_all(cluster: Cluster) -> None:
+def start_all(cluster: ProcessCluster) -> None:
     """Start the nodes, and `serve` once they respond."""
     for name in NODES:
         cluster.start(name, () if name == NODES[0] else NODES[:1])
@@ -89,9 +89,9 @@ def main() -> int:
     for path in cache_dir().glob("*"):  # `serve` gets the compiled kernels, but no champion of an earlier cluster
         if path.name != "champions":
             (folder / "cache" / path.name).symlink_to(path)
-    with receiving() as receiver:
+    with running_receiver() as receiver:
         settings = (*SETTINGS, f"exchange.backup_folder={folder / 'backup'}", f"notify.url={receiver.url}")
-        cluster = Cluster(folder, (*NODES, SERVE), settings, ("-m", "tests.soak.cluster_node"))
+        cluster = ProcessCluster(folder, (*NODES, SERVE), settings, ("-m", "tests.soak.cluster_node"))
         observer = Observer(cluster)
         for _ in range(2):
             try:

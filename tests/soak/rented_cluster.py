@@ -12,9 +12,9 @@ import time
 from pathlib import Path
 
 from managers.rental.costs import CostReport
-from tests.clouds.market import Fault, Host, Start
+from tests.clouds.market import CallFault, Host, StartBehavior
 from tests.soak.rented_machines import Owner, RentedMachines, joined
-from tests.soak.rented_places import OwnHosts
+from tests.soak.rented_places import NamespaceHosts
 
 SIZE = 12
 DOLLARS = 20.0  # an hour of a machine: so much that the budget ends in minutes
@@ -47,7 +47,7 @@ async def killed_while_it_rents(owner: Owner, cloud: RentedMachines, process: "s
 async def life(folder: Path) -> None:
     """AssertionError if the cluster does not grow, does not survive, or does not end."""
     hosts = [Host(f"h{at}", dollars_per_hour=DOLLARS + at / 100) for at in range(2 * SIZE)]
-    with OwnHosts([it.host for it in hosts], "vast") as places:
+    with NamespaceHosts([it.host for it in hosts], "vast") as places:
         await grown_and_ended(RentedMachines(folder, hosts, "vast", places))
 
 
@@ -55,11 +55,20 @@ async def grown_and_ended(machines: RentedMachines) -> None:
     """The same, with the machines of an account."""
     async with machines as cloud:
         market = cloud.market
-        market.hosts[STUCK].start, market.hosts[FAILING].start = Start.HANGS, Start.FAILS
-        market.script("rent", None, Fault.LOST, Fault.TAKEN, Fault.BUSY, None, Fault.HALF_MADE)
-        market.script("machines", None, Fault.RETIRED, Fault.BUSY, None, Fault.CUT, Fault.RETIRED, Fault.BROKEN)
-        market.script("offers", Fault.BUSY, None, Fault.BROKEN)
-        market.script("destroy", Fault.IGNORED, Fault.LOST, Fault.BUSY)
+        market.hosts[STUCK].start, market.hosts[FAILING].start = StartBehavior.HANGS, StartBehavior.FAILS
+        market.script("rent", None, CallFault.LOST, CallFault.TAKEN, CallFault.BUSY, None, CallFault.HALF_MADE)
+        market.script(
+            "machines",
+            None,
+            CallFault.RETIRED,
+            CallFault.BUSY,
+            None,
+            CallFault.CUT,
+            CallFault.RETIRED,
+            CallFault.BROKEN,
+        )
+        market.script("offers", CallFault.BUSY, None, CallFault.BROKEN)
+        market.script("destroy", CallFault.IGNORED, CallFault.LOST, CallFault.BUSY)
         wish = {"provider": "vast", "gpu": "RTX 4090", "max_dollars_per_hour": 1.1 * DOLLARS}
         limits = {"budget_dollars": BUDGET, "max_nodes": SIZE, "max_dollars_per_hour": 1.2 * SIZE * DOLLARS}
         times = {"start_minutes": 3.0, "idle_minutes": 60.0, "proof_seconds": 5.0}
@@ -75,7 +84,7 @@ async def grown_and_ended(machines: RentedMachines) -> None:
             tell("all are there", costs)
             await disturbed(owner, cloud)
             await owner.until(lambda it: it.nothing_left and it.dollars > BUDGET / 2, ENDED_S)
-            costs = await owner.costs()
+            costs = await owner.cost_report()
             tell(f"nothing is left; the true bill is {market.dollars():.2f} dollars", costs)
             assert market.existing() == [], "machines are left"
             assert market.dollars() <= BUDGET, "the budget was exceeded"

@@ -23,7 +23,7 @@ import psutil
 from config.environment import process_environment
 from managers.rental.costs import CostReport
 from managers.rental.ledger import RentalPhase
-from tests.clouds.market import Habits, Host, Market, Rented
+from tests.clouds.market import Host, Market, MarketTimings, RentedMachine
 from tests.clouds.provider_server import KEY
 from tests.clouds.runpod_server import RunpodServer
 from tests.clouds.vast_server import VastServer
@@ -32,7 +32,7 @@ from tests.soak.rented_places import LOOPBACK, MachineHosts
 PROGRAM = (sys.executable, "-P", "-m", "p2p")
 WATCH_S = 0.3
 COMMAND_S = 120.0
-PROMPT = Habits(making_s=(0.1, 0.5), loading_s=(0.5, 1.5), listed_s=(0.0, 1.0), late_s=(0.0, 2.0))
+PROMPT = MarketTimings(making_s=(0.1, 0.5), loading_s=(0.5, 1.5), listed_s=(0.0, 1.0), late_s=(0.0, 2.0))
 FIXED = ("node.disable_local_tasks=true", "node.disk_floor_gb=0", "node.metrics_port=0", "node.health_port=0")
 
 
@@ -85,7 +85,7 @@ class RentedMachines:
                 await asyncio.to_thread(self._begin, computing[name])
             await asyncio.sleep(WATCH_S)
 
-    def _begin(self, machine: Rented) -> None:
+    def _begin(self, machine: RentedMachine) -> None:
         folder = self.folder / machine.order.name
         within, options, variables = self.places.at(machine)
         environment = {name: it for name, it in process_environment().items() if not name.endswith("_API_KEY")}
@@ -133,7 +133,7 @@ class Owner:
             words = self._at_home([*PROGRAM, "rent", str(self._file), "--data-dir", str(self.folder)])
             return subprocess.Popen(words, env=self._environment | variables, stdout=log, stderr=log)
 
-    async def costs(self) -> CostReport | None:
+    async def cost_report(self) -> CostReport | None:
         """What `rent` prints; None while no node runs."""
         done = await self._type("rent", "--json")
         return CostReport.model_validate_json(done.stdout) if done.returncode == 0 else None
@@ -156,7 +156,7 @@ class Owner:
         """The first costs that are as they should be."""
         end, costs = time.monotonic() + seconds, None
         while time.monotonic() < end:
-            costs = await self.costs()
+            costs = await self.cost_report()
             if costs is not None and holds(costs):
                 return costs
             await asyncio.sleep(1.0)

@@ -26,10 +26,10 @@ import psutil
 from p2p.net.node_client import request_json
 from ringrift_core.players.names import NET_FREE_DIGESTS
 from tests.certificates import write_certificate
-from tests.clouds.market import Host, Rented
+from tests.clouds.market import Host, RentedMachine
 from tests.soak import rented_player
 from tests.soak.rented_machines import FIXED, Owner, RentedMachines, process_tree
-from tests.soak.rented_places import HOME, OwnHosts
+from tests.soak.rented_places import HOME, NamespaceHosts
 from tests.soak.servers import HOSTS, hindered, hosts
 from tests.tidy import ROOT
 
@@ -58,7 +58,7 @@ class ComputingMachines(RentedMachines):
     program = rented_player.MODULE
     settings = (*(setting for setting in FIXED if "disable_local_tasks" not in setting), "node.cores=1")
 
-    def _begin(self, machine: Rented) -> None:
+    def _begin(self, machine: RentedMachine) -> None:
         order = machine.order.environment
         command = [HOSTS, "exec", machine.host.host, sys.executable, "-c", DOWNLOAD, order["RENTAL_SOURCE"]]
         environment = {"PATH": os.environ["PATH"], **self.places.environment}
@@ -67,7 +67,7 @@ class ComputingMachines(RentedMachines):
             super()._begin(machine)
 
 
-class Night:
+class NightRun:
     """The owner's node from its start, and what happens to it."""
 
     def __init__(self, cloud: ComputingMachines, network: str) -> None:
@@ -87,7 +87,7 @@ class Night:
         site = f"{Path(__file__).parent / 'suspend_site'}:{ROOT}"
         self.process = owner.start(PYTHONPATH=site, SUSPENDED_FILE=str(self.suspended_file))
         self.began = self.printed_at = time.monotonic()
-        self.status, self.game, self.costs = {}, {}, {}
+        self.status, self.game, self.cost_report = {}, {}, {}
         self.champions: dict[str, dict] = {}  # whose files the owner has installed, by digest
 
     def log(self, text: str) -> None:
@@ -104,7 +104,7 @@ class Night:
 
     async def poll(self) -> None:
         self.status = await request_json(self.owner.folder, "GET", "/status")
-        self.costs = await request_json(self.owner.folder, "GET", "/costs")
+        self.cost_report = await request_json(self.owner.folder, "GET", "/costs")
         (self.game,) = self.status["games"]
         champion, installed = self.game["champion"], self.owner.folder.glob("models/canonical_*.pth")
         if champion and champion["sha256"] in {hashlib.sha256(path.read_bytes()).hexdigest() for path in installed}:
@@ -118,7 +118,9 @@ class Night:
             if time.monotonic() - self.printed_at >= PRINT_S:
                 jobs = ", ".join(job["kind"] for job in self.status["jobs"] if job["status"] == "running")
                 counted = f"{self.game['games']} of {len(self.read_played())} games counted"
-                self.log(f"  {len(self.costs['machines'])} rented, {counted}, nets: {self.game['nets']}, jobs: {jobs}")
+                self.log(
+                    f"  {len(self.cost_report['machines'])} rented, {counted}, nets: {self.game['nets']}, jobs: {jobs}"
+                )
             await asyncio.sleep(POLL_S)
             await self.poll()
         self.log(event)
@@ -174,7 +176,7 @@ class Night:
         await self.wait_for("the owner has the next champion", has_successor, CHAMPION_S)
         self.owner.settings["rental"]["max_nodes"] = 0
         assert await asyncio.to_thread(self.owner.start().wait, JOIN_S) == 0, "the new plan was refused"
-        await self.wait_for("all machines are released", lambda: self.costs["nothing_left"], RELEASE_S)
+        await self.wait_for("all machines are released", lambda: self.cost_report["nothing_left"], RELEASE_S)
 
     def measure(self) -> dict[str, object]:
         awake_s, played = time.monotonic() - self.began - self.slept_s, self.read_played()
@@ -191,7 +193,7 @@ class Night:
             "machines_rented": len(self.cloud.market.every),
             "machines_left": len(self.cloud.market.existing()),
             "billed_dollars": round(self.cloud.market.dollars(), 3),
-            "ledger_dollars": round(self.costs["dollars"], 3),
+            "ledger_dollars": round(self.cost_report["dollars"], 3),
             "owner_cores": round(cpu_s / awake_s, 3),
             "owner_down_mbit_per_s": round(8e-6 * int(link[0]) / awake_s, 3),
             "owner_up_mbit_per_s": round(8e-6 * int(link[8]) / awake_s, 3),
@@ -201,10 +203,10 @@ class Night:
 async def run_night(folder: Path, sleep_s: float) -> None:
     """AssertionError if the night fails."""
     offers = [Host(f"h{number}", gpu="", gpus=0) for number in range(MACHINES + 2)]
-    with OwnHosts([offer.host for offer in offers], "vast", OWNER_LINK, RENTED_LINK) as places:
+    with NamespaceHosts([offer.host for offer in offers], "vast", OWNER_LINK, RENTED_LINK) as places:
         places.environment |= {"PLAYED_FILE": str(folder / "played"), "PYTHONPATH": str(ROOT)}
         async with ComputingMachines(folder, offers, "vast", places) as cloud:
-            night = Night(cloud, places.net)
+            night = NightRun(cloud, places.net)
             try:
                 await night.run(sleep_s)
                 figures = night.measure()

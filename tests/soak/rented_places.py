@@ -11,7 +11,7 @@ from typing import Protocol
 from aiohttp.test_utils import get_port_socket
 
 from tests.clouds.container import variables_of
-from tests.clouds.market import Rented
+from tests.clouds.market import RentedMachine
 from tests.soak.servers import HOSTS, hosts
 
 PORT = 8770
@@ -31,14 +31,14 @@ class MachineHosts(Protocol):
     def at_home(self, words: Sequence[str]) -> list[str]:
         """A command of the owner."""
 
-    def at(self, machine: Rented) -> tuple[list[str], list[str], Mapping[str, str]]:
+    def at(self, machine: RentedMachine) -> tuple[list[str], list[str], Mapping[str, str]]:
         """For the next start of a machine: the beginning of its commands, options of its node, its environment."""
 
     def open_socket(self, host: str, port: int, family: socket.AddressFamily) -> socket.socket:
         """A socket for the provider."""
 
 
-class Loopback:
+class LoopbackHosts:
     """All on this machine; nodes listen at 127.0.1.N."""
 
     provider_address = "127.0.0.1"
@@ -49,14 +49,14 @@ class Loopback:
     def at_home(self, words: Sequence[str]) -> list[str]:
         return [*words]
 
-    def at(self, machine: Rented) -> tuple[list[str], list[str], Mapping[str, str]]:
+    def at(self, machine: RentedMachine) -> tuple[list[str], list[str], Mapping[str, str]]:
         return [], ["--host", f"127.0.1.{int(machine.machine_id) - 1000 + 2}", "--port", str(PORT)], {}
 
 
-LOOPBACK = Loopback()
+LOOPBACK = LoopbackHosts()
 
 
-class OwnHosts:
+class NamespaceHosts:
     """A host for each of the provider's, whose router maps a port; both are others after each stop.
 
     Use it as a context manager, as root.
@@ -75,7 +75,7 @@ class OwnHosts:
         self._doors = {name: (f"198.51.100.{12 + at}", 33_500 + at) for at, name in enumerate(names)}
         self._started: set[str] = set()
 
-    def __enter__(self) -> "OwnHosts":
+    def __enter__(self) -> "NamespaceHosts":
         kinds = (f"{name}/mapped:{PORT}={port}{self._rented_link}" for name, (_, port) in self._doors.items())
         hosts(self.net, "up", "--nameless", f"{HOME}/public{self._home_link}", *kinds)
         return self
@@ -86,10 +86,10 @@ class OwnHosts:
     def at_home(self, words: Sequence[str]) -> list[str]:
         return [str(HOSTS), "exec", HOME, *words]
 
-    def at(self, machine: Rented) -> tuple[list[str], list[str], Mapping[str, str]]:
+    def at(self, machine: RentedMachine) -> tuple[list[str], list[str], Mapping[str, str]]:
         name = machine.host.host
         if machine.machine_id in self._started:
-            self._move(name)
+            self._handle_move(name)
         self._started.add(machine.machine_id)
         address, port = self._doors[name]
         machine.addresses = {PORT: f"{address}:{port}"}
@@ -97,7 +97,7 @@ class OwnHosts:
         variables = {"RENTAL_KEY" if it in KEYS else it: value for it, value in variables.items()} | ADMIN
         return [str(HOSTS), "exec", name], ["--host", "0.0.0.0", "--spot"], variables
 
-    def _move(self, name: str) -> None:
+    def _handle_move(self, name: str) -> None:
         """Give a host another address and another port."""
         self._last += 1
         self._doors[name] = f"198.51.100.{self._last}", 33_500 + self._last

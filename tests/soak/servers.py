@@ -26,7 +26,7 @@ import pytest
 from managers.runtime.node_folder import NodeFolder
 from p2p.net.node_socket import read_socket_record
 from ringrift_core.registry.model_files import file_sha256
-from tests.mesh_cluster import SETTINGS, Cluster, JsonResponse, agreed
+from tests.mesh_cluster import SETTINGS, JsonResponse, ProcessCluster, is_converged
 from tests.skips import NEEDS_ROOT, skip_missing
 from tests.unit.registry.nets import saved_net
 
@@ -43,7 +43,7 @@ TOKENS = {
 }
 
 
-class Servers(Cluster):
+class ServerCluster(ProcessCluster):
     """Nodes on hosts of their own, with nothing said but where they all are; asked through their Unix sockets."""
 
     def __init__(self, folder: Path, net: str, kinds: Mapping[str, str], *, nameless: bool = True) -> None:
@@ -117,7 +117,7 @@ def hosts(net: str, *words: str) -> None:
     subprocess.run([str(HOSTS), *words], env={**os.environ, "HOSTS_NET": net}, check=True, timeout=60.0)
 
 
-def rented_environment(cluster: Servers, name: str, kind: str) -> Mapping[str, str]:
+def rented_environment(cluster: ServerCluster, name: str, kind: str) -> Mapping[str, str]:
     """The variables that a provider sets in a container with mapped ports; none elsewhere."""
     if not kind.startswith("mapped"):
         return {}
@@ -144,9 +144,9 @@ def require_hosts() -> None:
 
 
 @contextmanager
-def servers(folder: Path, kinds: Mapping[str, str] = dict.fromkeys(NAMES, "public")) -> Iterator[Servers]:
+def servers(folder: Path, kinds: Mapping[str, str] = dict.fromkeys(NAMES, "public")) -> Iterator[ServerCluster]:
     """Hosts without nodes until the block ends."""
-    made = Servers(folder, f"test-{os.getpid()}", kinds)
+    made = ServerCluster(folder, f"test-{os.getpid()}", kinds)
     try:
         yield made
     finally:
@@ -155,7 +155,7 @@ def servers(folder: Path, kinds: Mapping[str, str] = dict.fromkeys(NAMES, "publi
 
 def voting(found: Sequence[JsonResponse]) -> bool:
     """Whether all three vote, and all nodes agree."""
-    return len(found) >= len(NAMES) and agreed(found) and found[0]["voters"] == [*NAMES]
+    return len(found) >= len(NAMES) and is_converged(found) and found[0]["voters"] == [*NAMES]
 
 
 def healthy(found: Sequence[JsonResponse]) -> bool:
@@ -163,12 +163,12 @@ def healthy(found: Sequence[JsonResponse]) -> bool:
     return voting(found) and all("'status': 'ok'" in str(it["health"]) for it in found)
 
 
-def outlive_the_leader(cluster: Servers) -> float:
+def outlive_the_leader(cluster: ServerCluster) -> float:
     """Kill -9 of the leader: another one leads and writes, and the killed one comes back; s until that."""
     leader = str(cluster.until(healthy)[0]["leader_id"])
     cluster.kill(leader)
     began = monotonic()
-    found = cluster.until(lambda found: agreed(found) and found[0]["leader_id"] != leader)
+    found = cluster.until(lambda found: is_converged(found) and found[0]["leader_id"] != leader)
     next_one, took_s = str(found[0]["leader_id"]), monotonic() - began
     assert cluster.request(next_one, "POST", "/admin/halt", {"reason": "written"}).get("changed")
     cluster.start(leader)
@@ -178,7 +178,7 @@ def outlive_the_leader(cluster: Servers) -> float:
     return took_s
 
 
-def move_everybody(cluster: Servers) -> float:
+def move_everybody(cluster: ServerCluster) -> float:
     """All machines have new addresses at once, and a person starts the nodes with the new list; s until all know."""
     for name in NAMES:
         cluster.kill(name)
@@ -191,14 +191,14 @@ def move_everybody(cluster: Servers) -> float:
     return monotonic() - began
 
 
-def recorded(cluster: Servers) -> list[str]:
+def recorded(cluster: ServerCluster) -> list[str]:
     """The first address of each node, as the state has it."""
     rows = cluster.request(NAMES[0], path="/nodes").get("nodes")
     assert isinstance(rows, list)
     return [next(iter(it["addresses"]), "") for it in sorted(rows, key=lambda it: str(it["node_id"]))]
 
 
-def crown(cluster: Servers, names: Collection[str] = NAMES) -> str:
+def crown(cluster: ServerCluster, names: Collection[str] = NAMES) -> str:
     """A champion that a person promotes at the leader; its digest, once these nodes have installed it."""
     net, leader = saved_net(cluster.folder, 1), str(cluster.until(healthy)[0]["leader_id"])
     promote(cluster, leader, net.path)
@@ -207,7 +207,7 @@ def crown(cluster: Servers, names: Collection[str] = NAMES) -> str:
     return net.sha256
 
 
-def promote(cluster: Cluster, leader: str, net: Path) -> None:
+def promote(cluster: ProcessCluster, leader: str, net: Path) -> None:
     """Order the leader to make a net champion, as a person does; it begins at once."""
     models = NodeFolder(cluster.folder / leader).models
     models.mkdir(exist_ok=True)

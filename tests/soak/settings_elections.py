@@ -11,7 +11,7 @@ from pathlib import Path
 from time import monotonic
 
 from config.changes import flatten_cluster_values
-from tests.mesh_cluster import Cluster, agreed
+from tests.mesh_cluster import ProcessCluster, is_converged
 from tests.waiting import wait_until
 
 LOCAL = {
@@ -44,7 +44,7 @@ def await_leader(cluster, expected):
             len(status.get("voters", ())) == len(cluster.ports) and set(status["missing_voters"]) <= stopped
             for status in statuses
         )
-        return all(values) and agreed(statuses) and all(is_voting)
+        return all(values) and is_converged(statuses) and all(is_voting)
 
     return cluster.until(is_settled)[0]["leader_id"]
 
@@ -93,7 +93,7 @@ def main():
     parser.add_argument("--kills", type=int, default=20)
     options = parser.parse_args()
     options.folder.mkdir(parents=True)
-    cluster, delays_s = Cluster(options.folder, list(LOCAL)[: options.nodes]), []
+    cluster, delays_s = ProcessCluster(options.folder, list(LOCAL)[: options.nodes]), []
     try:
         expected = found_cluster(cluster)
         for kill in range(1, options.kills + 1):

@@ -8,7 +8,7 @@ from pathlib import Path
 from time import sleep
 
 from tests.e2e.test_moved_training import COMPUTES, journal
-from tests.mesh_cluster import SETTINGS, Cluster
+from tests.mesh_cluster import SETTINGS, ProcessCluster
 
 RUN = (
     COMPUTES, "node.cores=1", "games=[hex8_2p]", "selfplay.bootstrap_games=3000", "training.bootstrap_steps=8000",
@@ -19,7 +19,7 @@ RUN = (
 def first_run(folder: Path, machines: int) -> str:
     """How long the steps took, and where the net is."""
     folder.mkdir(parents=True)
-    cluster = Cluster(folder, "ab", (*SETTINGS, *RUN, f"training.machines={machines}"))
+    cluster = ProcessCluster(folder, "ab", (*SETTINGS, *RUN, f"training.machines={machines}"))
     cluster.wait_s = 1800
     try:
         cluster.start("a")

@@ -12,8 +12,8 @@ from collections.abc import Callable
 from pathlib import Path
 from time import monotonic, sleep
 
-from tests.killer.loop import Killer
-from tests.slurm import SlurmCluster, call
+from tests.killer.loop import LoopKiller
+from tests.slurm import SlurmCluster, run_command
 
 STEP_S = 900.0  # for the next step after a fault, on a busy machine
 DOWN_S = 15.0
@@ -24,7 +24,7 @@ def main(folder: Path) -> int:
     folder.mkdir(parents=True)
     began, steps = monotonic(), dict[str, float]()
     with SlurmCluster(folder / "slurm") as slurm:
-        killer = Killer(folder, 1, "slurm")
+        killer = LoopKiller(folder, 1, "slurm")
         try:
             life = killer.born()
 
@@ -34,7 +34,7 @@ def main(folder: Path) -> int:
                 steps[f"{after.__name__}, {what}"] = round(monotonic() - began, 1)
 
             def preempt() -> None:
-                call("scancel", "--state=RUNNING", "--me")
+                run_command("scancel", "--state=RUNNING", "--me")
 
             def lose_the_machine() -> None:
                 slurm.lose_machine()
@@ -56,7 +56,7 @@ def main(folder: Path) -> int:
             killer.settled(life)
         finally:
             killer.close()
-        jobs = call("squeue", "-h", "--me", "-t", "RUNNING,PENDING")
+        jobs = run_command("squeue", "-h", "--me", "-t", "RUNNING,PENDING")
         killer.faults += [f"left in the queue: {jobs}"] if jobs else []
     print(json.dumps({"steps": steps, "champions": len(killer.ledger.reigns), "faults": killer.faults}))
     return 1 if killer.faults else 0

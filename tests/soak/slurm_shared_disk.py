@@ -19,8 +19,8 @@ from pathlib import Path
 from time import monotonic, sleep
 
 from managers.jobs.local_launcher import LauncherSettings
-from tests.killer.loop import Killer, LoopProcess
-from tests.slurm import CONFIGURATION, START_S, call
+from tests.killer.loop import LoopKiller, LoopProcess
+from tests.slurm import CONFIGURATION, START_S, run_command
 from tests.soak.servers import hosts
 
 NET = "slurm"
@@ -73,10 +73,10 @@ def outside(folder: Path, minutes: float) -> int:
 def inside(folder: Path, minutes: float) -> int:
     """Run the loop and compare what it says with what Slurm has run; returns the exit code."""
     until = monotonic() + START_S
-    while call("sinfo", "-h", "-o", "%D %T", check=False).split() != [str(len(MACHINES)), "idle"]:
+    while run_command("sinfo", "-h", "-o", "%D %T", check=False).split() != [str(len(MACHINES)), "idle"]:
         assert monotonic() < until, f"Slurm has not started: see {folder}/log"
         sleep(1.0)
-    killer = Killer(folder / "shared", 1, "slurm")
+    killer = LoopKiller(folder / "shared", 1, "slurm")
     try:
         life = killer.born()
         learn(killer, life, minutes * 60)
@@ -101,22 +101,26 @@ def inside(folder: Path, minutes: float) -> int:
     return 1 if faults else 0
 
 
-def learn(killer: Killer, life: LoopProcess, seconds: float) -> None:
+def learn(killer: LoopKiller, life: LoopProcess, seconds: float) -> None:
     """Let the loop run while Slurm prefers each machine in turn; suspend one job after a third of the time."""
     began, turn, crowned_at, was_suspended = monotonic(), 0, monotonic(), False
     while (now := monotonic()) < began + seconds:
         turn += 1
         for number, machine in enumerate(MACHINES):
-            call("scontrol", "update", f"nodename={machine}", f"weight={1 + (turn + number) % len(MACHINES)}")
+            run_command("scontrol", "update", f"nodename={machine}", f"weight={1 + (turn + number) % len(MACHINES)}")
         killer.await_(life, lambda _names: False, TURN_S)
         if now > crowned_at + CROWN_S:
             killer.ordered(life, "crown")
             crowned_at = now
-        if not was_suspended and now > began + seconds / 3 and (job := call("squeue", "-h", "-t", "R", "-o", "%i")):
-            call("scontrol", "suspend", job.split()[0], check=False)
-            if was_suspended := bool(call("squeue", "-h", "-t", "S")):
+        if (
+            not was_suspended
+            and now > began + seconds / 3
+            and (job := run_command("squeue", "-h", "-t", "R", "-o", "%i"))
+        ):
+            run_command("scontrol", "suspend", job.split()[0], check=False)
+            if was_suspended := bool(run_command("squeue", "-h", "-t", "S")):
                 killer.await_(life, lambda _names: False, SUSPENDED_S)
-                call("scontrol", "resume", job.split()[0], check=False)
+                run_command("scontrol", "resume", job.split()[0], check=False)
     killer.faults += [] if was_suspended else ["no job was suspended"]
 
 

@@ -37,8 +37,8 @@ from p2p.exchange.download import DownloadTimeouts
 from p2p.exchange.fetcher import FileFetcher
 from p2p.exchange.send_speed import UploadSpeedMeter
 from p2p.exchange.spread_plans import RelayChainPlanner
-from tests.exchange_files import GAME, Holder, intake_of
-from tests.mesh_nodes import Mesh
+from tests.exchange_files import GAME, FileHolder, fake_net_admitter
+from tests.mesh_nodes import InProcessMesh
 from tests.soak.servers import HOSTS, PORT, hosts
 
 FIRST_ADDRESS = 11  # of tests/hosts: 198.51.100.11 and so on
@@ -73,16 +73,16 @@ def told(name: str, start: float) -> None:
 
 async def exchange(names: Sequence[str], name: str, folder: Path, file: Path, sha256: str, *, spreads: bool) -> None:
     """Serve the file, or fetch it through the exchange."""
-    mesh, holder = Mesh(), Holder(folder / name)
+    mesh, holder = InProcessMesh(), FileHolder(folder / name)
     mesh.join(*names)
     mesh.addresses = {it: (f"{address_of(number)}:{PORT}",) for number, it in enumerate(names)}
     async with AsyncExitStack() as stack:
         calls = await stack.enter_async_context(mesh.calls(name))
         plans = RelayChainPlanner(name, calls, lambda: mesh.state, UploadSpeedMeter())
         fetcher = FileFetcher(
-            calls, holder.catalogue, intake_of(holder.folder), DownloadTimeouts(), plans if spreads else None
+            calls, holder.catalogue, fake_net_admitter(holder.folder), DownloadTimeouts(), plans if spreads else None
         )
-        holder.arriving = fetcher.incoming
+        holder.incoming = fetcher.incoming
         app = build_node_app(
             {**holder.handlers(), **download_parent_handlers(plans)}, mesh.gate(name), RequestMetrics({})
         )

@@ -23,7 +23,7 @@ import psutil
 from managers.runtime.node_folder import NodeFolder
 from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.selfplay.shard_folder import list_shard_paths
-from tests.mesh_cluster import Cluster, JsonResponse, agreed
+from tests.mesh_cluster import JsonResponse, ProcessCluster, is_converged
 from tests.soak.counting_node import COUNTS, JOB, counts_in
 
 NAMES = "abc"
@@ -42,7 +42,7 @@ SETTINGS = (
 
 
 @dataclass(slots=True)
-class Pace:
+class JobThroughput:
     """What all jobs have done and had of the processor over some time, whatever job they are of."""
 
     decisions: int = 0
@@ -107,7 +107,7 @@ class Pace:
         return {name: round(value, 4) for name, value in shown.items()}
 
     @classmethod
-    def both(cls, one: "Pace", other: "Pace") -> "Pace":
+    def both(cls, one: "JobThroughput", other: "JobThroughput") -> "JobThroughput":
         """Two times as one."""
         names = [it.name for it in fields(cls) if not it.name.startswith("_")]
         return cls(**{name: getattr(one, name) + getattr(other, name) for name in names})
@@ -121,17 +121,17 @@ def scheduled(pid: int) -> tuple[float, float] | None:
     return None
 
 
-class Stopped:
+class StoppedRaftRun:
     """One run."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: ProcessCluster) -> None:
         self.cluster = cluster
         self.counts = cluster.folder / "counts"
         self.faults: list[str] = []
 
-    def measured(self, minutes: float) -> Pace:
+    def measured(self, minutes: float) -> JobThroughput:
         """The pace of all nodes over so long."""
-        pace, began = Pace(), monotonic()
+        pace, began = JobThroughput(), monotonic()
         while monotonic() - began < 60 * minutes:
             pace.count(counts_in(self.counts))
             pace.run([it for name in NAMES for it in self.processes(name, JOB)])
@@ -205,7 +205,7 @@ class Stopped:
 def playing(found: Sequence[JsonResponse]) -> bool:
     """Whether three vote and each node plays."""
     nodes = {it["node"] for it in rows_of(found[0], "jobs")}
-    return agreed(found) and found[0]["voters"] == list(NAMES) and nodes == set(NAMES)
+    return is_converged(found) and found[0]["voters"] == list(NAMES) and nodes == set(NAMES)
 
 
 def rows_of(answer: JsonResponse, name: str) -> list[JsonResponse]:
@@ -217,8 +217,8 @@ def rows_of(answer: JsonResponse, name: str) -> list[JsonResponse]:
 
 def run(folder: Path, minutes: float) -> JsonResponse:
     """Play, stop the raft processes, let them go on; what came of it."""
-    cluster = Cluster(folder, NAMES, SETTINGS, ("-m", "tests.soak.counting_node"))
-    stopped = Stopped(cluster)
+    cluster = ProcessCluster(folder, NAMES, SETTINGS, ("-m", "tests.soak.counting_node"))
+    stopped = StoppedRaftRun(cluster)
     stopped.counts.mkdir()
     try:
         for name in NAMES:
@@ -258,9 +258,9 @@ def run(folder: Path, minutes: float) -> JsonResponse:
         cluster.end()
 
 
-def judged(stopped: Stopped, before: Pace, during: Pace, after: Pace) -> JsonResponse:
+def judged(stopped: StoppedRaftRun, before: JobThroughput, during: JobThroughput, after: JobThroughput) -> JsonResponse:
     """How fast it was; slower than it may be is a fault. Others work on this machine: its speed is taken out."""
-    otherwise = Pace.both(before, after)
+    otherwise = JobThroughput.both(before, after)
     shares = {"busy": during.busy / otherwise.busy, "pace": during.pace / otherwise.pace}
     for name, share in shares.items():
         if share < LEAST_SHARE:

@@ -28,7 +28,7 @@ from p2p.exchange.byte_planes import encode_frame
 from p2p.exchange.refs import NET_CHUNK_BYTES
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.registry.model_files import file_sha256
-from tests.soak.servers import GAME, Servers, agreed, hindered, hosts, servers
+from tests.soak.servers import GAME, ServerCluster, hindered, hosts, is_converged, servers
 
 ROOT = Path(__file__).parents[2]
 BASELINE, RELEASE = "ceb9be0b", "5dec6b3d"
@@ -68,20 +68,20 @@ def export(commit: str, folder: Path) -> Path:
     return tree
 
 
-def start(cluster: Servers, name: str, tree: Path = ROOT, *settings: str) -> None:
+def start(cluster: ServerCluster, name: str, tree: Path = ROOT, *settings: str) -> None:
     cluster.start(name, "", f"node.spot={name in SPOT}", *settings, environment={"PYTHONPATH": str(tree)})
 
 
-def wait_until_joined(cluster: Servers) -> None:
+def wait_until_joined(cluster: ServerCluster) -> None:
     def has_joined() -> bool:
         statuses = [cluster.request(name) for name in cluster.processes]
-        return agreed(statuses) and all(status["alive_peer_count"] == len(statuses) - 1 for status in statuses)
+        return is_converged(statuses) and all(status["alive_peer_count"] == len(statuses) - 1 for status in statuses)
 
     wait_for(has_joined, 1.0)
 
 
 @contextmanager
-def running(folder: Path, tree: Path, upgraded: dict[str, str]) -> Iterator[Servers]:
+def running(folder: Path, tree: Path, upgraded: dict[str, str]) -> Iterator[ServerCluster]:
     """Nodes of `tree`, except that the `upgraded` ones run this checkout with the given strategy."""
     folder.mkdir(parents=True)
     with servers(folder, {name: f"{'nat' if name == NAT else 'public'}/{RATE}" for name in NAMES}) as cluster:
@@ -94,13 +94,13 @@ def running(folder: Path, tree: Path, upgraded: dict[str, str]) -> Iterator[Serv
         yield cluster
 
 
-def read_sent_bytes(cluster: Servers) -> dict[str, int]:
+def read_sent_bytes(cluster: ServerCluster) -> dict[str, int]:
     """What the bridge has received from each host, by the kernel's count."""
     links = json.loads(subprocess.check_output(["ip", "-n", cluster.net, "-j", "-s", "link"]))
     return {link["ifname"]: link["stats64"]["rx"]["bytes"] for link in links}
 
 
-def is_installed(cluster: Servers, name: str, content: bytes) -> bool:
+def is_installed(cluster: ServerCluster, name: str, content: bytes) -> bool:
     path = NodeFolder(cluster.folder / name).models / f"canonical_{GAME}.pth"
     if not path.exists():
         return False
@@ -109,7 +109,7 @@ def is_installed(cluster: Servers, name: str, content: bytes) -> bool:
         return content.startswith(head) and head + file.read() == content
 
 
-def cut_power(cluster: Servers, leader: str, sha256: str) -> str:
+def cut_power(cluster: ServerCluster, leader: str, sha256: str) -> str:
     """Silence the first receiver in the middle of its download, without closing its connections."""
     parts = {name: NodeFolder(cluster.folder / name).incoming_nets / f"{sha256}.part" for name in NAMES}
     del parts[leader], parts[NAT]
@@ -122,9 +122,9 @@ def cut_power(cluster: Servers, leader: str, sha256: str) -> str:
     return victim
 
 
-def deliver(cluster: Servers, label: str, *, restart: bool = False, **fields: str) -> Delivery:
+def deliver(cluster: ServerCluster, label: str, *, restart: bool = False, **fields: str) -> Delivery:
     """Make a new net the champion, and wait until every node has installed it."""
-    leader, seed = str(cluster.until(agreed)[0]["leader_id"]), next(SEEDS)
+    leader, seed = str(cluster.until(is_converged)[0]["leader_id"]), next(SEEDS)
     net, models = cluster.folder / f"net-{seed}.pth", NodeFolder(cluster.folder / leader).models
     create_net_file(net, GAME, SIZE, seed)
     models.mkdir(exist_ok=True)
@@ -154,7 +154,7 @@ def deliver(cluster: Servers, label: str, *, restart: bool = False, **fields: st
     return delivery
 
 
-def check_receipts(cluster: Servers, node: str, delivery: Delivery, expected: dict[str, str]) -> Iterator[str]:
+def check_receipts(cluster: ServerCluster, node: str, delivery: Delivery, expected: dict[str, str]) -> Iterator[str]:
     def read_strategies() -> dict[str, str]:
         receipts = cluster.request(node)["model_distribution"][delivery.sha256]["receipts"]
         return {name: receipt["strategy"] for name, receipt in receipts.items()}

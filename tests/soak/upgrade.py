@@ -29,8 +29,8 @@ from typing import Any
 from managers.runtime.node_folder import NodeFolder
 from ringrift_core.registry.model_files import file_sha256
 from tests.mesh_cluster import SETTINGS as QUIET
-from tests.mesh_cluster import Cluster, JsonResponse, agreed, at_work
-from tests.soak.servers import Servers, hindered
+from tests.mesh_cluster import JsonResponse, ProcessCluster, has_active_jobs, is_converged
+from tests.soak.servers import ServerCluster, hindered
 from tests.tidy import ROOT
 from tests.unit.registry.nets import saved_net
 from tests.unpacking import unpack
@@ -62,7 +62,7 @@ NEVER_WRITTEN = "a halt that was never written"
 class Writer:
     """Halts and resumes the loop at one node after the other until the block ends."""
 
-    cluster: Cluster
+    cluster: ProcessCluster
     pause_s: float
     acknowledged: list[str] = field(default_factory=list)  # reasons, each of its own
     unanswered: int = 0  # mostly by nodes that were down; these may have been written or not
@@ -113,9 +113,9 @@ def released_tree(folder: Path, commit: str = RELEASED) -> Path:
     return tree
 
 
-def start(cluster: Cluster, name: str, tree: Path) -> None:
+def start(cluster: ProcessCluster, name: str, tree: Path) -> None:
     """Start a node from a source tree."""
-    peers = "" if isinstance(cluster, Servers) else NAMES.replace(name, "")  # servers are told their addresses
+    peers = "" if isinstance(cluster, ServerCluster) else NAMES.replace(name, "")  # servers are told their addresses
     cluster.start(name, peers, environment={"PYTHONPATH": str(tree)})
 
 
@@ -132,7 +132,7 @@ def healthy(found: Sequence[JsonResponse]) -> bool:
     """Whether all three vote, agree and report that they are healthy."""
     return (
         len(found) == len(NAMES)
-        and agreed(found)
+        and is_converged(found)
         and found[0]["voters"] == [*NAMES]
         and all("'status': 'ok'" in str(it["health"]) for it in found)
     )
@@ -153,7 +153,7 @@ def voting(found: Sequence[JsonResponse]) -> bool:
     )
 
 
-def crown(cluster: Cluster, label: int) -> str:
+def crown(cluster: ProcessCluster, label: int) -> str:
     """Promote a net by hand at the leader and wait until all nodes have installed it; its digest."""
     net, leader = saved_net(cluster.folder, label), str(cluster.until(healthy)[0]["leader_id"])
     models = NodeFolder(cluster.folder / leader).models
@@ -165,7 +165,7 @@ def crown(cluster: Cluster, label: int) -> str:
     return net.sha256
 
 
-def champions(cluster: Cluster) -> set[str]:
+def champions(cluster: ProcessCluster) -> set[str]:
     """Digests of the champion, of every node's file and state; "" where there is none."""
     found = set()
     for name in NAMES:
@@ -175,7 +175,7 @@ def champions(cluster: Cluster) -> set[str]:
     return found
 
 
-def history(cluster: Cluster, name: str) -> dict[str, Mapping[str, Any]]:
+def history(cluster: ProcessCluster, name: str) -> dict[str, Mapping[str, Any]]:
     """All replicated events that a node tells, by their ids."""
     rows: dict[str, Mapping[str, Any]] = {}
     cursor = "0"
@@ -187,7 +187,7 @@ def history(cluster: Cluster, name: str) -> dict[str, Mapping[str, Any]]:
         cursor = page["next"]
 
 
-def games_played(cluster: Cluster) -> int:
+def games_played(cluster: ProcessCluster) -> int:
     """Games in the shards on all disks."""
     manifests = {it.stem: it for it in cluster.folder.glob("[abc]/**/*.json") if it.with_suffix(".npz").exists()}
     return sum(json.loads(it.read_bytes())["counts"]["games"] for it in manifests.values())
@@ -199,10 +199,10 @@ def games_counted(status: JsonResponse) -> int:
     return sum(it["games"] for it in rows)
 
 
-def lost_games(cluster: Cluster) -> Iterator[str]:
+def lost_games(cluster: ProcessCluster) -> Iterator[str]:
     """What does not count of the games that were played, once nobody plays."""
     cluster.until(lambda found: bool(cluster.request(NAMES[0], "POST", "/admin/halt", {"reason": "count"}).get("seq")))
-    cluster.until(lambda found: not any(map(at_work, found)))
+    cluster.until(lambda found: not any(map(has_active_jobs, found)))
     played = games_played(cluster)
     deadline = monotonic() + COUNTED_S
     while (counted := [games_counted(cluster.request(name)) for name in NAMES]) != [played] * len(NAMES):
@@ -231,10 +231,10 @@ def faults(
             yield f"{name} has event {key} as {found}, it was {row}"
 
 
-def move(cluster: Cluster, tree: Path, planted: Sequence[str]) -> JsonResponse:
+def move(cluster: ProcessCluster, tree: Path, planted: Sequence[str]) -> JsonResponse:
     """Restart all nodes from another tree under writes, the leader last; figures and faults."""
     champion = champions(cluster)
-    plays = isinstance(cluster, Servers)
+    plays = isinstance(cluster, ServerCluster)
     if plays:  # first jobs compile the rules, which a halt would interrupt
         cluster.until(lambda found: games_counted(found[0]) > 0)
     with Writer(cluster, PLAYING_S if plays else PAUSE_S) as writer:
@@ -272,10 +272,12 @@ def run(folder: Path, commit: str, *, on_hosts: bool, back: bool, planted: Seque
     released = released_tree(folder, commit).absolute()
     assert source_of(released) == released, "this environment does not let another tree go first"
     if on_hosts:
-        cluster: Cluster = Servers(folder, f"test-{os.getpid()}", dict.fromkeys(NAMES, "public"), nameless=False)
+        cluster: ProcessCluster = ServerCluster(
+            folder, f"test-{os.getpid()}", dict.fromkeys(NAMES, "public"), nameless=False
+        )
         cluster.settings = (*SETTINGS, *PLAYING)
     else:
-        cluster = Cluster(folder, NAMES, SETTINGS)
+        cluster = ProcessCluster(folder, NAMES, SETTINGS)
     cluster.wait_s = WAIT_S
     try:
         for name in NAMES:

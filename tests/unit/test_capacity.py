@@ -10,7 +10,7 @@ import pytest
 
 from ringrift_core.capacity import CpuMeter, UsableMemory, oom_kill_count, usable_cores, usable_memory
 from ringrift_core.commands.train import default_threads
-from tests.cgroup_files import GB, machine
+from tests.cgroup_files import GB, write_cgroups
 
 Machine = namedtuple("Machine", "total available")
 Times = namedtuple("Times", "user system idle iowait")
@@ -79,7 +79,7 @@ def test_threads_of_training_follow_the_usable_cores(monkeypatch: pytest.MonkeyP
     ],
 )  # fmt: skip
 def test_the_smallest_quota_or_set_of_cpus_counts(tmp_path: Path, files, cgroup, mounts, cores):
-    assert usable_cores(machine(tmp_path, files, cgroup, **({"mounts": mounts} if mounts else {}))) == cores
+    assert usable_cores(write_cgroups(tmp_path, files, cgroup, **({"mounts": mounts} if mounts else {}))) == cores
 
 
 @pytest.mark.parametrize(
@@ -131,12 +131,12 @@ def test_the_smallest_quota_or_set_of_cpus_counts(tmp_path: Path, files, cgroup,
     ],
 )  # fmt: skip
 def test_the_least_memory_that_a_group_leaves_counts(tmp_path: Path, files, cgroup, mounts, total, free):
-    found = usable_memory(machine(tmp_path, files, cgroup, **({"mounts": mounts} if mounts else {})))
+    found = usable_memory(write_cgroups(tmp_path, files, cgroup, **({"mounts": mounts} if mounts else {})))
     assert (found.total_bytes, found.free_bytes, found.limited) == (total * GB, free * GB, total < 512)
 
 
 def test_files_that_cannot_be_read_limit_nothing(tmp_path: Path):
-    root = machine(tmp_path, {"memory.max": "1", "cpu.max": "1 1"}, cgroup="what\nis\nthis", mounts="no - mount")
+    root = write_cgroups(tmp_path, {"memory.max": "1", "cpu.max": "1 1"}, cgroup="what\nis\nthis", mounts="no - mount")
     for name in ("memory.max", "cpu.max"):
         (root / "sys/fs/cgroup" / name).write_bytes(b"\xff\xfe")
     (root / "sys/fs/cgroup/cpuset.cpus.effective").mkdir()
@@ -151,7 +151,7 @@ def test_the_share_of_a_quota_is_measured(tmp_path: Path):
     meter = CpuMeter(lambda: next(times), tmp_path)
     found = []
     for used_us in (5_000_000, 20_000_000, 30_000_000, 80_000_000):
-        machine(tmp_path, {"cpu.max": "200000 100000", "cpu.stat": f"usage_usec {used_us}\nuser_usec 1"})
+        write_cgroups(tmp_path, {"cpu.max": "200000 100000", "cpu.stat": f"usage_usec {used_us}\nuser_usec 1"})
         found.append(meter.busy_percent())
     assert found == [0.0, 75.0, 75.0, 100.0]  # the third call comes too soon after the second to say anything
 
@@ -166,7 +166,7 @@ def test_version_1_may_count_in_another_hierarchy_than_it_limits(tmp_path: Path)
             "cpu/cpu.cfs_period_us": "100000",
             "cpuacct/cpuacct.usage": f"{used_ns}",
         }
-        machine(tmp_path, files, "2:cpuacct:/\n1:cpu:/", mounts)
+        write_cgroups(tmp_path, files, "2:cpuacct:/\n1:cpu:/", mounts)
         found.append(meter.busy_percent())
     assert found == [0.0, 25.0]
 
@@ -176,7 +176,7 @@ def test_two_groups_may_have_the_same_quota(tmp_path: Path):
     meter, found = CpuMeter(lambda: next(times), tmp_path), []
     for used_us in (0, 5_000_000):
         files = {"pod/cpu.max": "100000 100000", "cpu.max": "100000 100000", "cpu.stat": f"usage_usec {used_us}"}
-        machine(tmp_path, files, "0::/pod")
+        write_cgroups(tmp_path, files, "0::/pod")
         found.append(meter.busy_percent())
     assert found == [0.0, 50.0]
 
@@ -207,7 +207,7 @@ def test_only_the_cpus_of_this_process_are_measured_from_whichever_thread(
 def test_what_the_kernel_has_ended_for_lack_of_memory_is_counted_where_this_process_is(
     tmp_path: Path, files, cgroup, mounts, count
 ):
-    root = machine(tmp_path, files, cgroup, **({"mounts": mounts} if mounts else {}))
+    root = write_cgroups(tmp_path, files, cgroup, **({"mounts": mounts} if mounts else {}))
     (root / "proc/vmstat").write_text("pgfault 9\noom_kill 7\n")
     assert oom_kill_count(root) == count
 

@@ -37,9 +37,9 @@ from ringrift_core.storage import UnreadableError
 from ringrift_core.training.run_folder import read_window_digests
 from tests.commanded import training
 from tests.e2e.exchange_world import run
-from tests.exchange_files import GAME, catalogue_of, fresh, put_shard
+from tests.exchange_files import GAME, advancing_clock, build_catalogue, write_fake_shard
 from tests.io_errors import unreadable
-from tests.typed import typed
+from tests.typed import run_cli
 
 KEY = ConfigKey.parse(GAME)
 
@@ -51,7 +51,7 @@ def folder(tmp_path: Path) -> NodeFolder:
 
 @pytest.fixture
 def manifest(folder: NodeFolder) -> Path:
-    return folder.shards(GAME) / f"{put_shard(folder.shards(GAME), b'games').stem}.json"
+    return folder.shards(GAME) / f"{write_fake_shard(folder.shards(GAME), b'games').stem}.json"
 
 
 def write(path: Path, text: str = "") -> Path:
@@ -65,7 +65,7 @@ def test_an_unreadable_file_is_reported_and_offered_once_it_can_be_read(folder, 
     match = write(folder.results(GAME) / manifest.name, "games")
     path, catalogue = (
         {"manifest": manifest, "folder": manifest.parent, "match": match}[kind],
-        catalogue_of(folder, fresh()),
+        build_catalogue(folder, advancing_clock()),
     )
     with unreadable(path, code=errno.EMFILE):
         assert [len(catalogue.read_contents().refs) for _ in range(3)] == [1] * 3
@@ -96,7 +96,7 @@ def test_no_shard_is_deleted_while_a_training_window_is_unreadable(folder, manif
 
 def test_a_training_run_with_an_unreadable_window_is_not_removed(tmp_path):
     async def test(world):
-        job = world.mesh.cluster.job(world.mesh.cluster.queued(training()))
+        job = world.mesh.cluster.job(world.mesh.cluster.enqueue(training()))
         window = write(world["n1"].folder.run(job.id) / "window.json")
         with unreadable(window), pytest.raises(LaunchError, match="cannot be read"):
             await world["n1"].exchange.inputs.fetch(job)
@@ -114,7 +114,7 @@ def test_unreadable_unfinished_games_are_not_deleted(tmp_path):
 
 def test_an_unreadable_shard_is_reported_but_not_quarantined(manifest):
     with unreadable(manifest):
-        assert typed("shards", "check", "--quarantine", manifest.parent).returncode == 1
+        assert run_cli("shards", "check", "--quarantine", manifest.parent).returncode == 1
     assert manifest.exists()
 
 

@@ -10,7 +10,7 @@ from p2p.client.node_http import NodeHttp
 from p2p.net.node_errors import NO_PATH, NodeUnreachable
 from p2p.net.node_socket import socket_file_name, write_socket_record
 from ringrift_core.errors import RingriftError
-from tests.http_door import Client, FakeFacade, answering, run_with_client
+from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client
 from tests.recorded_node import RecordedNode
 
 REFUSED = {"error": {"code": "forbidden", "message": "not yours", "details": ["ask the admin"]}}
@@ -91,7 +91,7 @@ def test_a_path_that_a_node_does_not_know_is_one_of_another_version():
         said = await (await client.get("/nowhere")).json()
         assert said["error"]["message"] == NO_PATH
 
-    run_with_client(answering(FakeFacade()), use)
+    run_with_client(build_server_parts(FakeFacade()), use)
     with RecordedNode() as node:
         with pytest.raises(RingriftError, match="has no route /d: it runs another version of RingRift"):
             call_node(choose_node(node.url, None, {}), "/d?x=1")

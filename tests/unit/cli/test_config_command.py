@@ -14,7 +14,7 @@ from p2p.net.node_client import fetch_blocking
 from p2p.node.orchestrator import open_node
 from p2p.node.running import running_node
 from ringrift_core.errors import RingriftError
-from tests.typed import typed
+from tests.typed import run_cli
 
 
 class Session:
@@ -35,7 +35,7 @@ class Session:
         asyncio.run(run())
 
     def __call__(self, *words, code=0):
-        result = typed("config", *words, "--data-dir", self.folder, command=main)
+        result = run_cli("config", *words, "--data-dir", self.folder, command=main)
         assert result.returncode == code, (words, result)
         return result.stderr + result.stdout
 

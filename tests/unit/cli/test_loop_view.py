@@ -18,7 +18,7 @@ from managers.state.commands import HaltAll
 from managers.state.ports import JobUsage
 from p2p.cli.loop_screen import WAITING_MAX, BackgroundWriter, JsonLinesDisplay, LiveDisplay, PlainTextDisplay
 from p2p.cli.loop_view import LOOP_RENDERER, render_status
-from tests.commanded import GAME, Commanded, alone, digest
+from tests.commanded import GAME, StateBuilder, digest, single_node
 
 SETTINGS = Settings(node=NodeSettings(node_id="here"))
 
@@ -30,22 +30,22 @@ def shown(status: NodeStatus) -> str:
     return console.file.getvalue()
 
 
-def learning() -> Commanded:
-    loop = alone()
-    loop.counted(1000, 12_800)
-    loop.crowned(digest(1), elo=1410.0)
+def learning() -> StateBuilder:
+    loop = single_node()
+    loop.count_games(1000, 12_800)
+    loop.add_champion(digest(1), elo=1410.0)
     loop.train_and_gate(digest(2), "failed", elo=1400)
     loop.train_and_gate(digest(3), "failed", elo=1412.0)
     return loop
 
 
-def status(loop: Commanded, **more: object) -> NodeStatus:
+def status(loop: StateBuilder, **more: object) -> NodeStatus:
     return build_node_status(StatusInputs(loop.state, SETTINGS, loop.now + 360, (GAME,), running=True, pid=77, **more))  # type: ignore[arg-type]
 
 
 def test_outcomes_stand_first():
     loop = learning()
-    job = loop.running_selfplay()
+    job = loop.start_selfplay()
     text = shown(
         status(
             loop,
@@ -67,8 +67,8 @@ def test_outcomes_stand_first():
 
 
 def test_the_elo_of_the_champion_has_its_bounds():
-    loop = alone()
-    loop.crowned(digest(1), elo=1410.0)
+    loop = single_node()
+    loop.add_champion(digest(1), elo=1410.0)
     assert "1410 ± 30" in shown(status(loop))
 
 
@@ -97,7 +97,7 @@ def test_a_state_without_a_loop_says_so():
 
 
 def test_nothing_that_is_shown_steers_the_terminal():
-    loop = alone()
+    loop = single_node()
     loop.do(HaltAll(by="admin\x1b[2J", reason="\x1b]0;owned\x07[bold]"))
     text = shown(status(loop, waits=(build_wait(GAME, "training", "\x1b[31m[red]x[/nope]"),), notes=("\x9b31m",)))
     assert not {"\x1b", "\x07", "\x9b"} & set(text)
@@ -148,10 +148,10 @@ class Blocked(io.StringIO):
 
     def __init__(self) -> None:
         super().__init__()
-        self.go = threading.Event()
+        self.train_to_end = threading.Event()
 
     def write(self, text: str) -> int:
-        self.go.wait(60)
+        self.train_to_end.wait(60)
         return super().write(text)
 
 
@@ -161,7 +161,7 @@ def test_nobody_waits_for_a_reader_who_does_not_read():
         screen = PlainTextDisplay(writer, out, LOOP_RENDERER)
         for number in range(10 * WAITING_MAX):
             screen.show_message(str(number))
-        out.go.set()
+        out.train_to_end.set()
     assert len(out.getvalue().splitlines()) <= WAITING_MAX + 1
 
 

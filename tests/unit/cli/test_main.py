@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.typed import typed
+from tests.typed import run_cli
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
 PARITY = Path(__file__).parents[2] / "conformance" / "parity"
@@ -45,26 +45,26 @@ def test_a_session_ends_when_the_input_does():
     ],
 )
 def test_bad_input_is_said_on_standard_error_with_exit_code_2(arguments, message):
-    done = typed(*arguments)
+    done = run_cli(*arguments)
     assert done.returncode == 2
     assert message in " ".join(done.stderr.split())
 
 
 def test_a_variable_that_cannot_be_read_is_bad_input(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setenv("RINGRIFT_GAUNTLET_GAMES", "many")
-    done = typed("gauntlet", "random")
+    done = run_cli("gauntlet", "random")
     assert (done.returncode, done.stdout) == (2, "")
     assert "error: RINGRIFT_GAUNTLET_GAMES is 'many'; use a number of games" in done.stderr
 
 
 def test_verify_traces_ends_with_the_counts():
-    done = typed("verify-traces", PARITY / "square8-2p-scn.jsonl.gz", PARITY / "hex8-4p-raw.jsonl.gz")
+    done = run_cli("verify-traces", PARITY / "square8-2p-scn.jsonl.gz", PARITY / "hex8-4p-raw.jsonl.gz")
     assert done.returncode == 0
     assert done.stdout.splitlines()[-1] == "games=89 plies=2467 mismatches=0"
 
 
 def test_bench_prints_one_json_object():
-    done = typed("bench", "engine", "--game", "square8_4p", "--games", "8", "--runs", "1", "--json")
+    done = run_cli("bench", "engine", "--game", "square8_4p", "--games", "8", "--runs", "1", "--json")
     report = json.loads(done.stdout)
     assert (report["game"], report["games"]) == ("square8_4p", 8)
 

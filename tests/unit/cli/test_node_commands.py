@@ -27,11 +27,11 @@ from p2p.membership.addresses import exclude_own_addresses, own_addresses
 from p2p.membership.voter_report import VoterRow, VotersResponse
 from p2p.net.node_errors import NodeUnreachable
 from ringrift_core.errors import RingriftError
-from tests.commanded import GAME, alone
+from tests.commanded import GAME, single_node
 from tests.recorded_node import RecordedNode
 
 SETTINGS = Settings(node=NodeSettings(node_id="here"))
-STATUS = encode_status(build_node_status(StatusInputs(alone().state, SETTINGS, 1.0, (GAME,))))
+STATUS = encode_status(build_node_status(StatusInputs(single_node().state, SETTINGS, 1.0, (GAME,))))
 JOB = {
     "id": "training-2", "kind": "training", "game": GAME, "status": "queued", "why": "waits for 20 games", "node": None,
     "queued_at": 1_000_030_000.4283845, "started_at": None, "attempts": 1, "attempts_max": 3, "losses": 0, "fence": 82,

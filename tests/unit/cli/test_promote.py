@@ -46,8 +46,8 @@ from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry.model_files import file_sha256
 from tests.commanded import GAME, KEY, NETS, START
-from tests.lone_node import facade_of, lone_pipeline
-from tests.unit.managers.verdicts import Gated, played, told
+from tests.lone_node import build_facade, lone_pipeline
+from tests.unit.managers.verdicts import GauntletState, played, told
 from tests.unit.registry.nets import SavedNet, family, saved_net
 
 A, B, *_ = NETS
@@ -316,8 +316,8 @@ def test_a_dry_run_plays_the_gauntlet_that_would_be_queued_and_changes_nothing(t
 
 
 def job_of(spec: GauntletSpec, nets: list[SavedNet]) -> Any:
-    world = Gated()
-    world.sealed(nets[0].sha256)
+    world = GauntletState()
+    world.force_promote(nets[0].sha256)
     return plan_gauntlet(world.learner(), Settings(), spec.games, spec.search).to_job(nets[1].sha256, 1)
 
 
@@ -339,7 +339,7 @@ def beside_a_loop(root: Path, ask: Callable[[Pipeline], Awaitable[Any]], *, serv
                 launcher,
             )
             application = web.Application(middlewares=[error_middleware])
-            application.add_routes(build_route_defs(promotion_handlers(facade_of(pipeline))))
+            application.add_routes(build_route_defs(promotion_handlers(build_facade(pipeline))))
             runner = web.AppRunner(application)
             await runner.setup()
             socket = make_socket_path(root)
@@ -503,7 +503,7 @@ def test_a_new_leader_of_an_earlier_version_gets_the_request_again(monkeypatch, 
 
 @pytest.mark.parametrize(("duty", "kept"), [(EVERYTHING, 1), (EVALUATION, 0), (REQUESTED_PROMOTIONS, 0)])
 def test_a_node_that_only_judges_starts_no_selfplay_that_a_loop_has_left(tmp_path, duty, kept):
-    world = Gated()
+    world = GauntletState()
     world.do(Enqueue(task=SelfplayTask(game=GAME, model="heuristic", sims=1), priority=50))
 
     async def main() -> int:

@@ -17,10 +17,10 @@ from p2p.cli.report_page import build_report_page
 from p2p.net.node_errors import NodeUnreachable
 from p2p.node.data_folder import open_stopped_state
 from ringrift_core.errors import RingriftError
-from tests.browser.prepared import Cluster
+from tests.browser.prepared import FakeCluster
 
 
-def prepared(cluster: Cluster) -> Callable[[str], bytes]:
+def prepared(cluster: FakeCluster) -> Callable[[str], bytes]:
     def ask(path: str) -> bytes:
         parts = urlsplit(path)
         found = cluster.answer(parts.path, dict(parse_qsl(parts.query)))
@@ -52,7 +52,7 @@ def test_a_file_that_cannot_be_is_refused_before_a_node_is_asked(tmp_path: Path,
 
 
 def test_a_large_cluster_keeps_its_views_and_leaves_out_the_rest():
-    cluster = Cluster(machines=200, now=1e9)
+    cluster = FakeCluster(machines=200, now=1e9)
     views = {"advice", "models", "jobs", "nodes", "events"}
     large = ResponseRecorder(prepared(cluster), 10**9)
     record_dashboard_data(large, cluster.on_status("", {}))
@@ -86,7 +86,7 @@ def test_no_text_can_end_the_element_in_which_it_stands():
 
 
 def test_nothing_is_written_if_the_node_ends_meanwhile(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    ask = prepared(Cluster(machines=1, now=1e9))
+    ask = prepared(FakeCluster(machines=1, now=1e9))
 
     def answer(_node: object, path: str) -> bytes:
         if path == "/models":

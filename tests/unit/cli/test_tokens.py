@@ -8,7 +8,7 @@ from p2p.cli.node import app
 from p2p.cli.tokens import create, use
 from p2p.membership.invitation import create_join_token
 from ringrift_core.errors import RingriftError
-from tests.commanded import Commanded
+from tests.commanded import StateBuilder
 from tests.recorded_node import RecordedNode
 
 ROW = {"node": "guest.0123abcd", "until": 1_700_000_000.0, "token": ""}
@@ -51,7 +51,7 @@ def test_the_limits_of_a_lifetime_are_named_in_days_and_minutes(duration):
 
 
 def test_an_expired_token_is_refused(tmp_path):
-    _, token = create_join_token(Commanded().state.model_copy(update={"cluster_id": "c" * 32}), [], until=1.7e9)
+    _, token = create_join_token(StateBuilder().state.model_copy(update={"cluster_id": "c" * 32}), [], until=1.7e9)
     with pytest.raises(RingriftError, match="expired on 2023-11-14 22:13 UTC; ask the cluster's owner for a new token"):
         use(token, tmp_path)
     assert list(tmp_path.iterdir()) == []

@@ -20,7 +20,7 @@ from p2p.cli.up_screen import JsonClusterDisplay
 from p2p.cli.up_view import CLUSTER_RENDERER, render_cluster
 from p2p.local_cluster.cluster_view import LocalClusterView, NodeView, OutcomeDeduplicator, describe_missing_champions
 from p2p.local_cluster.plan import plan_nodes
-from tests.commanded import GAME, alone, digest
+from tests.commanded import GAME, digest, single_node
 
 PLANS = plan_nodes(NodeSettings(data_dir=Path("/data/c")), 3, 4, many_hosts=True)
 CHAMPION = digest(1)
@@ -28,9 +28,9 @@ CHAMPION = digest(1)
 
 def said(name: str, *, has: bool = True, **more: object) -> NodeStatus:
     """What a node says of a cluster with a champion."""
-    loop = alone()
-    loop.counted(1000, 12_800)
-    loop.crowned(digest(1), elo=1410.0)
+    loop = single_node()
+    loop.count_games(1000, 12_800)
+    loop.add_champion(digest(1), elo=1410.0)
     settings = Settings(node=NodeSettings(node_id=name))
     for plan in PLANS:
         loop.do(Join(node=plan.name, session=1, cores=plan.cores))
@@ -147,8 +147,8 @@ def test_a_missing_majority_is_shown_only_after_the_start():
 
 
 def test_a_job_that_is_queued_again_after_a_restart_is_no_alarm():
-    loop = alone()
-    job = loop.running_selfplay()
+    loop = single_node()
+    job = loop.start_selfplay()
     result = loop.submit(Join(node=loop.state.jobs.get(job).node, session=99, cores=2))
     assert [line.weight for line in describe_transitions(loop.state, result) if line.event == "job_lost"] == ["step"]
 

@@ -3,9 +3,9 @@
 import pytest
 
 from managers.rental.provider import MachineOrder
-from tests.clouds.market import HOUR, Fault, Habits, Host, Market, MarketError, Start, State
+from tests.clouds.market import HOUR, CallFault, Host, Market, MarketError, MarketTimings, StartBehavior, State
 
-PROMPT = Habits(making_s=(10, 10), loading_s=(50, 50), listed_s=(30, 30), late_s=(100, 100), disk=0.1)
+PROMPT = MarketTimings(making_s=(10, 10), loading_s=(50, 50), listed_s=(30, 30), late_s=(100, 100), disk=0.1)
 
 
 class Clock:
@@ -60,7 +60,7 @@ def test_the_list_lags_behind_both_ends_and_a_destroyed_machine_costs_nothing(cl
 
 def test_an_order_whose_answer_is_lost_takes_effect_later(clock):
     it = market(clock)
-    it.script("rent", Fault.LOST)
+    it.script("rent", CallFault.LOST)
     with pytest.raises(MarketError, match="lost"):
         it.rent("h1", order())
     clock.now = 100
@@ -72,7 +72,7 @@ def test_an_order_whose_answer_is_lost_takes_effect_later(clock):
 
 def test_a_refused_order_may_leave_a_stopped_machine(clock):
     it = market(clock)
-    it.script("rent", Fault.HALF_MADE)
+    it.script("rent", CallFault.HALF_MADE)
     with pytest.raises(MarketError) as caught:
         it.rent("h1", order(), spot=True)
     [left] = it.existing()
@@ -83,7 +83,7 @@ def test_a_refused_order_may_leave_a_stopped_machine(clock):
 
 def test_faults_come_in_the_order_of_the_script(clock):
     it = market(clock)
-    it.script("machines", Fault.RETIRED, None, Fault.BUSY)
+    it.script("machines", CallFault.RETIRED, None, CallFault.BUSY)
     with pytest.raises(MarketError, match="retired"):
         it.machines()
     assert it.machines() == []
@@ -94,7 +94,7 @@ def test_faults_come_in_the_order_of_the_script(clock):
 def test_a_deletion_may_be_reported_and_not_done(clock):
     it = market(clock)
     machine = it.rent("h1", order())
-    it.script("destroy", Fault.IGNORED)
+    it.script("destroy", CallFault.IGNORED)
     it.destroy(machine.machine_id)
     assert it.existing() == [machine]
 
@@ -108,7 +108,7 @@ def test_a_host_is_offered_once(clock):
 
 
 def test_starts_may_hang_or_fail(clock):
-    it = market(clock, Host("h1", start=Start.HANGS), Host("h2", start=Start.FAILS))
+    it = market(clock, Host("h1", start=StartBehavior.HANGS), Host("h2", start=StartBehavior.FAILS))
     machines = [it.rent(host, order(host)) for host in ("h1", "h2")]
     clock.now = HOUR
     it.existing()

@@ -12,7 +12,7 @@ from ringrift_core.commands.shards import check_shards, list_shards, show_shard
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
 from ringrift_core.selfplay.shard import write_shard
-from tests.played_games import edited_manifest, played_games, shard_metadata
+from tests.played_games import edit_manifest, played_games, shard_metadata
 
 
 @pytest.fixture
@@ -52,7 +52,7 @@ def test_check_says_what_is_wrong_and_moves_it_away(path):
     assert check_shards([path.parent], 0.0, lines.append, move=True, as_json=False) == 1
     assert lines[-1] == "shards=2 games=3 wrong=1"
     assert any(line.startswith("BAD (duplicate)") and path.stem in line for line in lines)
-    edited_manifest(path, lambda form: form.update(rules_digest="0" * 64))
+    edit_manifest(path, lambda form: form.update(rules_digest="0" * 64))
     assert check_shards([path], 0.0, lines.append, move=True, as_json=True) == 1
     report = json.loads(lines[-1])
     assert report["wrong"] == 1

@@ -41,7 +41,7 @@ def weak(digit: str = "c", name: str = "weak") -> Agent:
     return Agent(MatchAgent(name=name, sha256=digit * 64, sims=None), RandomPlayer)
 
 
-class Cheat(RandomPlayer):
+class IllegalMovePlayer(RandomPlayer):
     """Chooses what does not exist."""
 
     name = "cheat"

@@ -27,10 +27,10 @@ class TimedEvaluator(UniformEvaluator):
     """Counts the virtual time of its evaluations."""
 
     def __init__(self, position_s):
-        self.position_s, self.spent_s = position_s, 0.0
+        self.position_s, self.elapsed_s = position_s, 0.0
 
     def evaluate(self, positions):
-        self.spent_s += self.position_s * len(positions)
+        self.elapsed_s += self.position_s * len(positions)
         return super().evaluate(positions)
 
 
@@ -41,7 +41,7 @@ def judge(name: str, evaluator: UniformEvaluator) -> NamedEvaluator:
 def timed_nets(monkeypatch, *costs_s):
     evaluators = [TimedEvaluator(cost_s) for cost_s in costs_s]
     monkeypatch.setattr(equal_time, "TIMED_GAMES", 2)
-    monkeypatch.setattr(equal_time, "perf_counter", lambda: sum(evaluator.spent_s for evaluator in evaluators))
+    monkeypatch.setattr(equal_time, "perf_counter", lambda: sum(evaluator.elapsed_s for evaluator in evaluators))
     return [NamedEvaluator("net", "0" * 64, evaluator, 2) for evaluator in evaluators]
 
 

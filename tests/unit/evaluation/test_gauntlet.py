@@ -23,7 +23,7 @@ from ringrift_core.evaluation.stored_match import read_match, read_rated_matches
 from ringrift_core.evaluation.thresholds import GateThresholds, OpponentRole
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import Agent, load_agent
-from tests.unit.evaluation.results import NOW, Cheat, agent, strong, weak
+from tests.unit.evaluation.results import NOW, IllegalMovePlayer, agent, strong, weak
 
 HEX = ConfigKey.parse("hex8_2p")
 
@@ -155,7 +155,7 @@ def test_what_makes_no_gauntlet_is_refused(tmp_path: Path):
 
 
 def test_an_illegal_choice_ends_the_gauntlet_without_a_verdict(tmp_path: Path):
-    for candidate, opponent in ((agent(Cheat), weak()), (weak(), agent(Cheat))):
+    for candidate, opponent in ((agent(IllegalMovePlayer), weak()), (weak(), agent(IllegalMovePlayer))):
         with pytest.raises(RulesError, match="cheat chose an illegal move"):
             run(tmp_path, candidate, [GauntletOpponent(OpponentRole.ANCHOR, opponent)])
     assert list(tmp_path.iterdir()) == []
@@ -170,10 +170,10 @@ def test_a_folder_that_cannot_be_made_or_written_is_said_before_the_first_game(
     with monkeypatch.context() as patch:
         patch.setattr(Path, "touch", refused)
         with pytest.raises(StorageError, match="make the folder writable"):
-            run(tmp_path / "new", agent(Cheat), [GauntletOpponent(OpponentRole.ANCHOR, weak())])
+            run(tmp_path / "new", agent(IllegalMovePlayer), [GauntletOpponent(OpponentRole.ANCHOR, weak())])
     (tmp_path / "file").touch()
     with pytest.raises(StorageError, match="the path is a file, not a folder"):
-        run(tmp_path / "file", agent(Cheat), [GauntletOpponent(OpponentRole.ANCHOR, weak())])
+        run(tmp_path / "file", agent(IllegalMovePlayer), [GauntletOpponent(OpponentRole.ANCHOR, weak())])
 
 
 def test_a_result_is_read_as_it_was_written(tmp_path: Path):

@@ -14,7 +14,7 @@ from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.player import GreedyPlayer, Player, RandomPlayer
 from ringrift_core.players.roster import load_agent
-from tests.unit.evaluation.results import Cheat
+from tests.unit.evaluation.results import IllegalMovePlayer
 
 
 def match(key: str, games: int, seed: int = 3, opening: int = 4) -> MatchResult:
@@ -137,7 +137,7 @@ def test_a_player_in_several_seats_decides_for_all_at_a_time():
 
 
 def test_an_illegal_choice_is_an_error_and_no_loss():
-    players: list[Player] = [GreedyPlayer(np.random.default_rng(0)), Cheat(np.random.default_rng(1))]
+    players: list[Player] = [GreedyPlayer(np.random.default_rng(0)), IllegalMovePlayer(np.random.default_rng(1))]
     with pytest.raises(RulesError, match=r"cheat chose an illegal move: game \d: decision 2027 is not legal"):
         play_match("hex8_2p", players, OpeningBook.of("hex8_2p").draw(2, 1))
 

@@ -89,7 +89,7 @@ class Table:
             for number, (since, until) in self.plan.items() if since <= self.now
         }  # fmt: skip
 
-    def games(self, path: Path, series: MatchSeries, chunk: ChunkRange) -> Sequence[MatchGame]:
+    def load_games(self, path: Path, series: MatchSeries, chunk: ChunkRange) -> Sequence[MatchGame]:
         assert chunk == (int(path.name), int(path.name) + 1)
         return () if chunk[0] in self.lies else games(series, chunk[0])
 

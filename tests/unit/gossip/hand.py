@@ -32,7 +32,7 @@ def rumour(
     return MemberUpdate(it.node, it.identity, status, accusers, age_s, it.wire if whole else b"")
 
 
-class Table:
+class GossipHarness:
     """A node, the time, and what it has done so far."""
 
     def __init__(

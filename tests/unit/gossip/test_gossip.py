@@ -17,19 +17,19 @@ from p2p.gossip.events import (
 from p2p.gossip.frame import Ack, Ping, PingReq, PingReqResult, encode_probe
 from p2p.gossip.member import Dialability, MemberHealth, MemberStatus, NodeMetadata, RecordVersion
 from p2p.gossip.profile import LAN
-from tests.unit.gossip.hand import Table, changes, record, rumour, sent, told
+from tests.unit.gossip.hand import GossipHarness, changes, record, rumour, sent, told
 
 SIX = [f"n{at}" for at in range(6)]
 
 
 def test_a_ping_is_answered():
-    table = Table("own", ["a"])
+    table = GossipHarness("own", ["a"])
     ((peer, answer),) = sent(table.step(FrameReceived("a", encode_probe(Ping(7, 0)))), Ack)
     assert (peer, answer.number) == ("a", 7)
 
 
 def test_a_suspicion_is_refuted_by_a_higher_incarnation():
-    table = Table("own", ["a", "b"])
+    table = GossipHarness("own", ["a", "b"])
     table.wait(0.3)
     table.tell("a", rumour(record("own"), MemberStatus.SUSPECT, 5, whole=False))
     (answer, *_) = told(table.wait(0.3), "own")
@@ -39,7 +39,7 @@ def test_a_suspicion_is_refuted_by_a_higher_incarnation():
 
 
 def test_a_record_ends_a_suspicion():
-    table = Table("own", ["a", "b"])
+    table = GossipHarness("own", ["a", "b"])
     table.tell("a", rumour(record("b"), MemberStatus.SUSPECT, 5, whole=False))
     assert table.status("b") is MemberStatus.SUSPECT
     table.tell("a", rumour(record("b", incarnation=1)))
@@ -47,7 +47,7 @@ def test_a_record_ends_a_suspicion():
 
 
 def test_a_suspicion_is_repeated():
-    table = Table("own", SIX)
+    table = GossipHarness("own", SIX)
     far = "n5"
     table.tell(table.core.neighbours[0], rumour(record(far), MemberStatus.SUSPECT, 5, whole=False))
     assert told(table.wait(0.3), far)
@@ -55,7 +55,7 @@ def test_a_suspicion_is_repeated():
 
 
 def test_only_the_member_itself_raises_its_incarnation():
-    table = Table("own", ["a", "b"])
+    table = GossipHarness("own", ["a", "b"])
     table.tell("a", rumour(record("b", incarnation=9), MemberStatus.SUSPECT, 5, whole=False))
     assert table.status("b") is MemberStatus.ALIVE
     forged = rumour(record("b", incarnation=9))
@@ -68,14 +68,14 @@ def test_only_the_member_itself_raises_its_incarnation():
 
 
 def test_older_words_change_nothing():
-    table = Table("own", ["a", "b"])
+    table = GossipHarness("own", ["a", "b"])
     table.tell("a", rumour(record("b", epoch=2)))
     table.tell("a", rumour(record("b", epoch=1, incarnation=99, health=MemberHealth.FAILING)))
     assert table.core.members["b"].record.identity == RecordVersion(2, 0)
 
 
 def test_who_does_not_answer_is_suspect_and_then_dead():
-    table = Table("own", SIX)
+    table = GossipHarness("own", SIX)
     mute = table.core.neighbours[0]
     accused_at = None
     for _ in range(300):
@@ -96,7 +96,7 @@ def test_who_does_not_answer_is_suspect_and_then_dead():
 
 
 def test_a_lost_connection_is_a_reason_to_probe_and_no_verdict():
-    table = Table("own", ["a", "b", "c"])
+    table = GossipHarness("own", ["a", "b", "c"])
     effects = table.step(PeerDisconnected("a"))
     assert effects == [DialPeer("a", ("a:8770",))]
     assert table.status("a") is MemberStatus.ALIVE
@@ -104,7 +104,7 @@ def test_a_lost_connection_is_a_reason_to_probe_and_no_verdict():
 
 
 def test_others_are_asked_before_a_member_is_suspected():
-    table = Table("own", ["a", "b", "c"])
+    table = GossipHarness("own", ["a", "b", "c"])
     table.step(PeerDisconnected("a"))
     asked = sent(table.wait(0.6), PingReq)
     assert {(peer, it.target) for peer, it in asked if it.target == "a"} == {("b", "a"), ("c", "a")}
@@ -115,7 +115,7 @@ def test_others_are_asked_before_a_member_is_suspected():
 
 
 def test_a_node_probes_for_others():
-    table = Table("own", ["a", "b", "c"])
+    table = GossipHarness("own", ["a", "b", "c"])
     ((_, ping),) = sent(table.step(FrameReceived("a", encode_probe(PingReq(3, "b")))), Ping)
     assert sent(table.step(FrameReceived("b", encode_probe(Ack(ping.number, 0)))), PingReqResult) == [
         ("a", PingReqResult(3, reached=True))
@@ -125,7 +125,7 @@ def test_a_node_probes_for_others():
 
 
 def test_a_verdict_of_another_node_is_evidence_and_no_order():
-    table = Table("own", SIX)
+    table = GossipHarness("own", SIX)
     table.tell(table.core.neighbours[0], rumour(record("n5"), MemberStatus.DEAD, whole=False))
     assert table.status("n5") is MemberStatus.SUSPECT
     assert ("n5", MemberStatus.DEAD) not in changes(table.wait(LAN.suspicion_timeout_s(7) - 0.1))
@@ -133,7 +133,7 @@ def test_a_verdict_of_another_node_is_evidence_and_no_order():
 
 
 def test_a_newcomer_believes_that_a_member_died_before():
-    table = Table("own", ["a"])
+    table = GossipHarness("own", ["a"])
     table.tell("a", rumour(record("old"), MemberStatus.DEAD, age_s=3600))
     assert table.status("old") is MemberStatus.DEAD
     assert ("old", None) in changes(table.wait(24 * 3600 - 3600 + 31))
@@ -141,7 +141,7 @@ def test_a_newcomer_believes_that_a_member_died_before():
 
 
 def test_who_stood_still_blames_nobody():
-    table = Table("own", SIX)
+    table = GossipHarness("own", SIX)
     table.wait(0.9)  # pings are under way
     table.now += 3600
     effects = table.step(TimerTick())
@@ -152,7 +152,7 @@ def test_who_stood_still_blames_nobody():
 
 
 def test_who_misses_more_than_a_third_is_isolated_and_judges_nobody():
-    table = Table("own", SIX)
+    table = GossipHarness("own", SIX)
     effects = table.wait(50)
     assert IsolationChanged(isolated=True) in effects
     assert table.core.is_isolated
@@ -161,7 +161,7 @@ def test_who_misses_more_than_a_third_is_isolated_and_judges_nobody():
 
 
 def test_after_a_while_the_isolated_node_judges_and_takes_it_back_when_it_hears_somebody():
-    table = Table("own", SIX)
+    table = GossipHarness("own", SIX)
     effects = table.wait(200)
     assert {table.status(it) for it in SIX} == {MemberStatus.DEAD}
     assert {it.status for node in SIX for it in told(effects, node)} <= {MemberStatus.SUSPECT}
@@ -172,12 +172,12 @@ def test_after_a_while_the_isolated_node_judges_and_takes_it_back_when_it_hears_
 
 
 def test_a_second_run_of_the_same_node_is_reported():
-    table = Table("own", ["a"])
+    table = GossipHarness("own", ["a"])
     assert table.tell("a", rumour(record("own", epoch=5))) == [SessionSuperseded(5)]
 
 
 def test_a_change_of_the_node_reaches_its_peers():
-    table = Table("own", ["a", "b"])
+    table = GossipHarness("own", ["a", "b"])
     table.wait(0.3)
     about = NodeMetadata(health=MemberHealth.DEGRADED, cause="disk")
     table.step(MetadataChanged(about))
@@ -189,10 +189,10 @@ def test_a_change_of_the_node_reaches_its_peers():
 
 
 def test_who_leaves_says_so_at_once_and_is_not_dead():
-    table = Table("own", ["a", "b"])
+    table = GossipHarness("own", ["a", "b"])
     effects = table.step(LeaveRequested())
     assert {it.status for it in told(effects, "own")} == {MemberStatus.LEFT}
-    other = Table("a", ["own", "b"])
+    other = GossipHarness("a", ["own", "b"])
     other.tell("b", told(effects, "own")[0])
     other.step(PeerDisconnected("own"))
     assert ("own", MemberStatus.DEAD) not in changes(other.wait(100))
@@ -200,14 +200,14 @@ def test_who_leaves_says_so_at_once_and_is_not_dead():
 
 
 def test_garbage_is_rejected():
-    table = Table("own", ["a"])
+    table = GossipHarness("own", ["a"])
     for frame in (b"", b"\xc1", b"\x90", bytes(1201), b"\x93\x00\x01\xff", b"\xdd\xff\xff\xff\xff"):
         (effect,) = table.step(FrameReceived("a", frame))
         assert isinstance(effect, FrameRejected), frame
 
 
 def test_nodes_behind_nat_are_never_neighbours_and_dial_themselves():
-    table = Table("own", SIX, connected=False, reach=Dialability.OUTBOUND)
+    table = GossipHarness("own", SIX, connected=False, reach=Dialability.OUTBOUND)
     assert len(table.core.neighbours) == 3
     assert {it.peer for it in table.step(TimerTick()) if isinstance(it, DialPeer)} == set(table.core.neighbours)
     for name in ("x", "y"):
@@ -217,13 +217,13 @@ def test_nodes_behind_nat_are_never_neighbours_and_dial_themselves():
 
 
 def test_dead_members_are_dialled_now_and_then():
-    table = Table("own", ["a"])
+    table = GossipHarness("own", ["a"])
     table.tell("a", rumour(record("old"), MemberStatus.DEAD))
     assert DialPeer("old", ("old:8770",)) in table.wait(31)
 
 
 def test_changes_are_reported_once():
-    table = Table("own", ["a"])
+    table = GossipHarness("own", ["a"])
     news = rumour(record("b"))
     (change,) = [it for it in table.tell("a", news) if isinstance(it, MemberChanged)]
     assert (change.node, change.status, change.record) == ("b", MemberStatus.ALIVE, record("b"))

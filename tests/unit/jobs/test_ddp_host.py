@@ -17,7 +17,7 @@ STARTUP_S = 10
 class World:
     """Also plays each Launch. A machine makes one step per second; `fault` may replace the reports of a group."""
 
-    port, reason, was_interrupted = 4000, "", False
+    port, failure_reason, was_interrupted = 4000, "", False
 
     def __init__(self, folder, monkeypatch):
         self.now, self.step, self.sizes, self.reports = 1.0, 0, [], []
@@ -51,13 +51,13 @@ class World:
 
     def launch(self, _path, _processes, _interface, rendezvous=None):
         self.sizes.append(rendezvous.machines if rendezvous else 1)
-        self.stopping = False
+        self.stop_reason = False
         return nullcontext(self)
 
     def request_stop(self):
-        self.stopping = True
+        self.stop_reason = True
 
-    def result(self):
+    def exit_code(self):
         return 0
 
     def poll_reports(self):
@@ -71,11 +71,11 @@ class World:
         yield from self.train(self.sizes[-1])
 
     def train(self, steps, seconds=1.0):
-        while self.step < STEPS and not self.stopping:
+        while self.step < STEPS and not self.stop_reason:
             self.tick()
             self.step += steps
             yield {"event": "speed", "timed_steps": steps, "seconds": seconds, "remaining_steps": STEPS - self.step}
-        yield {"event": "stopped" if self.stopping else "done"}
+        yield {"event": "stopped" if self.stop_reason else "done"}
 
     def hang(self):
         for _ in count():

@@ -27,7 +27,7 @@ from ringrift_core.training.train_state import read_train_state, write_train_sta
 from ringrift_core.training.trainer import Trainer
 from ringrift_core.training.tuning import StepTimer, TuningOptions
 from ringrift_core.training.window import read_window
-from tests.training_shards import KEY, games, shard, spec, train, window_of
+from tests.training_shards import KEY, build_window, games, shard, spec, train
 from tests.unit.nn.positions import encoded, random_positions
 from tests.unit.nn.test_saved_forms import write_overflowing
 
@@ -197,7 +197,7 @@ def test_a_net_from_elsewhere_begins_with_the_rows_here(tmp_path, data):
 
 def test_the_cost_of_selfplay_grows_from_the_parents_by_what_was_made_since(tmp_path, data):
     """Half of the rows ever made are not here; the parent was trained when there were these."""
-    rows = window_of(data).sample_count
+    rows = build_window(data).sample_count
     create_net_file(tmp_path / "new.pth", KEY, "nano", 1)
     plain = load_checkpoint(tmp_path / "new.pth")
     past = {"rows_total": rows, "evaluations": 10**6}
@@ -210,7 +210,7 @@ def test_the_cost_of_selfplay_grows_from_the_parents_by_what_was_made_since(tmp_
 
 def test_rows_that_were_deleted_count_towards_what_may_be_drawn(tmp_path, data):
     """As many as are there by default, and never fewer."""
-    rows = window_of(data).sample_count
+    rows = build_window(data).sample_count
     asked = spec(data, tmp_path / "run", batch=64, steps=2 * rows // 64, passes=1.0)
     with pytest.raises(RulesError, match=f"{rows} rows allow"):
         train(asked)

@@ -11,8 +11,8 @@ from managers.runtime.node_folder import NodeFolder
 from ringrift_core.commands.shard_snapshot import SNAPSHOT, snapshot_shards
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.training.run_folder import WINDOW_FILE
-from tests.training_shards import count_samples, games, shard, window_of
-from tests.typed import typed
+from tests.training_shards import build_window, count_samples, games, shard
+from tests.typed import run_cli
 
 GAME = "square8_2p"  # not the commands' default
 
@@ -56,22 +56,22 @@ def test_a_damaged_shard_is_skipped_with_a_warning(node, shards):
 
 def test_shard_commands_find_both_folders(node, shards):
     for command in ("ls", "check"):
-        assert "shards=2 games=24" in typed("shards", command, "--data-dir", node.root).stdout
-    assert "won by" in typed("shards", "show", shards[0].stem, 0, "--data-dir", node.root).stdout
+        assert "shards=2 games=24" in run_cli("shards", command, "--data-dir", node.root).stdout
+    assert "won by" in run_cli("shards", "show", shards[0].stem, 0, "--data-dir", node.root).stdout
 
 
 def test_curve_finds_the_matches(node, tmp_path):
     ringrift.save_net(ringrift.new_net(GAME), tmp_path / "a.pth")
-    typed(
+    run_cli(
         "tournament", f"--game={GAME}", f"--agents={tmp_path}/a.pth:0,random", "--games=2", "--out", node.results(GAME)
     )
-    assert json.loads(typed("curve", "--data-dir", node.root, "--json").stdout)["games"] == 6  # with the heuristic
+    assert json.loads(run_cli("curve", "--data-dir", node.root, "--json").stdout)["games"] == 6  # with the heuristic
 
 
 def test_training_uses_all_games_and_the_settings(node, shards, tmp_path):
     settings = "size=nano steps=2 batch_size=8 weight_decay=1e-3 ema_decay=0.5 max_age_hours=0 precision=fp32"
     options = [f"--set=training.{setting}" for setting in settings.split()]
-    result = typed("train", "--data-dir", node.root, "--out", tmp_path / "run", "--json", *options)
+    result = run_cli("train", "--data-dir", node.root, "--out", tmp_path / "run", "--json", *options)
     assert json.loads(result.stdout)["window"]["rows"] == count_samples(*shards)
     spec = json.loads((tmp_path / "run/run.json").read_text())["spec"]
     assert (spec["weight_decay"], spec["ema"], spec["batch"]) == (0.001, 0.5, 8)
@@ -83,7 +83,7 @@ def test_a_stopped_run_keeps_shards_that_the_node_deletes(node, shards, tmp_path
         (tmp_path / WINDOW_FILE).touch()
     shutil.rmtree(node.shards(GAME))
     with snapshot_shards([shards[0].parent], tmp_path, print) as folders:
-        assert window_of(*folders, key=GAME).game_count == 24
+        assert build_window(*folders, key=GAME).game_count == 24
 
 
 @pytest.mark.parametrize(
@@ -103,6 +103,6 @@ def test_a_stopped_run_keeps_shards_that_the_node_deletes(node, shards, tmp_path
 )
 def test_mistakes_are_explained(tmp_path, monkeypatch, command, message):
     monkeypatch.chdir(tmp_path)
-    result = typed(*command.split())
+    result = run_cli(*command.split())
     assert result.returncode == 2
     assert message in result.stderr

@@ -4,20 +4,20 @@ from managers.cluster.versions import PROTOCOL
 from managers.deciders.gauntlet_parts import PendingChunk
 from managers.state.commands import Enqueue, Join
 from managers.state.tasks import GauntletPartOutcome, GauntletPartTask, GauntletTask
-from tests.commanded import A, Commanded, named_origin
+from tests.commanded import A, StateBuilder, origin_from_name
 
 PLAYED = GauntletPartOutcome(sha256="d" * 64, games=64)
 
 
-class Splitting(Commanded):
+class SplitGauntletState(StateBuilder):
     """Node a judges, the others help."""
 
     def __init__(self, *others: str, cores: int = 1) -> None:
         super().__init__("a")
         for name in ("a", *others):
             self.member(name, cores)
-        self.candidate(A)
-        self.fence = self.running(self.gauntlet().id, "a")
+        self.add_candidate(A)
+        self.fence = self.start_job(self.gauntlet().id, "a")
 
     @property
     def task(self) -> GauntletTask:
@@ -26,7 +26,7 @@ class Splitting(Commanded):
         return task
 
     def member(self, name: str, cores: int = 1, protocol: int = PROTOCOL) -> None:
-        self.do(Join(node=name, session=1, cores=cores, protocol=protocol, origin=named_origin(name)))
+        self.do(Join(node=name, session=1, cores=cores, protocol=protocol, origin=origin_from_name(name)))
 
     def part_task(self, first: int = 25, row: int = 0) -> GauntletPartTask:
         return GauntletPartTask(gauntlet=self.gauntlet().id, of=self.task, row=row, first=first, last=first + 32)

@@ -16,20 +16,20 @@ from managers.state.commands import Assign, Cancel, Command, Complete, Fail, enc
 from managers.state.jobs import Job
 from managers.state.machine import StateMachine
 from managers.state.tasks import SelfplayOutcome
-from tests.commanded import GAME, OTHER_GAME, A, Commanded, selfplay, training
-from tests.game_settings import settings_of
+from tests.commanded import GAME, OTHER_GAME, A, StateBuilder, selfplay, training
+from tests.game_settings import build_settings
 
 NET, RULES = selfplay(model=A), selfplay()
 PLENTY = 64 * GB
 
 
 def decision(
-    cluster: Commanded,
+    cluster: StateBuilder,
     machines: Mapping[str, ReportedCapacity] | None = None,
     slots: int = 1,
     unfit: Mapping[str, str] | None = None,
 ) -> Decision:
-    settings = settings_of(GAME, OTHER_GAME, jobs={"gpu_slots_per_device": slots})
+    settings = build_settings(GAME, OTHER_GAME, jobs={"gpu_slots_per_device": slots})
     return Dispatcher(settings, SelfplayScheduler(settings)).decide(
         cluster.state, cluster.now, unfit or {}, machines or {}
     )
@@ -40,9 +40,9 @@ def told(found: Decision) -> list[str]:
     return [f"+{it.job} {it.node}" if isinstance(it, Assign) else f"-{it.job}" for it in found.commands]  # type: ignore[union-attr]
 
 
-def places(cluster: Commanded, found: Decision) -> Counter[str]:
+def places(cluster: StateBuilder, found: Decision) -> Counter[str]:
     """How many jobs each node gets, by whether a net computes in them: "a net", "a rules"."""
-    cluster.follow(found)
+    cluster.apply_decision(found)
     jobs = cluster.state.jobs.active
     return Counter(
         f"{it.node} {'rules' if jobs[it.job].task == RULES else 'net'}"
@@ -74,85 +74,85 @@ def heard(*jobs: str, free: int = PLENTY, gpus: int = 1, on_gpu: tuple[str, ...]
 def test_selfplay_fills_gpu_slots_first_and_the_heuristic_leaves_their_cores_free(
     nets: int, rules: int, slots: int, expected: dict[str, int]
 ):
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join("c", 4)
     cluster.join("g", 4, gpus=2)
     for task in (*[RULES] * rules, *[NET] * nets):
-        cluster.queued(task)
+        cluster.enqueue(task)
     found = places(cluster, decision(cluster, slots=slots))
     assert found.total() == nets + rules
     assert found == expected
 
 
 def test_a_training_goes_to_a_gpu_that_selfplay_has_and_not_to_one_that_another_training_has():
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join("c", 4)
     cluster.join("g", 4, gpus=1)
-    cluster.running(cluster.queued(NET), "g")
-    first, second = cluster.queued(training(), 80), cluster.queued(training(OTHER_GAME), 70)
+    cluster.start_job(cluster.enqueue(NET), "g")
+    first, second = cluster.enqueue(training(), 80), cluster.enqueue(training(OTHER_GAME), 70)
     assert told(decision(cluster)) == [f"+{first} g"]
-    cluster.later(GPU_WAIT_S)
+    cluster.advance(GPU_WAIT_S)
     assert told(decision(cluster)) == [f"+{first} g", f"+{second} c"]
 
 
 def test_of_selfplay_that_makes_room_the_one_on_a_gpu_is_the_last():
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join("g", 2, gpus=1)
-    first, second = cluster.queued(NET), cluster.queued(NET)
-    cluster.running(first, "g")
-    cluster.later(10)
-    cluster.running(second, "g")
-    wanted = cluster.queued(training())
+    first, second = cluster.enqueue(NET), cluster.enqueue(NET)
+    cluster.start_job(first, "g")
+    cluster.advance(10)
+    cluster.start_job(second, "g")
+    wanted = cluster.enqueue(training())
     assert told(decision(cluster)) == [f"-{second}", f"+{wanted} g"], "the oldest one is taken to have the GPU"
     node = {"g": heard(first, second, on_gpu=(second,))}
     assert told(decision(cluster, node)) == [f"-{first}", f"+{wanted} g"], "the node knows it"
 
 
 def test_selfplay_goes_where_the_node_says_that_a_gpu_is_free():
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join("g", 4, gpus=1)
     cluster.join("h", 4, gpus=1)
-    on_cores, on_gpu = cluster.queued(NET), cluster.queued(NET)
-    cluster.running(on_cores, "h")
-    cluster.running(on_gpu, "g")
-    name = cluster.queued(NET)
+    on_cores, on_gpu = cluster.enqueue(NET), cluster.enqueue(NET)
+    cluster.start_job(on_cores, "h")
+    cluster.start_job(on_gpu, "g")
+    name = cluster.enqueue(NET)
     machines = {"g": heard(on_gpu, on_gpu=(on_gpu,)), "h": heard(on_cores)}
     assert told(decision(cluster, machines)) == [f"+{name} h"]
 
 
 def test_a_gpu_that_has_broken_since_the_node_joined_attracts_nobody():
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join("c", 4)
     cluster.join("g", 4, gpus=1)
-    wanted = cluster.queued(training())
+    wanted = cluster.enqueue(training())
     assert told(decision(cluster)) == [f"+{wanted} g"]
     assert told(decision(cluster, {"g": heard(gpus=0)})) == [f"+{wanted} c"]
 
 
 def test_trainings_go_to_one_gpu_each_and_to_cores_only_after_waiting_for_one():
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     for name, gpus in (("a", 0), ("g", 1), ("h", 1)):
         cluster.join(name, 8, gpus=gpus)
-    names = [cluster.queued(training(game)) for game in (GAME, OTHER_GAME, "hex8_3p")]
+    names = [cluster.enqueue(training(game)) for game in (GAME, OTHER_GAME, "hex8_3p")]
     assert sorted(line.split()[1] for line in told(decision(cluster))) == ["g", "h"], names
-    cluster.later(GPU_WAIT_S)
+    cluster.advance(GPU_WAIT_S)
     assert sorted(line.split()[1] for line in told(decision(cluster))) == ["a", "g", "h"], names
 
 
 def test_what_was_measured_outweighs_what_a_gpu_promises():
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join("c", 4)
     cluster.join("g", 4, gpus=1)
 
     def speeds() -> dict[str, float]:
-        name = cluster.queued(NET)
+        name = cluster.enqueue(NET)
         ranked = NodeSelector(cluster.state).rank_nodes(cluster.state.jobs.active[name])
         return {it.node: it.parts["throughput"] for it in ranked}
 
     def played(node: str, games: int) -> None:
-        name = cluster.queued(NET)
-        fence = cluster.running(name, node)
-        cluster.later(100)
+        name = cluster.enqueue(NET)
+        fence = cluster.start_job(name, node)
+        cluster.advance(100)
         cluster.do(Complete(job=name, fence=fence, outcome=SelfplayOutcome(games=games, rows=games)))
 
     assert speeds() == {"g": 1.0, "c": 0.1}
@@ -176,42 +176,42 @@ def test_what_was_measured_outweighs_what_a_gpu_promises():
     ],
 )
 def test_a_node_gets_as_many_jobs_as_its_memory_holds(memory_bytes: int, machine: ReportedCapacity | None, count: int):
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join("a", 4, memory_bytes=memory_bytes)
     for _ in range(4):
-        cluster.queued(NET)
+        cluster.enqueue(NET)
     assert len(decision(cluster, None if machine is None else {"a": machine}).commands) == count
 
 
 def test_jobs_that_run_count_once():
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join("a", 4, memory_bytes=PLENTY)
-    old, new = cluster.queued(NET), cluster.queued(NET)
-    cluster.running(old)
-    cluster.running(new)
-    cluster.queued(NET)
+    old, new = cluster.enqueue(NET), cluster.enqueue(NET)
+    cluster.start_job(old)
+    cluster.start_job(new)
+    cluster.enqueue(NET)
     assert told(decision(cluster, {"a": heard(old, new, free=NET_BYTES)}))
     assert not told(decision(cluster, {"a": heard(old, free=2 * NET_BYTES - 1)})), "the new one will take its part"
 
 
 def test_selfplay_gives_its_memory_to_a_training():
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join("a", 4, memory_bytes=NET_BYTES + GAMES_BYTES)
-    players = [cluster.queued(RULES) for _ in range(3)]
+    players = [cluster.enqueue(RULES) for _ in range(3)]
     for name in players:
-        cluster.running(name)
-        cluster.later(1)
-    wanted = cluster.queued(training())
+        cluster.start_job(name)
+        cluster.advance(1)
+    wanted = cluster.enqueue(training())
     assert told(decision(cluster)) == [f"-{players[2]}", f"-{players[1]}", f"+{wanted} a"]
 
 
 def test_a_job_that_no_node_has_the_memory_for_says_so_and_keeps_nobody_out():
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join("a", 4, memory_bytes=GAMES_BYTES)
     cluster.join("b", 4, memory_bytes=2 * GAMES_BYTES)
-    big = cluster.queued(training())
-    cluster.later(AGEING_S + 1)
-    small = cluster.queued(RULES)
+    big = cluster.enqueue(training())
+    cluster.advance(AGEING_S + 1)
+    small = cluster.enqueue(RULES)
     found = decision(cluster)
     assert told(found) == [f"+{small} a"]
     (wait,) = found.waits
@@ -223,10 +223,10 @@ def test_a_job_that_no_node_has_the_memory_for_says_so_and_keeps_nobody_out():
 
 
 def test_cores_that_idle_for_want_of_memory_are_told_of():
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join("a", 4, memory_bytes=NET_BYTES + GB // 10)
-    cluster.running(cluster.queued(NET))
-    name = cluster.queued(NET)
+    cluster.start_job(cluster.enqueue(NET))
+    name = cluster.enqueue(NET)
     (wait,) = decision(cluster).waits
     assert wait.message == (
         f"{name} needs {NET_BYTES / GB:.2f} GB of memory; a has 3 free cores and 0.10 GB left: "
@@ -234,21 +234,21 @@ def test_cores_that_idle_for_want_of_memory_are_told_of():
     )
 
 
-def failed(cluster: Commanded, name: str, node: str, reason: str = "not enough memory; choose fewer slots") -> None:
+def failed(cluster: StateBuilder, name: str, node: str, reason: str = "not enough memory; choose fewer slots") -> None:
     """An attempt of a job as its node tells of it, under the name of a client that only this attempt has."""
-    body = Fail(job=name, fence=cluster.running(name, node), reason=reason, retry_after_s=5)
+    body = Fail(job=name, fence=cluster.start_job(name, node), reason=reason, retry_after_s=5)
     command = Command(client=f"{node}/1/jobs/{name}/{cluster.state.seq}", sequence=1, at=cluster.now, body=body)
     cluster.state, result = StateMachine().apply(cluster.state, encode(command))
     assert result.accepted
-    cluster.later(5)
+    cluster.advance(5)
 
 
 @pytest.mark.parametrize("task", [training(), NET])
 def test_what_ran_out_of_memory_goes_to_another_node_where_there_is_one(task):
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     for node in "ab":
         cluster.join(node, 1, memory_bytes=PLENTY)
-    name = cluster.queued(task)
+    name = cluster.enqueue(task)
     failed(cluster, name, "a", "it broke")
     assert told(decision(cluster)) == [f"+{name} a"]
     failed(cluster, name, "a")
@@ -258,17 +258,17 @@ def test_what_ran_out_of_memory_goes_to_another_node_where_there_is_one(task):
 
 
 def test_selfplay_that_finds_no_other_node_comes_back_and_lets_others_pass():
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     for node in "ab":
         cluster.join(node, 1, memory_bytes=PLENTY)
-    cluster.running(cluster.queued(NET), "b")
-    name = cluster.queued(NET)
+    cluster.start_job(cluster.enqueue(NET), "b")
+    name = cluster.enqueue(NET)
     failed(cluster, name, "a")
     assert told(decision(cluster)) == []
-    other = cluster.queued(NET)
+    other = cluster.enqueue(NET)
     assert told(decision(cluster)) == [f"+{other} a"]
     cluster.do(Cancel(job=other, reason="again"))
-    cluster.later(AGEING_S + 1)
+    cluster.advance(AGEING_S + 1)
     assert told(decision(cluster)) == [f"+{name} a"]
 
 
@@ -286,11 +286,11 @@ def test_a_decision_looks_at_jobs_plus_nodes_and_not_at_their_product(monkeypatc
         return fits(room, job)
 
     monkeypatch.setattr(FreeCapacity, "can_fit", counted)
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     count = 60
     for number in range(count):
         cluster.join(f"n{number:03}", 4, gpus=number % 2, memory_bytes=PLENTY)
     for number in range(5 * count):
-        cluster.queued(RULES if number % 3 else NET)
+        cluster.enqueue(RULES if number % 3 else NET)
     assert len(decision(cluster).commands) == 4 * count
     assert asked < 20 * count, "of a product there would be hundreds per node"

@@ -15,8 +15,8 @@ from managers.promotion.model_installer import file_condition
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.resource_watch import ResourceSnapshot
 from managers.state.machine import StateMachine
-from tests.commanded import GAME, Commanded
-from tests.game_settings import settings_of
+from tests.commanded import GAME, StateBuilder
+from tests.game_settings import build_settings
 from tests.lone_node import lone_pipeline
 from tests.unit.managers.jobs.test_job_manager import FakeLauncher
 from tests.virtual_time import run_virtual
@@ -24,15 +24,15 @@ from tests.virtual_time import run_virtual
 FULL = ResourceSnapshot(0, 1, 1, 1, 0.0, 1, 0, unfit="disk: 0.0 GB free")
 
 
-class Leading:
+class FakeLeadership:
     """The office of whoever leads."""
 
-    leads = True
+    is_leader = True
 
 
-def pipeline_of(cluster: Commanded, folder: Path) -> Pipeline:
+def pipeline_of(cluster: StateBuilder, folder: Path) -> Pipeline:
     return lone_pipeline(
-        settings_of(node={"node_id": "a"}, jobs={"lease_seconds": 30}),
+        build_settings(node={"node_id": "a"}, jobs={"lease_seconds": 30}),
         NodeFolder(folder),
         NodeSession(OwnMemberFields(session=1), lambda: cluster.now, EventRouter("a", "1", lambda: cluster.now)),
         LocalConsensus(StateMachine(), None),
@@ -43,11 +43,11 @@ def pipeline_of(cluster: Commanded, folder: Path) -> Pipeline:
 def test_silent_nodes_those_not_heard_yet_and_a_node_without_room_get_no_jobs_and_this_one_is_never_silent(
     tmp_path: Path,
 ):
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     pipeline = pipeline_of(cluster, tmp_path)
     cluster.join("a")
     cluster.join("b")
-    pipeline.node.membership._leadership = Leading()
+    pipeline.node.membership._leadership = FakeLeadership()
     pipeline.node.membership.update(cluster.state, 1000.0)
     assert pipeline.node.membership.unfit_nodes(cluster.state, 1030.0) == {"b": "it has not sent a heartbeat yet"}
     pipeline.node.membership.record_heartbeat("b", NodeReport(session=1, versions=OWN_VERSIONS), 1000.0)
@@ -59,7 +59,7 @@ def test_silent_nodes_those_not_heard_yet_and_a_node_without_room_get_no_jobs_an
 
 
 def test_people_are_told_what_is_wrong_with_files_and_members_but_not_of_a_net_on_its_way(tmp_path: Path):
-    pipeline = pipeline_of(Commanded("a"), tmp_path)
+    pipeline = pipeline_of(StateBuilder("a"), tmp_path)
     files = (file_condition("Awaited", "it comes", GAME), file_condition("Damaged", "it is strange", GAME))
     pipeline.node.status.champion_files = files
     reliance = pipeline.node.membership.reliability
@@ -71,7 +71,7 @@ def test_people_are_told_what_is_wrong_with_files_and_members_but_not_of_a_net_o
 
 
 def test_controllers_look_at_once_when_an_election_is_won_though_the_state_is_the_same(tmp_path: Path):
-    pipeline, looks = pipeline_of(Commanded("a"), tmp_path), list[float]()
+    pipeline, looks = pipeline_of(StateBuilder("a"), tmp_path), list[float]()
 
     async def live() -> None:
         time = asyncio.get_running_loop().time
@@ -90,7 +90,7 @@ def test_controllers_look_at_once_when_an_election_is_won_though_the_state_is_th
 
 
 def test_a_state_that_takes_the_place_of_another_is_told_and_wakes_who_decides(tmp_path: Path):
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     pipeline = pipeline_of(cluster, tmp_path)
     wake = asyncio.Event()
     pipeline._wakes.add(wake)
@@ -105,20 +105,20 @@ def test_a_state_that_takes_the_place_of_another_is_told_and_wakes_who_decides(t
 
 
 def test_the_leader_knows_the_machines_of_all_and_another_node_its_own(tmp_path: Path):
-    pipeline = pipeline_of(Commanded("a"), tmp_path)
+    pipeline = pipeline_of(StateBuilder("a"), tmp_path)
     assert pipeline.node.machines == {}, "nobody has looked yet"
     pipeline.node.machine.resources = FULL
     told = summarize_resources(FULL, "")
     pipeline.node.membership.record_heartbeat("b", NodeReport(session=1, versions=OWN_VERSIONS, resources=told), 1.0)
     assert list(pipeline.node.machines) == ["a"]
-    pipeline.node.membership._leadership = Leading()
+    pipeline.node.membership._leadership = FakeLeadership()
     assert {node: it.memory_free_bytes for node, it in pipeline.node.machines.items()} == {
         "a": FULL.memory_free_bytes, "b": FULL.memory_free_bytes,
     }  # fmt: skip
 
 
 def test_a_member_that_was_never_heard_is_not_made_a_voter(tmp_path: Path):
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     pipeline = pipeline_of(cluster, tmp_path)
     for name in "abcd":
         cluster.join(name)

@@ -10,7 +10,7 @@ from managers.state.schema import SCHEMA_NEWEST
 from managers.state.tasks import GateOptions
 from tests.commanded import (
     GAME,
-    Commanded,
+    StateBuilder,
     canary,
     canary_outcome,
     digest,
@@ -26,7 +26,7 @@ from tests.commanded import (
 A, B, C, D = map(digest, range(10, 14))
 
 
-class Told(Commanded):
+class EventRecorder(StateBuilder):
     """Keeps the events of every command, and the kinds of transitions that there were."""
 
     def __init__(self, schema: int = SCHEMA_NEWEST) -> None:
@@ -65,37 +65,37 @@ def regression(drop_elo: float | None, trigger: str = "auto_elo") -> asked.RollB
     return asked.RollBack.model_validate({**body.model_dump(), "trigger": trigger, "metrics": {"drop_elo": drop_elo}})
 
 
-def everything() -> Told:
+def everything() -> EventRecorder:
     """A cluster to which everything has happened."""
-    cluster = Told(schema=1)
+    cluster = EventRecorder(schema=1)
     cluster.join()
     cluster.do(asked.FinalizeUpgrade(schema_version=SCHEMA_NEWEST))
     cluster.do(asked.TakeRole(role="LEADER", node="n1", session=1, lease_s=30))
     cluster.do(asked.SetVoters(voters=("n1",)))
     cluster.do(asked.SetVoters(voters=()))
     cluster.do(asked.ReportDataCount(game=GAME, node="n1", count=DataCount(games=5, rows=50)))
-    job = cluster.queued(selfplay())
-    cluster.do(asked.Fail(job=job, fence=cluster.running(job), reason="no", retry_after_s=0))
-    cluster.do(asked.Release(job=job, fence=cluster.running(job), reason=""))
-    cluster.running(job)
+    job = cluster.enqueue(selfplay())
+    cluster.do(asked.Fail(job=job, fence=cluster.start_job(job), reason="no", retry_after_s=0))
+    cluster.do(asked.Release(job=job, fence=cluster.start_job(job), reason=""))
+    cluster.start_job(job)
     cluster.do(asked.ExpireLeases(node="n1", session=1))
-    cluster.do(asked.Complete(job=job, fence=cluster.running(job), outcome=selfplay_outcome()))
-    job = cluster.queued(training())
-    fence = cluster.running(job)
+    cluster.do(asked.Complete(job=job, fence=cluster.start_job(job), outcome=selfplay_outcome()))
+    job = cluster.enqueue(training())
+    fence = cluster.start_job(job)
     cluster.do(asked.ReportTrainingPace(job=job, fence=fence, pace=TrainingPace(size="nano", alone_s=9)))
     cluster.do(asked.Fail(job=job, fence=fence, reason="no", retry_after_s=None))
     for net in (A, B):
-        cluster.crowned(net)
-    job = cluster.candidate(C)
-    fence = cluster.running(job)
+        cluster.add_champion(net)
+    job = cluster.add_candidate(C)
+    fence = cluster.start_job(job)
     cluster.do(asked.QualifyCandidate(job=job, fence=fence, games=64, wins=40))
     cluster.do(asked.Complete(job=job, fence=fence, outcome=gauntlet_outcome("failed", ratings=(rating(C),))))
-    job = cluster.queued(canary(B))
-    cluster.do(asked.Complete(job=job, fence=cluster.running(job), outcome=canary_outcome(ratings=(rating(B),))))
+    job = cluster.enqueue(canary(B))
+    cluster.do(asked.Complete(job=job, fence=cluster.start_job(job), outcome=canary_outcome(ratings=(rating(B),))))
     cluster.do(regression(60.0))
     cluster.do(asked.ChangeSettings(expected=0, values={"seed": 2, "games": (GAME,)}, by="me", source="set"))
     cluster.do(asked.HoldRollbacks(game=GAME, reason="a person looks"))
-    cluster.do(asked.Cancel(job=cluster.queued(training(gate=GateOptions())), reason=""))
+    cluster.do(asked.Cancel(job=cluster.enqueue(training(gate=GateOptions())), reason=""))
     cluster.do(asked.AddNet(game=GAME, sha256=D, size_bytes=1, version=0, parent=None))
     cluster.do(promotion(D, expected=A, how="manual"))
     cluster.do(asked.HaltAll(by="me", reason="smoke"))

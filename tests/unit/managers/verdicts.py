@@ -16,7 +16,7 @@ from ringrift_core.evaluation.sprt import Sprt
 from ringrift_core.evaluation.stored_match import BookRef
 from ringrift_core.evaluation.thresholds import GateThresholds, OpponentRole, candidate_alpha, matchup_rules
 from ringrift_core.players.roster import load_agent
-from tests.commanded import GAME, KEY, NODE, START, Commanded, added
+from tests.commanded import GAME, KEY, NODE, START, StateBuilder, add_net_command
 from tests.sim.hidden_strengths import net_agent, told_row
 
 STRONG, WEAK = (0, 20, 180), (100, 20, 4)  # blocks with 0, 1, 2 won games
@@ -58,7 +58,7 @@ def told(result: GauntletResult, stem: str) -> GauntletOutcome:
     return GauntletOutcome(result=stem, verdict=result.verdict.value, reason=result.reason, rows=rows)
 
 
-class Gated(Commanded):
+class GauntletState(StateBuilder):
     """A state whose gauntlets are stored as a gate leaves them."""
 
     def __init__(self) -> None:
@@ -74,11 +74,11 @@ class Gated(Commanded):
     def examined(self, net: str, blocks: tuple[int, ...] = STRONG, form: GateOptions | None = None) -> str:
         """A net is brought and plays its gauntlet; the stem of the result."""
         if net not in self.learner().nets:
-            self.do(added(net))
+            self.do(add_net_command(net))
         job = self.do(QueueGauntlet(game=GAME, candidate=net, seed=1, form=form or GateOptions())).job
         assert job is not None
         outcome = self.outcome_of(self.job(job), blocks)
-        self.done(job, outcome)
+        self.complete(job, outcome)
         return outcome.result
 
     def outcome_of(self, job: Job, blocks: tuple[int, ...] = STRONG) -> GauntletOutcome:
@@ -93,7 +93,11 @@ Consensus = LocalConsensus[ClusterState, CommandResult]
 
 
 async def umpire(
-    consensus: Consensus, world: Gated, blocks: tuple[int, ...] = STRONG, *, before: Iterable[CommandPayload] = ()
+    consensus: Consensus,
+    world: GauntletState,
+    blocks: tuple[int, ...] = STRONG,
+    *,
+    before: Iterable[CommandPayload] = (),
 ) -> None:
     """Play every gauntlet that is queued, for ever; `before` is proposed before the first is complete."""
     proposer = Proposer(consensus, "umpire", lambda: START)

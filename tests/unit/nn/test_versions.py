@@ -20,7 +20,7 @@ from ringrift_core.nn.growth import grow_net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.names import EXPERT_V1, expert_net_path
 from ringrift_core.registry.admission import admit_net
-from tests.commanded import Commanded
+from tests.commanded import StateBuilder
 from tests.unit.nn.positions import encoded, random_net, random_positions
 
 GAME = "hex8_2p"
@@ -86,7 +86,7 @@ def test_until_it_is_finalized_a_cluster_takes_only_nets_that_earlier_releases_r
         path = tmp_path / f"{size}-{version}-{schema}.pth"
         create_net_file(path, GAME, size, 1, version=version)
         net = admit_net(folder.models, path, None, datetime.now(UTC))
-        asyncio.run(NetImporter(folder, float).require_readable(net, Commanded(schema=schema).state))
+        asyncio.run(NetImporter(folder, float).require_readable(net, StateBuilder(schema=schema).state))
 
     submit("nano", 1, schema=1)
     submit("2x16", 2, schema=2)

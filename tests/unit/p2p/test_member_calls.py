@@ -23,9 +23,9 @@ from p2p.net.node_key import NodeKey
 from p2p.net.principals import Principal
 from p2p.node.cluster_link import wall_clock
 from p2p.node.node_server import NodeServer
-from tests.commanded import Commanded
+from tests.commanded import StateBuilder
 from tests.http_door import Client
-from tests.node_parts import resting_node
+from tests.node_parts import unstarted_node
 from tests.unit.p2p.node.test_node import FakeDisplay
 
 CLUSTER = "c" * 32
@@ -43,7 +43,7 @@ BEGINNING = (
 async def node(folder: Path, *bodies: CommandPayload) -> AsyncIterator[Client]:
     """A node called here, over a state made by commands, answering on loopback."""
     settings = Settings(node=NodeSettings(data_dir=folder, node_id="here"))
-    async with resting_node(settings) as found:
+    async with unstarted_node(settings) as found:
         for body in (*BEGINNING, *bodies):
             assert (await found.pipeline.node.proposer("test").propose(body)).accepted
         shell = NodeServer(found, load_listener_security(settings.node, {}), FakeDisplay(), {})
@@ -119,7 +119,7 @@ def test_who_is_behind_may_ask_but_give_no_orders(tmp_path: Path):
 
 
 def test_a_key_counts_as_soon_as_it_stands_in_the_state():
-    cluster = Commanded()
+    cluster = StateBuilder()
     keys = MemberKeys(lambda: cluster.state, "here")
     assert keys.known("other") is None
     cluster.do(Join(node="other", session=1, cores=1, public_key=OTHER_KEY.text))
@@ -127,7 +127,7 @@ def test_a_key_counts_as_soon_as_it_stands_in_the_state():
 
 
 def test_a_voter_is_who_stands_among_the_voters_or_leads_where_there_are_none():
-    cluster = Commanded()
+    cluster = StateBuilder()
     keys = MemberKeys(lambda: cluster.state, "here")
 
     def principals() -> list[Principal]:

@@ -24,14 +24,14 @@ from p2p.node.node_server import NodeServer
 from p2p.node.running import infer_setting_sources
 from tests.commanded import selfplay
 from tests.lone_node import lone_pipeline
-from tests.node_parts import resting_node
+from tests.node_parts import unstarted_node
 from tests.unit.p2p.node.test_node import FakeDisplay
 
 
 def test_every_route_has_a_handler_and_every_handler_a_route(tmp_path: Path):
     async def run() -> None:
         settings = Settings(node=NodeSettings(data_dir=tmp_path))
-        async with resting_node(settings) as found:
+        async with unstarted_node(settings) as found:
             access = load_listener_security(settings.node, {})
             node = NodeServer(found, access, FakeDisplay(), {})
             try:
@@ -52,7 +52,7 @@ def test_without_a_provenance_what_is_not_by_default_was_said_by_somebody():
 def test_a_transition_that_tells_nothing_is_no_gap_for_whoever_asks_behind_it(tmp_path: Path):
     async def run() -> None:
         settings = Settings(node=NodeSettings(node_id="n", data_dir=tmp_path))
-        async with resting_node(settings) as found, found.pipeline as pipeline:
+        async with unstarted_node(settings) as found, found.pipeline as pipeline:
             seq = 0
             for number in range(50):  # until the services have told that they began
                 drain = Drain(node="n", draining=number % 2 == 0)

@@ -9,12 +9,12 @@ import pytest
 
 from ringrift_core.registry.alert_rules import create_rollback_alert_rules
 from ringrift_core.registry.rollback_policy import ROLLBACKS_MAX, RollbackThresholds
-from tests.fetched_programs import fetched_program
+from tests.fetched_programs import require_program
 from tests.tidy import ROOT
 
 
 def promtool(folder: Path, *arguments: str) -> "subprocess.CompletedProcess[str]":
-    command = [fetched_program("promtool"), *arguments]
+    command = [require_program("promtool"), *arguments]
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False, timeout=60)
 
 

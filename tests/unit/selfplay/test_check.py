@@ -18,7 +18,7 @@ from ringrift_core.selfplay.played_game import FULL
 from ringrift_core.selfplay.shard import read_shard, write_shard
 from ringrift_core.selfplay.shard_folder import LEFTOVER_AGE_S, list_abandoned_files
 from ringrift_core.storage import TEMP_PREFIX
-from tests.played_games import edited_manifest, played_games, shard_metadata, tampered, with_content
+from tests.played_games import edit_manifest, played_games, replace_shard_content, shard_metadata, tamper_shard
 
 FLIPS = 200
 
@@ -58,7 +58,7 @@ def test_a_truncated_shard_is_found(path, share):
     content = path.read_bytes()
     path.write_bytes(content[: int(len(content) * share)])
     refused(path, ShardFault.TRUNCATED, f"of {len(content)} bytes")
-    with_content(path, path.read_bytes())
+    replace_shard_content(path, path.read_bytes())
     refused(path, ShardFault.FORMAT)
 
 
@@ -85,7 +85,7 @@ def test_a_missing_half_is_found(path):
 
 
 def test_foreign_rules_are_found(path):
-    edited_manifest(path, lambda form: form.update(rules_digest="0" * 64))
+    edit_manifest(path, lambda form: form.update(rules_digest="0" * 64))
     refused(path, ShardFault.FOREIGN_RULES, "played under rules 0000000000000000")
 
 
@@ -94,7 +94,9 @@ def test_an_illegal_choice_is_found(path, tmp_path):
     for spoilt in (2026, 65535):
         choices[10] = spoilt
         refused(
-            tampered(tmp_path / "a", path, choices=choices), ShardFault.REPLAY, "game 0 does not replay at choice 10"
+            tamper_shard(tmp_path / "a", path, choices=choices),
+            ShardFault.REPLAY,
+            "game 0 does not replay at choice 10",
         )
 
 
@@ -111,12 +113,14 @@ def test_an_ending_that_is_not_reached_is_found(path, tmp_path, name, change, te
     column = getattr(read_shard(path).columns, name).copy()
     at = int(np.flatnonzero(column > 1)[0])
     column[at] = int(column[at]) + change
-    refused(tampered(tmp_path / "a", path, **{name: column}), ShardFault.REPLAY, f"game {at} does not replay: {text}")
+    refused(
+        tamper_shard(tmp_path / "a", path, **{name: column}), ShardFault.REPLAY, f"game {at} does not replay: {text}"
+    )
 
 
 def test_other_ranks_are_found(path, tmp_path):
     ranks = read_shard(path).columns.ranks
-    refused(tampered(tmp_path / "a", path, ranks=ranks[:, ::-1].copy()), ShardFault.REPLAY, "ranks")
+    refused(tamper_shard(tmp_path / "a", path, ranks=ranks[:, ::-1].copy()), ShardFault.REPLAY, "ranks")
 
 
 def test_games_cut_otherwise_are_found(path, tmp_path):
@@ -125,11 +129,13 @@ def test_games_cut_otherwise_are_found(path, tmp_path):
     counts[0] -= 1
     counts[1] += 1
     refused(
-        tampered(tmp_path / "a", path, counts=counts), ShardFault.REPLAY, "the game continues after the last choice"
+        tamper_shard(tmp_path / "a", path, counts=counts), ShardFault.REPLAY, "the game continues after the last choice"
     )
     counts[0] += 2
     counts[1] -= 2
-    refused(tampered(tmp_path / "b", path, counts=counts), ShardFault.REPLAY, "the game is already over at that point")
+    refused(
+        tamper_shard(tmp_path / "b", path, counts=counts), ShardFault.REPLAY, "the game is already over at that point"
+    )
 
 
 def test_the_game_that_does_not_replay_is_named(path, tmp_path, monkeypatch):
@@ -137,7 +143,7 @@ def test_the_game_that_does_not_replay_is_named(path, tmp_path, monkeypatch):
     monkeypatch.setattr(replay, "CHUNK_GAMES", 2)
     choices = put(columns.choices, 2026)
     where = f"game 3 does not replay at choice {columns.counts[3] - 1}"
-    refused(tampered(tmp_path / "a", path, choices=choices), ShardFault.REPLAY, where)
+    refused(tamper_shard(tmp_path / "a", path, choices=choices), ShardFault.REPLAY, where)
 
 
 def test_a_target_of_another_length_or_at_another_choice_is_found(path, tmp_path):
@@ -147,17 +153,19 @@ def test_a_target_of_another_length_or_at_another_choice_is_found(path, tmp_path
     lengths[1] += 1
     policy = columns.policy.copy()
     policy[:] = 255
-    refused(tampered(tmp_path / "a", path, policy_counts=lengths, policy=policy), ShardFault.REPLAY, "policy target")
+    refused(
+        tamper_shard(tmp_path / "a", path, policy_counts=lengths, policy=policy), ShardFault.REPLAY, "policy target"
+    )
     flags = columns.flags.copy()
     full = np.flatnonzero(flags & FULL)
     flags[full[0]] &= ~np.uint8(FULL)
     flags[np.flatnonzero(~flags & FULL)[-1]] |= FULL
-    refused(tampered(tmp_path / "b", path, flags=flags), ShardFault.REPLAY)
+    refused(tamper_shard(tmp_path / "b", path, flags=flags), ShardFault.REPLAY)
 
 
 def test_a_policy_row_of_zeros_is_found(path, tmp_path):
     columns = read_shard(path).columns
-    refused(tampered(tmp_path / "a", path, policy=columns.policy * 0), ShardFault.FORMAT, "must be 255")
+    refused(tamper_shard(tmp_path / "a", path, policy=columns.policy * 0), ShardFault.FORMAT, "must be 255")
 
 
 def put(array: np.ndarray, value: float) -> np.ndarray:
@@ -195,19 +203,19 @@ def test_numbers_out_of_their_range_are_found(path, tmp_path, name, value, text)
     if name == "policy_counts":
         lost = int(columns.policy_counts[-1]) - value
         changed["policy"] = columns.policy[: len(columns.policy) - lost]
-    refused(tampered(tmp_path / "a", path, **changed), ShardFault.FORMAT, text)
+    refused(tamper_shard(tmp_path / "a", path, **changed), ShardFault.FORMAT, text)
 
 
 def test_flags_that_are_not_as_many_as_the_targets_are_found(path, tmp_path):
     flags = read_shard(path).columns.flags.copy()
     for value in (flags | FULL, flags & ~np.uint8(FULL)):
-        refused(tampered(tmp_path / "a", path, flags=value), ShardFault.FORMAT, "flagged as fully searched")
+        refused(tamper_shard(tmp_path / "a", path, flags=value), ShardFault.FORMAT, "flagged as fully searched")
 
 
 @pytest.mark.parametrize("count", ["games", "plies", "decisions", "samples"])
 @pytest.mark.parametrize("value", [0, 1, 1 << 16])
 def test_a_manifest_that_miscounts_is_found(path, count, value):
-    edited_manifest(path, lambda form: form["counts"].update({count: value}))
+    edit_manifest(path, lambda form: form["counts"].update({count: value}))
     refused(path, ShardFault.COUNTS if count == "plies" else ShardFault.FORMAT)
 
 
@@ -215,12 +223,12 @@ def test_a_manifest_that_miscounts_is_found(path, count, value):
     "change", [{"config_key": "square8_2p", "swap": True}, {"config_key": "hexagonal_2p"}, {"swap": False}]
 )
 def test_a_manifest_of_another_game_is_found(path, change):
-    edited_manifest(path, lambda form: form.update(change))
+    edit_manifest(path, lambda form: form.update(change))
     refused(path, ShardFault.REPLAY)
 
 
 def test_another_number_of_players_is_found(path):
-    edited_manifest(path, lambda form: form.update(config_key="hex8_3p", swap=False))
+    edit_manifest(path, lambda form: form.update(config_key="hex8_3p", swap=False))
     refused(path, ShardFault.FORMAT, "root_values")
 
 
@@ -256,7 +264,7 @@ def test_few_rows_at_a_time_are_as_good_as_many(path, tmp_path, monkeypatch):
     assert check_shard(path).fault is None
     hashes = read_shard(path).columns.hashes.copy()
     for game in range(4):
-        refused(tampered(tmp_path / "a", path, hashes=np.where(np.arange(4) == game, 1, hashes)), ShardFault.REPLAY)
+        refused(tamper_shard(tmp_path / "a", path, hashes=np.where(np.arange(4) == game, 1, hashes)), ShardFault.REPLAY)
     monkeypatch.setattr(replay, "CHUNK_SAMPLES", 0)
     assert check_shard(path).fault is None
 

@@ -14,7 +14,7 @@ from ringrift_core.selfplay.check import quarantine_shard
 from ringrift_core.selfplay.manifest import ShardPlayer
 from ringrift_core.selfplay.shard_index import ShardIndex, ShardTotals
 from ringrift_core.storage import read_bounded
-from tests.manifests import NOON, manifest, put
+from tests.manifests import NOON, manifest, write_manifest
 from tests.training_shards import games, shard
 
 HEX = ConfigKey.parse("hex8_2p")
@@ -52,7 +52,7 @@ def test_an_empty_folder_has_no_totals_and_no_index(index, folder):
 
 
 def test_deleted_shards_count_on(index, folder):
-    paths = [put(folder, manifest(number)) for number in range(3)]
+    paths = [write_manifest(folder, manifest(number)) for number in range(3)]
     before = index.scan(folder).of(HEX)
     paths[2].unlink()
     found = index.scan(folder)
@@ -60,7 +60,7 @@ def test_deleted_shards_count_on(index, folder):
     assert (before.shards_kept, found.of(HEX).shards_kept) == (3, 2)
     assert (found.of(HEX).games, found.of(HEX).samples, found.of(HEX).shards) == (before.games, before.samples, 3)
     assert found.of(HEX).newest_at == NOON + timedelta(minutes=2)
-    put(folder, manifest(2))
+    write_manifest(folder, manifest(2))
     assert index.scan(folder).of(HEX) == before
 
 
@@ -78,7 +78,7 @@ def test_quarantined_shards_do_not_count(index, folder):
 
 def test_a_shard_in_two_folders_counts_once_and_stays_while_one_has_it(index, folder, tmp_path):
     other = tmp_path / "fetched"
-    paths = [put(place, manifest(1)) for place in (folder, other)]
+    paths = [write_manifest(place, manifest(1)) for place in (folder, other)]
     for place in (folder, other):
         index.scan(place)
     assert (index.totals(HEX).shards, index.totals(HEX).games) == (1, 3)
@@ -97,20 +97,20 @@ def test_only_new_manifests_are_read(index, folder, monkeypatch):
         return read_bounded(path, size_max)
 
     monkeypatch.setattr(shard_index, "read_bounded", reading)
-    first = put(folder, manifest(1))
+    first = write_manifest(folder, manifest(1))
     broken = folder / f"{'b' * 16}.json"
     broken.write_text("{")
     index.scan(folder)
     read.clear()
-    second = put(folder, manifest(2))
+    second = write_manifest(folder, manifest(2))
     assert [it.file for it in index.scan(folder).refused] == [broken.name]
     assert read == [second.name]
     assert first.exists()
 
 
 def test_what_is_refused_is_said_and_not_counted(index, folder):
-    put(folder, manifest(1), name="c" * 16)
-    put(folder, manifest(2, rules="d" * 64))
+    write_manifest(folder, manifest(1), name="c" * 16)
+    write_manifest(folder, manifest(2, rules="d" * 64))
     (folder / f"{'e' * 16}.json").write_text("[" * 100_000)
     (folder / "notes.json").write_text("other people's")
     (folder / f".tmp-{'f' * 16}.json-1").write_text("half")
@@ -128,7 +128,7 @@ def test_a_refused_manifest_that_is_replaced_is_read_again(index, folder):
     path = folder / f"{manifest(1).stem}.json"
     path.write_text("{}")
     assert len(index.scan(folder).refused) == 1
-    put(folder, manifest(1))
+    write_manifest(folder, manifest(1))
     found = index.scan(folder)
     assert (found.refused, found.of(HEX).shards) == ((), 1)
     path.unlink()
@@ -140,13 +140,13 @@ def test_a_refused_manifest_that_is_replaced_is_read_again(index, folder):
 
 def test_judgements_of_rules_of_thumb_are_no_evaluations(index, folder):
     for number, digest in enumerate((HEURISTIC_V1_DIGEST, UNIFORM_DIGEST, "ab" * 32)):
-        put(folder, manifest(number, players=(ShardPlayer("judge", digest),), evaluations=10))
+        write_manifest(folder, manifest(number, players=(ShardPlayer("judge", digest),), evaluations=10))
     assert index.scan(folder).of(HEX).evaluations == 10
 
 
 def test_a_lost_index_is_made_anew_from_the_folder(index, folder, tmp_path):
     for number in range(3):
-        put(folder, manifest(number))
+        write_manifest(folder, manifest(number))
     before = index.scan(folder)
     for path in tmp_path.glob("shards.sqlite*"):
         path.unlink()
@@ -155,7 +155,7 @@ def test_a_lost_index_is_made_anew_from_the_folder(index, folder, tmp_path):
 
 def test_the_index_and_its_folders_move_together(folder, tmp_path):
     home = tmp_path / "home"
-    put(home / "shards", manifest(1))
+    write_manifest(home / "shards", manifest(1))
     ShardIndex(home / "i.sqlite").scan(home / "shards")
     home.rename(tmp_path / "moved")
     (tmp_path / "moved" / "shards" / f"{manifest(1).stem}.json").unlink()
@@ -163,7 +163,7 @@ def test_the_index_and_its_folders_move_together(folder, tmp_path):
 
 
 def test_a_folder_that_is_none_changes_nothing(index, folder, tmp_path):
-    put(folder, manifest(1))
+    write_manifest(folder, manifest(1))
     before = index.scan(folder).of(HEX)
     folder.rename(tmp_path / "unmounted")
     with pytest.raises(StorageError, match="cannot be listed"):
@@ -189,9 +189,9 @@ def test_an_index_of_something_else_is_refused(folder, tmp_path):
 
 
 def test_a_scan_that_fails_keeps_nothing(index, folder, monkeypatch):
-    put(folder, manifest(1))
+    write_manifest(folder, manifest(1))
     before = index.scan(folder).of(HEX)
-    put(folder, manifest(2))
+    write_manifest(folder, manifest(2))
 
     def failing(*_: object) -> None:
         raise OSError(28, "No space left on device")

@@ -28,7 +28,7 @@ from ringrift_core.training.loader import NUMBER_BYTES, PREFETCH_MIN
 from ringrift_core.training.loader_pool import LoaderPool
 from ringrift_core.training.rank import Rank
 from ringrift_core.training.stream import SampleStream, StreamCursor
-from tests.training_shards import KEY, games, shard, stream_of
+from tests.training_shards import KEY, build_stream, games, shard
 
 STEP = 7  # of the first batch
 ALONE = Rank()
@@ -46,7 +46,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.training.batches import BatchBuilder
 from ringrift_core.training.loader_pool import LoaderPool
 from ringrift_core.training.rank import Rank
-from tests.training_shards import KEY, stream_of
+from tests.training_shards import KEY, build_stream
 
 builder = BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
 with LoaderPool(stream_of(Path(sys.argv[1])), builder, Rank(), 0, 2) as pool:
@@ -95,14 +95,14 @@ def assert_same(one: list[tuple[StreamCursor, Batch]], other: list[tuple[StreamC
 @pytest.mark.parametrize("loaders", [1, 2, 5])
 def test_any_number_of_loaders_gives_the_batches_of_one_process(data, loaders):
     """Over more than two passes; five loaders are more than there are blocks."""
-    own = taken(stream_of(data), 0, 70)
+    own = taken(build_stream(data), 0, 70)
     assert own[-1][0].epoch == 2
-    assert_same(own, taken(stream_of(data), loaders, 70))
+    assert_same(own, taken(build_stream(data), loaders, 70))
 
 
 @pytest.mark.parametrize("cursor", [StreamCursor(0, 1, 3), StreamCursor(1, 2, 0)])
 def test_loaders_go_on_from_a_cursor(data, cursor):
-    streams = stream_of(data), stream_of(data)
+    streams = build_stream(data), build_stream(data)
     for stream in streams:
         stream.cursor = cursor
     assert_same(taken(streams[0], 0, 20), taken(streams[1], 2, 20))
@@ -111,7 +111,7 @@ def test_loaders_go_on_from_a_cursor(data, cursor):
 def test_a_run_that_stopped_at_the_end_of_its_only_block_goes_on(tmp_path):
     """The rest of the block is empty then, and the window is not too small."""
     shard(tmp_path)
-    stream = stream_of(tmp_path)
+    stream = build_stream(tmp_path)
     batches = len(stream.load_block(StreamCursor()))
     stream.cursor = StreamCursor(0, 0, batches)
     ((cursor, _),) = taken(stream, 1, 1)
@@ -121,8 +121,8 @@ def test_a_run_that_stopped_at_the_end_of_its_only_block_goes_on(tmp_path):
 @pytest.mark.parametrize("loaders", [0, 2])
 @pytest.mark.parametrize("ranks", [2, 4])
 def test_the_ranks_share_each_batch_whatever_their_number(data, ranks, loaders):
-    whole = taken(stream_of(data), 0, 12)
-    parts = [taken(stream_of(data), loaders, 12, Rank(number, ranks)) for number in range(ranks)]
+    whole = taken(build_stream(data), 0, 12)
+    parts = [taken(build_stream(data), loaders, 12, Rank(number, ranks)) for number in range(ranks)]
     for number, (cursor, (inputs, targets, _)) in enumerate(whole):
         for rank, part in enumerate(parts):
             assert part[number][0] == cursor
@@ -133,23 +133,23 @@ def test_the_ranks_share_each_batch_whatever_their_number(data, ranks, loaders):
 
 @pytest.mark.parametrize("libc_has_memfd", [True, False] if sys.platform == "linux" else [False])
 def test_loaders_work_in_a_python_without_optional_calls(data, monkeypatch, caplog, libc_has_memfd):
-    expected = taken(stream_of(data), 0, 5)
+    expected = taken(build_stream(data), 0, 5)
     for name in ("memfd_create", "preadv"):
         monkeypatch.delattr(os, name, raising=False)
     if not libc_has_memfd:
         monkeypatch.setattr(memory_file.ctypes, "CDLL", lambda *_, **__: object())
-    assert_same(expected, taken(stream_of(data), 1, 5))
+    assert_same(expected, taken(build_stream(data), 1, 5))
     assert ("using a temporary file" in caplog.text) != libc_has_memfd
 
 
 def test_a_window_that_does_not_fill_a_batch_is_refused(tmp_path):
     shard(tmp_path, games(count=4))
     with pytest.raises(StorageError, match="do not fill a batch of 200"):
-        taken(stream_of(tmp_path, batch=200), 2, 1)
+        taken(build_stream(tmp_path, batch=200), 2, 1)
 
 
 def test_a_shard_that_vanished_is_named_in_one_line(data):
-    stream = stream_of(data)
+    stream = build_stream(data)
     (data / stream.window.shards[1].file_name).unlink()
     with pytest.raises(StorageError, match=rf"^{stream.window.shards[1].file_name} is part .* not found in .*run$"):
         taken(stream, 2, 70)
@@ -170,11 +170,11 @@ def test_a_loader_that_dies_is_an_error_with_its_cause(tmp_path, monkeypatch, pr
     shard(tmp_path)
     monkeypatch.setattr(loader_pool, "LOADER_COMMAND", ("-c", program))
     with pytest.raises(TrainingError, match=message):
-        taken(stream_of(tmp_path), 2, 1)
+        taken(build_stream(tmp_path), 2, 1)
 
 
 def test_a_loader_that_is_killed_on_the_way_is_noticed(data, children):
-    stream, builder = stream_of(data), BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
+    stream, builder = build_stream(data), BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
     with open_batch_feed(stream, builder, ALONE, STEP, 2) as batches:
         next(batches)
         for it in children():
@@ -186,7 +186,7 @@ def test_a_loader_that_is_killed_on_the_way_is_noticed(data, children):
 def test_no_loader_and_no_descriptor_is_left(data, children):
     gc.collect()  # or files of earlier tests may be closed during this one
     before = len(os.listdir("/proc/self/fd"))
-    taken(stream_of(data), 3, 2)
+    taken(build_stream(data), 3, 2)
     assert children() == []
     assert len(os.listdir("/proc/self/fd")) == before
 
@@ -207,7 +207,7 @@ def test_loaders_end_with_a_training_that_is_killed(tmp_path):
 def test_loaders_are_small_and_get_no_signal_for_the_group_of_the_training(data, children):
     """Such a signal asks the training to save, for which it finishes a step. Importing torch takes 200 MB and more."""
     builder = BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
-    with open_batch_feed(stream_of(data), builder, ALONE, STEP, 1) as batches:
+    with open_batch_feed(build_stream(data), builder, ALONE, STEP, 1) as batches:
         next(batches)
         (loader,) = children()
         assert os.getpgid(loader.pid) != os.getpgid(0)
@@ -219,7 +219,7 @@ def test_a_loader_is_a_bounded_number_of_batches_ahead(data, monkeypatch):
         loader_pool, "LOADER_COMMAND", ("-c", SMALL_BLOCKS.replace("sys.exit", "loader.AHEAD_BYTES = 1\nsys.exit"))
     )
     builder = BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
-    with LoaderPool(stream_of(data), builder, ALONE, STEP, 1) as pool:
+    with LoaderPool(build_stream(data), builder, ALONE, STEP, 1) as pool:
         batches = pool.batches()
         next(batches)
         (loader,) = pool._loaders

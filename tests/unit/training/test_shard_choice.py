@@ -15,7 +15,7 @@ from ringrift_core.training import survey
 from ringrift_core.training.shard_choice import SAMPLES_READ_MIN, ShardSelector, newest_first_key
 from ringrift_core.training.survey import ShardScanner
 from ringrift_core.training.window_size import replay_window_size
-from tests.manifests import NOON, manifest, put
+from tests.manifests import NOON, manifest, write_manifest
 
 KEY = ConfigKey.parse("hex8_2p")
 ROWS = 10_000
@@ -130,7 +130,7 @@ def folder_of(folder: Path, count: int, hours: float = 1.0) -> Path:
     """Manifests of shards that were made one after the other, each written some hours after its games."""
     for number in range(count):
         made = manifest(number, samples=ROWS)
-        path = put(folder, made)
+        path = write_manifest(folder, made)
         os.utime(path, (0, (made.header.created_at + timedelta(hours=hours * (number % 3))).timestamp()))
     return folder
 

@@ -22,7 +22,7 @@ from ringrift_core.training.stream import (
     value_targets,
 )
 from ringrift_core.training.window import ShardReader
-from tests.training_shards import all_samples, games, shard, stream_of
+from tests.training_shards import all_samples, build_stream, games, shard
 
 FIELDS = ("states", "policy", "value", "ownership", "score", "surprise", "position")
 
@@ -54,19 +54,19 @@ def kept_for_validation(*paths: Path) -> set[str]:
 
 
 def test_the_same_window_and_seed_give_the_same_batches(data):
-    for one, other in islice(zip(stream_of(data).batches(), stream_of(data).batches(), strict=True), 50):
+    for one, other in islice(zip(build_stream(data).batches(), build_stream(data).batches(), strict=True), 50):
         assert_same(one, other)
         assert len(one) == 32
         assert one.legal.is_valid()
 
 
 def test_another_seed_gives_another_order(data):
-    first, second = (next(stream_of(data, seed=seed).batches()) for seed in (5, 6))
+    first, second = (next(build_stream(data, seed=seed).batches()) for seed in (5, 6))
     assert order_of(first) != order_of(second)
 
 
 def test_another_pass_has_another_order(data):
-    stream = stream_of(data)
+    stream = build_stream(data)
     orders: dict[int, list[int]] = {}
     for rows in stream.batches():
         if stream.cursor.epoch == 2:
@@ -77,7 +77,7 @@ def test_another_pass_has_another_order(data):
 
 
 def test_a_stream_goes_on_from_any_cursor(data):
-    straight = stream_of(data)
+    straight = build_stream(data)
     cursors, batches = [straight.cursor], []
     for rows in islice(straight.batches(), 60):
         batches.append(rows)
@@ -85,7 +85,7 @@ def test_a_stream_goes_on_from_any_cursor(data):
     assert straight.cursor.epoch >= 1  # passes, blocks and batches have all been gone through
     assert any(cursor.block > 0 for cursor in cursors)
     for start in (*range(0, 60, 7), 59):
-        resumed = stream_of(data, cursor=cursors[start])
+        resumed = build_stream(data, cursor=cursors[start])
         for expected, found in zip(batches[start : start + 3], resumed.batches(), strict=False):
             assert_same(found, expected)
 
@@ -136,7 +136,7 @@ def test_equal_positions_have_equal_numbers_and_others_do_not(data):
 
 
 def all_rows_of_starts(data: Path) -> list[int]:
-    stream = stream_of(data)
+    stream = build_stream(data)
     found = []
     for segment in stream._segments:
         samples = stream.store.read(segment.shard).samples(segment.first, segment.last)
@@ -147,7 +147,7 @@ def all_rows_of_starts(data: Path) -> list[int]:
 
 def test_no_game_kept_for_validation_is_trained_on(data):
     paths = sorted(data.glob("*.npz"))
-    stream = stream_of(data)
+    stream = build_stream(data)
     expected: dict[bool, list[int]] = {True: [], False: []}
     kept = kept_for_validation(*paths)
     for path in paths:
@@ -166,9 +166,9 @@ def test_no_game_kept_for_validation_is_trained_on(data):
 
 def test_validation_takes_the_newest_games_first_and_no_more_than_it_needs(data, monkeypatch):
     monkeypatch.setattr(module, "VALIDATION_PARTS", 3)
-    everything = order_of(stream_of(data).validation_samples())
+    everything = order_of(build_stream(data).validation_samples())
     monkeypatch.setattr(module, "VALIDATION_SAMPLES", 1)
-    some = order_of(stream_of(data).validation_samples())
+    some = order_of(build_stream(data).validation_samples())
     assert 0 < len(some) < len(everything)
     assert some == everything[: len(some)]
 
@@ -179,11 +179,11 @@ def test_duplicates_are_neither_trained_on_nor_validated_with(tmp_path):
     shard(tmp_path / "twice", played, hour=5)
     shard(tmp_path / "twice", [*played[:30], *games(count=4, seed=7)], hour=4)
     shard(tmp_path / "more", games(count=4, seed=7))
-    assert [len(it.duplicates) for it in stream_of(tmp_path / "twice").window.shards] == [0, 30]
+    assert [len(it.duplicates) for it in build_stream(tmp_path / "twice").window.shards] == [0, 30]
     once = order_of(all_samples(tmp_path / "once", tmp_path / "more"))
     assert sorted(order_of(all_samples(tmp_path / "twice"))) == sorted(once)
-    once = order_of(stream_of(tmp_path / "once", tmp_path / "more").validation_samples())
-    assert sorted(order_of(stream_of(tmp_path / "twice").validation_samples())) == sorted(once)
+    once = order_of(build_stream(tmp_path / "once", tmp_path / "more").validation_samples())
+    assert sorted(order_of(build_stream(tmp_path / "twice").validation_samples())) == sorted(once)
 
 
 def test_root_values_of_nets_are_mixed_in_and_those_of_rules_of_thumb_are_not(tmp_path):
@@ -221,7 +221,7 @@ def test_a_value_target_looks_at_what_the_search_finds_later(tmp_path, key):
 
 def test_root_values_as_float16_sum_to_one_with_four_seats(tmp_path):
     shard(tmp_path, games("hex8_4p", 4), key="hex8_4p")
-    stream = stream_of(tmp_path, key="hex8_4p", root_share=1.0)
+    stream = build_stream(tmp_path, key="hex8_4p", root_share=1.0)
     values = stream._load_training_samples(stream._segments).value
     assert values.shape[1] == 4
     np.testing.assert_allclose(values.sum(1), 1, atol=2e-3)
@@ -229,7 +229,7 @@ def test_root_values_as_float16_sum_to_one_with_four_seats(tmp_path):
 
 def test_a_window_smaller_than_a_batch_is_an_error_that_says_so(tmp_path):
     shard(tmp_path, games(count=4))
-    stream = stream_of(tmp_path, batch=4096)
+    stream = build_stream(tmp_path, batch=4096)
     with pytest.raises(
         StorageError, match=rf"window's {stream.window.sample_count} rows.* do not fill a batch of 4096: play"
     ):
@@ -240,7 +240,7 @@ def test_a_window_of_doubles_and_openings_smaller_than_a_batch_is_an_error(tmp_p
     monkeypatch.setattr(module, "REPEATS_MAX", 0)
     shard(tmp_path, games(count=4))
     with pytest.raises(StorageError, match="do not fill a batch"):
-        next(stream_of(tmp_path, batch=2).batches())
+        next(build_stream(tmp_path, batch=2).batches())
 
 
 def test_many_small_shards_fill_a_batch_that_none_of_them_fills(tmp_path, monkeypatch):
@@ -249,14 +249,14 @@ def test_many_small_shards_fill_a_batch_that_none_of_them_fills(tmp_path, monkey
     played = games(count=16)
     for number, game in enumerate(played):
         shard(tmp_path, [game], hour=number)
-    stream = stream_of(tmp_path, batch=100)
+    stream = build_stream(tmp_path, batch=100)
     assert max(it.samples for it in stream.window.shards) < 100
     assert [len(rows) for rows in islice(stream.batches(), 5)] == [100] * 5
 
 
 def test_a_block_is_bounded_whatever_the_window_holds(data):
     """BLOCK_CELLS allows 240 rows, three segments."""
-    stream = stream_of(data)
+    stream = build_stream(data)
     assert stream.blocks == stream.window.sample_count // 240 > 2
     blocks = [stream._block_segments(0, number) for number in range(stream.blocks)]
     assert max(map(len, blocks)) - min(map(len, blocks)) <= 1
@@ -267,7 +267,7 @@ def test_a_block_is_bounded_whatever_the_window_holds(data):
 
 def test_a_block_and_the_validation_read_each_shard_once(data, monkeypatch):
     """A merged shard has hundreds of segments."""
-    stream, read = stream_of(data), list[str]()
+    stream, read = build_stream(data), list[str]()
     one_by_one = [stream._load_training_samples([segment]) for segment in stream._segments]
     real = ShardReader.read
     monkeypatch.setattr(ShardReader, "read", lambda self, shard: read.append(shard.file_name) or real(self, shard))
@@ -279,7 +279,7 @@ def test_a_block_and_the_validation_read_each_shard_once(data, monkeypatch):
 
 
 def test_segments_cover_every_game_once(data):
-    stream = stream_of(data)
+    stream = build_stream(data)
     for it in stream.window.shards:
         mine = [segment for segment in stream._segments if segment.shard is it]
         numbers = [number for segment in mine for number in range(segment.first, segment.last)]
@@ -290,7 +290,7 @@ def test_segments_cover_every_game_once(data):
 @pytest.mark.parametrize("spoil", ["vanished", "changed", "truncated", "replaced", "counts"])
 def test_a_shard_that_is_not_what_the_window_names_is_an_error_with_its_name(tmp_path, spoil):
     path = shard(tmp_path / "data")
-    stream = stream_of(tmp_path / "data")
+    stream = build_stream(tmp_path / "data")
     if spoil == "vanished":
         path.unlink()
     elif spoil == "changed":
@@ -313,7 +313,7 @@ def test_shards_may_lie_in_several_folders_and_move_between_them(tmp_path):
     one, two = tmp_path / "one", tmp_path / "two"
     path = shard(one, games(count=8), hour=1)
     shard(two, games(count=8, seed=2), hour=2)
-    before = stream_of(one, two)
+    before = build_stream(one, two)
     expected = list(islice(before.batches(), 6))
     for ending in (".npz", ".json"):
         path.with_suffix(ending).rename(two / path.with_suffix(ending).name)
@@ -323,7 +323,7 @@ def test_shards_may_lie_in_several_folders_and_move_between_them(tmp_path):
 
 
 def test_a_cursor_counts_passes_blocks_and_batches(data):
-    stream = stream_of(data)
+    stream = build_stream(data)
     assert stream.cursor == StreamCursor(0, 0, 0)
     next(stream.batches())
     assert stream.cursor == StreamCursor(0, 0, 1)

@@ -20,8 +20,8 @@ from ringrift_core.training import window_size
 from ringrift_core.training.shard_choice import ShardSelector
 from ringrift_core.training.window import DataTotals, ReplayWindow, ShardReader, build_replay_window, read_window
 from ringrift_core.training.window_size import replay_window_size
-from tests.played_games import edited_manifest, tampered, with_content
-from tests.training_shards import KEY, NOON, bare, count_samples, games, shard, window_of
+from tests.played_games import edit_manifest, replace_shard_content, tamper_shard
+from tests.training_shards import KEY, NOON, build_window, count_samples, games, shard, strip_policy_targets
 
 NET, OTHER = ShardPlayer("net", "cd" * 32), ShardPlayer("old net", "ef" * 32)
 
@@ -52,7 +52,7 @@ def test_only_the_newest_rows_count(tmp_path, monkeypatch):
     paths = [shard(tmp_path, games(count=8, seed=seed), hour=-seed) for seed in range(1, 6)]  # the first is the newest
     monkeypatch.setattr(window_size, "WINDOW_MIN", count_samples(paths[0]) + 1)
     monkeypatch.setattr(window_size, "WINDOW_SCALE", 0.0)
-    window = window_of(tmp_path)
+    window = build_window(tmp_path)
     assert files(window) == [paths[0].name, paths[1].name]  # one row more than the newest has
     assert window.newest_at == NOON - timedelta(hours=1)
     assert window.oldest_at == NOON - timedelta(hours=2)
@@ -78,9 +78,9 @@ def test_rows_of_the_heuristic_count_while_nets_have_made_few(tmp_path, monkeypa
     shard(tmp_path, games(seed=1), players=(heuristic, OTHER), hour=1)
     mine = shard(tmp_path, games(seed=2), players=(NET, OTHER))
     monkeypatch.setattr(replay_window, "NET_SAMPLES_MIN", count_samples(mine) + 1)
-    assert len(files(window_of(tmp_path))) == 2
+    assert len(files(build_window(tmp_path))) == 2
     monkeypatch.setattr(replay_window, "NET_SAMPLES_MIN", count_samples(mine))
-    assert files(window_of(tmp_path)) == [mine.name]
+    assert files(build_window(tmp_path)) == [mine.name]
 
 
 def test_rows_of_the_heuristic_are_the_last_to_fill_a_window(tmp_path, monkeypatch):
@@ -89,16 +89,16 @@ def test_rows_of_the_heuristic_are_the_last_to_fill_a_window(tmp_path, monkeypat
     mine = shard(tmp_path, games(count=8, seed=3), players=(NET, OTHER))
     monkeypatch.setattr(window_size, "WINDOW_MIN", count_samples(mine) + 1)
     monkeypatch.setattr(window_size, "WINDOW_SCALE", 0.0)
-    assert files(window_of(tmp_path)) == [shards[1].name, mine.name]
+    assert files(build_window(tmp_path)) == [shards[1].name, mine.name]
 
 
 def test_an_unfit_shard_is_replaced_by_the_next_one(tmp_path, monkeypatch):
     paths = [shard(tmp_path, games(count=8, seed=seed), hour=-seed) for seed in range(1, 7)]
     monkeypatch.setattr(window_size, "WINDOW_MIN", count_samples(*paths[:2]))
     monkeypatch.setattr(window_size, "WINDOW_SCALE", 0.0)
-    assert files(window_of(tmp_path)) == [it.name for it in paths[:2]]
+    assert files(build_window(tmp_path)) == [it.name for it in paths[:2]]
     paths[1].write_bytes(b"damaged")
-    window = window_of(tmp_path)
+    window = build_window(tmp_path)
     assert files(window) == [paths[0].name, paths[2].name]
     assert list(reasons(window)) == [paths[1].name]
 
@@ -139,9 +139,9 @@ def test_a_window_counts_what_was_made_elsewhere_or_deleted(tmp_path):
 
 def test_other_configurations_are_passed_over(tmp_path):
     mine, _ = shard(tmp_path), shard(tmp_path, games("hex8_3p", 4), key="hex8_3p")
-    window = window_of(tmp_path)
+    window = build_window(tmp_path)
     assert (files(window), window.refused) == ([mine.name], ())
-    assert window_of(tmp_path, key="hex8_3p").config_key == "hex8_3p"
+    assert build_window(tmp_path, key="hex8_3p").config_key == "hex8_3p"
 
 
 def lopsided(folder: Path) -> Path:
@@ -153,21 +153,21 @@ def lopsided(folder: Path) -> Path:
 def one_hot(folder: Path) -> Path:
     path = shard(folder.with_name("whole"))
     policy = read_shard(path).columns.policy
-    return tampered(folder, path, policy=np.where(policy == 255, policy, 0).astype(np.uint8))
+    return tamper_shard(folder, path, policy=np.where(policy == 255, policy, 0).astype(np.uint8))
 
 
 def foreign(folder: Path) -> Path:
-    return edited_manifest(shard(folder), lambda form: form.update(rules_digest="0" * 64))
+    return edit_manifest(shard(folder), lambda form: form.update(rules_digest="0" * 64))
 
 
 def without_targets(folder: Path) -> Path:
-    return shard(folder, [bare(game) for game in games(count=8)])
+    return shard(folder, [strip_policy_targets(game) for game in games(count=8)])
 
 
 def with_other_winners(folder: Path) -> Path:
     """Sound as arrays, but its games do not end as it says."""
     path = shard(folder.with_name("whole"))
-    return tampered(folder, path, winners=3 - read_shard(path).columns.winners)
+    return tamper_shard(folder, path, winners=3 - read_shard(path).columns.winners)
 
 
 def damaged(folder: Path) -> Path:
@@ -191,7 +191,7 @@ def missing(folder: Path) -> Path:
 
 
 def no_archive(folder: Path) -> Path:
-    path = with_content(shard(folder), b"no archive at all")
+    path = replace_shard_content(shard(folder), b"no archive at all")
     form = json.loads(path.with_suffix(".json").read_text())
     named = path.with_name(f"{form['blob']['sha256'][:16]}.npz")
     for ending in (".npz", ".json"):
@@ -239,7 +239,7 @@ def test_an_unfit_shard_is_refused_with_the_reason(tmp_path, make):
         sound = (*sound, games(count=1, seed=8)[0])
     good = shard(tmp_path / "data", sound)
     bad = make(tmp_path / "data")
-    window = window_of(tmp_path / "data")
+    window = build_window(tmp_path / "data")
     assert files(window) == [good.name]
     assert list(reasons(window)) == [bad.name]
     assert reasons(window)[bad.name].startswith(BAD[make])
@@ -250,7 +250,7 @@ def test_an_unfit_shard_is_refused_with_the_reason(tmp_path, make):
 def test_nothing_but_unfit_shards_is_an_error_that_says_why(tmp_path, make):
     make(tmp_path / "data")
     with pytest.raises(StorageError, match=KEY) as raised:
-        window_of(tmp_path / "data")
+        build_window(tmp_path / "data")
     assert BAD[make] in str(raised.value)
 
 
@@ -260,14 +260,14 @@ def test_a_shard_with_some_fit_signs_is_fit(tmp_path):
     won = [game for game in mixed if game.ending.winner == 1][:44]
     lost = [game for game in mixed if game.ending.winner == 2][:6]
     path = shard(tmp_path, [*won, *lost])
-    assert files(window_of(tmp_path)) == [path.name]
+    assert files(build_window(tmp_path)) == [path.name]
 
 
 def test_games_of_newer_shards_are_named_as_duplicates(tmp_path):
     few, more = games(count=4, seed=2), games(count=6, seed=3)
     newer = shard(tmp_path, few, hour=2)
     older = shard(tmp_path, [more[0], few[1], more[2], few[3], more[2]], hour=1)
-    window = window_of(tmp_path)
+    window = build_window(tmp_path)
     assert files(window) == [newer.name, older.name]
     assert [it.duplicates for it in window.shards] == [(), (1, 3, 4)]
 
@@ -275,7 +275,7 @@ def test_games_of_newer_shards_are_named_as_duplicates(tmp_path):
 def test_games_of_shards_outside_the_window_are_no_duplicates(tmp_path):
     refused = damaged(tmp_path)
     again = shard(tmp_path, [*games(), games(seed=2)[0]], hour=-1)
-    window = window_of(tmp_path)
+    window = build_window(tmp_path)
     assert (files(window), window.shards[0].duplicates) == ([again.name], ())
     assert list(reasons(window)) == [refused.name]
 
@@ -288,12 +288,12 @@ def test_a_folder_without_shards_is_an_error_that_says_what_to_do(tmp_path, make
     with pytest.raises(
         StorageError, match=f"no rows of {KEY} to train on in .*data; create some with `ringrift selfpl"
     ):
-        window_of(tmp_path / "data")
+        build_window(tmp_path / "data")
 
 
 def test_a_missing_folder_is_said(tmp_path):
     with pytest.raises(StorageError, match="nowhere: cannot be listed: No such file"):
-        window_of(tmp_path / "nowhere")
+        build_window(tmp_path / "nowhere")
 
 
 def test_stale_data_is_refused_unless_asked_for(tmp_path):
@@ -310,13 +310,13 @@ def test_stale_data_is_refused_unless_asked_for(tmp_path):
 
 
 def test_a_refused_shard_does_not_make_old_data_fresh(tmp_path):
-    edited_manifest(damaged(tmp_path), lambda form: form.update(created_at="2026-02-10T12:00:00Z"))
+    edit_manifest(damaged(tmp_path), lambda form: form.update(created_at="2026-02-10T12:00:00Z"))
     shard(tmp_path, games(seed=2))
     with pytest.raises(StorageError, match="the newest shard of hex8_2p is 240 hours old"):
         build_replay_window(
             ShardReader((tmp_path,)), ConfigKey.parse(KEY), NOON + timedelta(days=10), timedelta(hours=48)
         )
-    assert window_of(tmp_path).newest_at == NOON
+    assert build_window(tmp_path).newest_at == NOON
 
 
 def test_evaluations_of_nets_are_counted_and_those_of_rules_of_thumb_are_not(tmp_path):
@@ -325,7 +325,7 @@ def test_evaluations_of_nets_are_counted_and_those_of_rules_of_thumb_are_not(tmp
     for hour, (evaluations, players) in enumerate(tables.items()):
         played = games(count=8, seed=hour + 1)
         shard(tmp_path, played, hour=hour, players=players, evaluations=evaluations)
-    window = window_of(tmp_path)
+    window = build_window(tmp_path)
     assert window.evaluations_total == 4001
     assert [it.searched_by_net for it in window.shards] == [True, False, False, True]  # the newest first
 
@@ -338,25 +338,25 @@ def test_the_digest_depends_on_the_shards_only(tmp_path):
     damaged(second)
     foreign(first).with_suffix(".npz").unlink()
     (second / f"{'0' * 16}.json").write_text("{")
-    one = window_of(first, second)
+    one = build_window(first, second)
     assert len(one.refused) == 3
-    assert window_of(second, first).sha256 == one.sha256
+    assert build_window(second, first).sha256 == one.sha256
     moved = tmp_path / "elsewhere"
     shutil.copytree(second, moved)
     shutil.copytree(first, moved, dirs_exist_ok=True, ignore=lambda _folder, names: set(names) & set(files(one)))
-    assert window_of(moved, first, second).shards == one.shards
+    assert build_window(moved, first, second).shards == one.shards
     for path in first.iterdir():
         if not (moved / path.name).exists():
             shutil.copy(path, moved)
-    assert {it.reason for it in window_of(moved).refused} <= {it.reason for it in one.refused}
-    assert window_of(moved).shards == one.shards
+    assert {it.reason for it in build_window(moved).refused} <= {it.reason for it in one.refused}
+    assert build_window(moved).shards == one.shards
 
 
 def test_copies_of_a_shard_count_once_and_a_sound_one_is_read(tmp_path):
     """A copy that another host wrote, with another date; the first folder's copy is damaged."""
     shard(tmp_path / "b", hour=-3, host="there")
     spoiled = damaged(tmp_path / "a")
-    window, turned = window_of(tmp_path / "a", tmp_path / "b"), window_of(tmp_path / "b", tmp_path / "a")
+    window, turned = build_window(tmp_path / "a", tmp_path / "b"), build_window(tmp_path / "b", tmp_path / "a")
     assert (files(window), window.refused) == ([spoiled.name], ())
     assert window.newest_at == NOON - timedelta(hours=3)
     assert window.sha256 == turned.sha256
@@ -367,7 +367,7 @@ def test_a_window_is_read_as_it_was_written(tmp_path):
     shard(tmp_path, hour=-1)
     shard(tmp_path, [*games(count=4), games(seed=2)[0]], hour=-2)
     damaged(tmp_path)
-    window = window_of(tmp_path)
+    window = build_window(tmp_path)
     (tmp_path / "w.json").write_bytes(window.to_json())
     again = read_window(tmp_path / "w.json")
     assert again == window
@@ -401,7 +401,7 @@ def garbage(window: ReplayWindow) -> dict[str, str]:
 
 def test_what_is_no_window_is_refused(tmp_path):
     shard(tmp_path)
-    window, path = window_of(tmp_path), tmp_path / "window.json"
+    window, path = build_window(tmp_path), tmp_path / "window.json"
     for name, text in garbage(window).items():
         path.write_text(text)
         with pytest.raises(StorageError, match=r"window\.json: not a valid window"):
@@ -415,4 +415,4 @@ def test_what_is_no_window_is_refused(tmp_path):
 
 def test_a_window_carries_the_rules_it_was_made_by(tmp_path):
     shard(tmp_path)
-    assert window_of(tmp_path).rules_digest == Game.RULES_DIGEST
+    assert build_window(tmp_path).rules_digest == Game.RULES_DIGEST

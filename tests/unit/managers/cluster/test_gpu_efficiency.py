@@ -6,10 +6,10 @@ import pytest
 
 from managers.state.commands import Leave
 from p2p.net.view_token import make_view_token
-from tests.rented_fleet import Fleet
+from tests.rented_fleet import MeteredFleet
 
 
-def assert_waste(fleet: Fleet, minutes: float, cause: str, share: float) -> None:
+def assert_waste(fleet: MeteredFleet, minutes: float, cause: str, share: float) -> None:
     efficiency = fleet.run(minutes)[-1]
     assert (efficiency.bottleneck, efficiency.needs_attention) == (cause, True)
     assert efficiency.wasted[cause] == pytest.approx(share, abs=0.03)
@@ -18,7 +18,7 @@ def assert_waste(fleet: Fleet, minutes: float, cause: str, share: float) -> None
 
 
 def test_own_and_invited_machines_and_view_tokens_are_not_paid_for():
-    fleet = Fleet(0)
+    fleet = MeteredFleet(0)
     fleet.start("guest.00abcdef")
     fleet.start("own")
     fleet.cluster.do(make_view_token(2e9)[0])
@@ -26,7 +26,7 @@ def test_own_and_invited_machines_and_view_tokens_are_not_paid_for():
 
 
 def test_a_normal_start_is_shown_and_needs_no_attention():
-    fleet = Fleet()
+    fleet = MeteredFleet()
     measured = fleet.run(12)
     assert (measured[-1].share, measured[-1].bottleneck) == (0, "starting")
     measured += fleet.start_all().run(35)
@@ -35,11 +35,11 @@ def test_a_normal_start_is_shown_and_needs_no_attention():
 
 
 def test_machines_that_never_start():
-    assert_waste(Fleet(), 21, "starting", 1)
+    assert_waste(MeteredFleet(), 21, "starting", 1)
 
 
 def test_machines_that_are_replaced_before_they_start():
-    fleet = Fleet(1)
+    fleet = MeteredFleet(1)
     fleet.run(10)
     fleet.cluster.do(Leave(node=fleet.nodes[0]))
     fleet.invite("guest.bb000000")
@@ -51,11 +51,11 @@ def test_machines_that_are_replaced_before_they_start():
     [({"job": None}, "idle", 1), ({"job": "leased"}, "downloading", 1), ({"busy_percent": 10}, "gpu_unused", 0.9)],
 )
 def test_machines_that_do_not_compute(how, cause, share):
-    assert_waste(Fleet().start_all(**how), 21, cause, share)
+    assert_waste(MeteredFleet().start_all(**how), 21, cause, share)
 
 
 def test_a_silent_machine_weighs_as_much_as_its_gpus():
-    fleet = Fleet(2)
+    fleet = MeteredFleet(2)
     fleet.start(fleet.nodes[0])
     fleet.start(fleet.nodes[1], gpus=3)
     fleet.silent = {fleet.nodes[1]}
@@ -63,7 +63,7 @@ def test_a_silent_machine_weighs_as_much_as_its_gpus():
 
 
 def test_a_backlog_of_uncounted_games_is_named_within_minutes_and_forgotten_when_it_is_over():
-    fleet = Fleet().start_all()
+    fleet = MeteredFleet().start_all()
     fleet.counted_share = 0.05
     assert fleet.run(7)[-1].needs_attention
     assert_waste(fleet, 30, "uncounted", 0.95)
@@ -72,7 +72,7 @@ def test_a_backlog_of_uncounted_games_is_named_within_minutes_and_forgotten_when
 
 
 def test_a_retraction_includes_the_time_before_it():
-    fleet = Fleet().start_all()
+    fleet = MeteredFleet().start_all()
     fleet.run(20)
     fleet.withdrawn = {fleet.nodes[0]}
     assert_waste(fleet, 0.25, "retracted", 0.25)
@@ -80,13 +80,13 @@ def test_a_retraction_includes_the_time_before_it():
 
 
 def test_runs_that_draw_fewer_samples_than_arrive():
-    fleet = Fleet().start_all()
+    fleet = MeteredFleet().start_all()
     fleet.passes = 0.4
     assert_waste(fleet, 11, "training_behind", 0.6)
 
 
 def test_a_short_run_between_long_ones_wastes_nothing():
-    fleet = Fleet().start_all()
+    fleet = MeteredFleet().start_all()
     fleet.run(10)
     fleet.passes = 0.1
     assert not fleet.run(5)[-1].wasted
@@ -94,7 +94,7 @@ def test_a_short_run_between_long_ones_wastes_nothing():
 
 
 def test_training_that_has_stopped():
-    fleet = Fleet().start_all()
+    fleet = MeteredFleet().start_all()
     fleet.run(10)
     fleet.train_every_s = math.inf
     assert not fleet.run(20)[-1].wasted
@@ -102,7 +102,7 @@ def test_training_that_has_stopped():
 
 
 def test_the_rare_counts_of_a_thousand_machines_are_not_waste():
-    small, large = Fleet().start_all(), Fleet().start_all()
+    small, large = MeteredFleet().start_all(), MeteredFleet().start_all()
     for number in range(1000):
         large.cluster.join(f"own{number}")
     small.count_every_s = large.count_every_s = 990
@@ -111,7 +111,7 @@ def test_the_rare_counts_of_a_thousand_machines_are_not_waste():
 
 
 def test_a_pause_of_the_leader_is_not_charged_to_the_machines():
-    fleet = Fleet().start_all()
+    fleet = MeteredFleet().start_all()
     fleet.run(10.5)
     fleet.at += 7200
     fleet.silent = set(fleet.nodes)
@@ -121,8 +121,8 @@ def test_a_pause_of_the_leader_is_not_charged_to_the_machines():
 
 
 def test_nothing_needs_attention_once_all_machines_are_returned():
-    fleet = Fleet(1)
+    fleet = MeteredFleet(1)
     fleet.run(25)
     fleet.cluster.do(Leave(node=fleet.nodes[0]))
     assert not any(efficiency.needs_attention for efficiency in fleet.run(31))
-    assert fleet.meter.efficiency is None
+    assert fleet.estimator.efficiency is None

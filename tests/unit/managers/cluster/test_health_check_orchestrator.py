@@ -26,15 +26,15 @@ class FakeProbe:
     def __init__(self, **answers: Health | Exception) -> None:
         self.responses = answers
         self.asked: list[str] = []
-        self.together = self.most = 0
+        self.in_parallel = self.most = 0
 
     async def health(self, node: str, timeout_s: float) -> Health:
         assert timeout_s > 0
         self.asked.append(node)
-        self.together += 1
-        self.most = max(self.most, self.together)
+        self.in_parallel += 1
+        self.most = max(self.most, self.in_parallel)
         await asyncio.sleep(0)
-        self.together -= 1
+        self.in_parallel -= 1
         answer = self.responses[node]
         if isinstance(answer, Exception):
             raise answer

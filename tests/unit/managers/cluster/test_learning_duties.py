@@ -10,7 +10,7 @@ from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import DutyRegistry
 from managers.state.commands import Complete, Fail, HaltAll
 from managers.state.learners import DataCount
-from tests.commanded import GAME, A, Commanded, selfplay, training_outcome
+from tests.commanded import GAME, A, StateBuilder, selfplay, training_outcome
 
 LATE_S = JOB_DEADLINE_S + 30
 
@@ -25,7 +25,7 @@ class Voter:
 
     def run(self, seconds=10, progress=None, **more):
         for _ in range(int(seconds) // 10):
-            now = self.cluster.later(10)
+            now = self.cluster.advance(10)
             self.learning.update(LearningSnapshot(self.cluster.state, self.settings, now, progress or {}, **more))
             self.conditions.refresh()
         return {condition.subject: condition.reason for condition in self.conditions.active}
@@ -33,16 +33,16 @@ class Voter:
 
 @pytest.fixture
 def cluster():
-    cluster = Commanded()
+    cluster = StateBuilder()
     cluster.join()
     return cluster
 
 
 def test_failed_training_is_reported_until_a_run_succeeds(cluster):
     voter = Voter(cluster)
-    cluster.failed(cluster.queued_training())
+    cluster.fail_job(cluster.enqueue_training())
     assert voter.run(4000) == {"training": "Failing"}
-    fence = cluster.running(job := cluster.queued_training())
+    fence = cluster.start_job(job := cluster.enqueue_training())
     assert voter.run(progress={job: JobProgress(progress="step 1", silent_s=0)}) == {"training": "Failing"}
     assert Voter(cluster).run() == {"training": "Failing"}, "after a restart or an election"
     cluster.do(Complete(job=job, fence=fence, outcome=training_outcome(A)))
@@ -51,7 +51,7 @@ def test_failed_training_is_reported_until_a_run_succeeds(cluster):
 
 def test_long_run_is_overdue_only_when_its_steps_stop(cluster):
     voter = Voter(cluster)
-    cluster.running(job := cluster.queued_training())
+    cluster.start_job(job := cluster.enqueue_training())
     for step in range(3):
         progress = {job: JobProgress(progress=f"step {step}", silent_s=0)}
         assert not voter.run(JOB_DEADLINE_S - 100, progress)
@@ -61,7 +61,7 @@ def test_long_run_is_overdue_only_when_its_steps_stop(cluster):
 def test_run_that_is_due_but_never_queued_is_overdue(cluster):
     voter = Voter(cluster)
     assert not voter.run(LATE_S), "no work"
-    cluster.counted(8000)
+    cluster.count_games(8000)
     assert not voter.run(LATE_S, can_run_jobs=False)
     assert voter.run(LATE_S) == {"training": "Overdue"}
     cluster.do(HaltAll(by="me", reason=""))
@@ -70,7 +70,7 @@ def test_run_that_is_due_but_never_queued_is_overdue(cluster):
 
 def test_paused_game_has_no_duties(cluster):
     voter = Voter(cluster)
-    cluster.failed(cluster.queued_training())
+    cluster.fail_job(cluster.enqueue_training())
     assert voter.run()
     voter.settings = Settings(games=(GAME,), paused_games=(GAME,))
     assert not voter.run()
@@ -78,36 +78,36 @@ def test_paused_game_has_no_duties(cluster):
 
 def test_slow_gauntlet_and_the_run_behind_it_are_normal_while_it_is_active(cluster):
     voter = Voter(cluster)
-    cluster.running(job := cluster.candidate(A))
-    cluster.queued_training()
+    cluster.start_job(job := cluster.add_candidate(A))
+    cluster.enqueue_training()
     assert not voter.run(LATE_S, {job: JobProgress(progress="playing its first games", silent_s=1)})
     assert voter.run(LATE_S, {job: JobProgress(silent_s=200)}) == {"evaluation": "Overdue"}
 
 
 def test_failed_selfplay_is_normal_while_other_machines_play(cluster):
-    cluster.failed(cluster.queued(selfplay()))
+    cluster.fail_job(cluster.enqueue(selfplay()))
     voter = Voter(cluster)
     assert voter.run() == {"selfplay": "Failing"}
-    cluster.running_selfplay()
+    cluster.start_selfplay()
     assert voter.run() == {"selfplay": "Failing"}
-    cluster.counted(10)
-    cluster.failed(cluster.queued(selfplay()))
+    cluster.count_games(10)
+    cluster.fail_job(cluster.enqueue(selfplay()))
     assert not voter.run()
 
 
 def test_lost_games_are_a_failure_only_the_second_time(cluster):
     voter = Voter(cluster)
     for expected in ({}, {"training": "Failing"}):
-        job = cluster.queued_training()
-        cluster.do(Fail(job=job, fence=cluster.leased(job), reason="", retry_after_s=None, available=DataCount()))
+        job = cluster.enqueue_training()
+        cluster.do(Fail(job=job, fence=cluster.lease(job), reason="", retry_after_s=None, available=DataCount()))
         assert voter.run() == expected
 
 
 @pytest.mark.parametrize(("is_busy", "limit_s"), [(False, MEMORY_WAIT_S), (True, JOB_DEADLINE_S)])
 def test_run_that_fits_on_no_machine_is_reported(cluster, is_busy, limit_s):
     if is_busy:
-        cluster.running(cluster.candidate(A))
-    cluster.queued_training()
+        cluster.start_job(cluster.add_candidate(A))
+    cluster.enqueue_training()
     voter, waits = Voter(cluster), [build_wait(GAME, "training", "it needs 9 GB", is_stuck=True, lacks_memory=True)]
     assert not voter.run(limit_s - 10, dispatch_waits=waits)
     assert voter.run(40, dispatch_waits=waits)["training"] == "Failing"

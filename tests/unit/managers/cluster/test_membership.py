@@ -12,13 +12,13 @@ from managers.jobs.job_progress import JobProgress, build_job_progress
 from managers.state.commands import ExpireLeases, Join, TakeRole
 from managers.state.members import LEADER
 from p2p.membership.heartbeat import RESPONSE_BYTES_MAX, HeartbeatResponse
-from tests.commanded import GAME, Commanded, digest, selfplay
-from tests.unit.managers.cluster.test_silence import Heard
-from tests.unit.managers.test_pipeline import Leading, pipeline_of
+from tests.commanded import GAME, StateBuilder, digest, selfplay
+from tests.unit.managers.cluster.test_silence import FakeGossip
+from tests.unit.managers.test_pipeline import FakeLeadership, pipeline_of
 
 
-def led_by(node: str) -> Commanded:
-    cluster = Commanded("a")
+def led_by(node: str) -> StateBuilder:
+    cluster = StateBuilder("a")
     for name in "abc":
         cluster.do(Join(node=name, session=1, cores=1))
     cluster.do(TakeRole(role=LEADER, node=node, session=1, lease_s=60.0, term=1))
@@ -51,7 +51,7 @@ def test_a_node_that_does_not_lead_shows_what_the_leader_says_of_those_that_it_d
 def test_gossip_counts_more_than_what_the_leader_says(tmp_path: Path):
     cluster = led_by("b")
     membership = pipeline_of(cluster, tmp_path).node.membership
-    membership.gossip = Heard("b")
+    membership.gossip = FakeGossip("b")
     for at in range(60):
         membership.update(cluster.state, float(at))
     membership.record_leader_response(cluster.state, "b", LeaderSummary(), 59.0)
@@ -61,7 +61,7 @@ def test_gossip_counts_more_than_what_the_leader_says(tmp_path: Path):
 
 def test_gossip_tells_who_has_all_champions_before_a_heartbeat_or_a_list_of_files_does(tmp_path: Path):
     cluster, present, former = led_by("a"), {GAME: digest(1)}, {GAME: digest(2)}
-    cluster.crowned(digest(1))
+    cluster.add_champion(digest(1))
     membership = pipeline_of(cluster, tmp_path).node.membership
     observed = {
         node: GossipObservation(session, is_alive=True, champions=champions_digest(present))
@@ -71,7 +71,7 @@ def test_gossip_tells_who_has_all_champions_before_a_heartbeat_or_a_list_of_file
     for node in "bc":
         membership.record_heartbeat(node, NodeReport(session=1, versions=OWN_VERSIONS, champions=former), 1.0)
     assert membership.installed_champions(cluster.state, {"b": {}, "c": {}}) == {"b": present, "c": {}}
-    membership._leadership = Leading()
+    membership._leadership = FakeLeadership()
     assert membership.installed_champions(cluster.state, {"b": {}, "c": {}}) == {"b": present, "c": former}
 
 
@@ -79,11 +79,11 @@ def test_the_leader_tells_of_silent_and_unfit_nodes_and_of_the_jobs_that_nodes_h
     cluster = led_by("a")
     pipeline = pipeline_of(cluster, tmp_path)
     membership = pipeline.node.membership
-    membership._leadership = Leading()
+    membership._leadership = FakeLeadership()
     membership.update(cluster.state, 1000.0)
     progress = JobProgress(progress="12 games", silent_s=2.0)
-    name = cluster.queued(selfplay())
-    fence = cluster.running(name, "b")
+    name = cluster.enqueue(selfplay())
+    fence = cluster.start_job(name, "b")
     jobs = (RunningJob(job=name, fence=fence, word=progress), RunningJob(job="another", fence=1, word=progress))
     old = OWN_VERSIONS.model_copy(update={"rules": "f" * 64})
     membership.record_heartbeat("b", NodeReport(session=1, versions=old, jobs=jobs), 1020.0)
@@ -117,9 +117,9 @@ def test_people_are_told_of_a_silence_before_the_job_is_ended():
 def test_the_leader_requeues_unnamed_jobs_but_does_not_count_the_time_in_which_it_was_paused(tmp_path: Path):
     cluster = led_by("a")
     membership = pipeline_of(cluster, tmp_path).node.membership
-    membership._leadership = Leading()
-    cluster.running(cluster.queued(selfplay()), "b")
-    cluster.leased(cluster.queued(selfplay()), "b")
+    membership._leadership = FakeLeadership()
+    cluster.start_job(cluster.enqueue(selfplay()), "b")
+    cluster.lease(cluster.enqueue(selfplay()), "b")
     for at in (*range(61), *range(1000, 1100)):
         membership.record_heartbeat("b", NodeReport(session=1, versions=OWN_VERSIONS), at)
         membership.update(cluster.state, at)

@@ -3,16 +3,16 @@
 from managers.cluster.game_rate import IDLE_S
 from managers.cluster.node_output import NodeThroughput, ThroughputMeter
 from managers.state.commands import Join
-from tests.commanded import NODE, alone
+from tests.commanded import NODE, single_node
 
 
 def test_each_node_has_the_rate_of_its_own_games_and_an_idle_one_has_none():
-    loop, meter = alone(), ThroughputMeter()
+    loop, meter = single_node(), ThroughputMeter()
     loop.do(Join(node="idle", session=1, cores=1))
-    loop.running_selfplay()
+    loop.start_selfplay()
     meter.record(loop.now, loop.state)
     assert meter.by_node(loop.now) == {NODE: NodeThroughput(), "idle": NodeThroughput()}
-    loop.later(3 * IDLE_S - loop.tick_s)
-    loop.counted(100, 3000)
+    loop.advance(3 * IDLE_S - loop.tick_s)
+    loop.count_games(100, 3000)
     meter.record(loop.now, loop.state)
     assert meter.by_node(loop.now) == {NODE: NodeThroughput(100 * 3600 / (3 * IDLE_S)), "idle": NodeThroughput(0.0)}

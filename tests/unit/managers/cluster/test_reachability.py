@@ -6,13 +6,13 @@ import pytest
 
 from managers.cluster.observation import GossipObservation
 from managers.cluster.reachability import Reachability
-from tests.commanded import Commanded
+from tests.commanded import StateBuilder
 
 ALIVE, SUSPECT = GossipObservation(2, is_alive=True), GossipObservation(2, is_alive=False)
 
 
 def check_unreachable(observation, heartbeat_at, is_cut_off, **options):
-    cluster = Commanded()
+    cluster = StateBuilder()
     cluster.join("b", session=2)
     membership = SimpleNamespace(
         gossip=SimpleNamespace(observations=lambda: {"b": observation}, is_cut_off=is_cut_off),

@@ -8,8 +8,8 @@ from managers.cluster.versions import OWN_VERSIONS
 from managers.deciders.room import ReportedCapacity
 from managers.report.cluster_rows import build_node_rows
 from managers.state.commands import Invite, Join
-from tests.commanded import Commanded
-from tests.unit.managers.splitting import Splitting, ahead
+from tests.commanded import StateBuilder
+from tests.unit.managers.splitting import SplitGauntletState, ahead
 
 NOW = 100.0
 MACHINE = NodeResources(
@@ -24,8 +24,8 @@ def report(
     return NodeReport(session=session, versions=versions, resources=MACHINE.model_copy(update={"unfit": unfit}))
 
 
-def members(*joins: Join) -> Commanded:
-    cluster = Commanded()
+def members(*joins: Join) -> StateBuilder:
+    cluster = StateBuilder()
     for join in joins:
         cluster.do(join)
     return cluster
@@ -121,7 +121,7 @@ def test_a_machine_is_what_its_node_said_last():
 
 
 def test_what_a_judge_will_need_is_known_while_it_has_the_gauntlet():
-    cluster, seen = Splitting("b"), HeartbeatTable()
+    cluster, seen = SplitGauntletState("b"), HeartbeatTable()
     job = cluster.gauntlet()
 
     def tells(node: str, fence: int) -> None:

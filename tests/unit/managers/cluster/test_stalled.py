@@ -9,7 +9,7 @@ from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import HaltAll
 from managers.state.jobs import JobStatus
-from tests.commanded import A, Commanded, selfplay, training
+from tests.commanded import A, StateBuilder, selfplay, training
 
 GUEST = "guest.aa000001"
 FROZEN = JobProgress(progress="step 1 of 100", silent_s=0.0)
@@ -17,18 +17,18 @@ FROZEN = JobProgress(progress="step 1 of 100", silent_s=0.0)
 
 class Leader:
     def __init__(self, node=GUEST, task=None) -> None:
-        self.cluster, self.stalled, self.at = Commanded(node), StalledJobReaper(LiveSettings(Settings())), 0
-        self.job = self.cluster.queued(task or training())
+        self.cluster, self.stalled, self.at = StateBuilder(node), StalledJobReaper(LiveSettings(Settings())), 0
+        self.job = self.cluster.enqueue(task or training())
 
     def minutes_until_requeued(self, report, *, is_reporting=True, minutes=1440) -> int | None:
         """Start the job; `report` gives its progress by the minute, or None."""
         if self.cluster.job(self.job).status is JobStatus.QUEUED:
-            self.cluster.running(self.job)
+            self.cluster.start_job(self.job)
         for minute in range(minutes):
             self.at += 60
             progress = {} if report(minute) is None else {self.job: report(minute)}
             reporting = {self.cluster.node} if is_reporting else ()
-            self.cluster.follow(self.stalled.decide(self.cluster.state, progress, reporting, self.at))
+            self.cluster.apply_decision(self.stalled.decide(self.cluster.state, progress, reporting, self.at))
             if self.cluster.job(self.job).status is JobStatus.QUEUED:
                 return minute
         return None
@@ -78,12 +78,12 @@ def test_a_job_that_gets_ever_slower_on_a_release_without_gauges_stays():
 def test_jobs_for_which_a_heartbeat_has_no_room_stay():
     leader = Leader()
     for _ in range(JOBS_MAX):
-        leader.cluster.running_selfplay()
+        leader.cluster.start_selfplay()
     assert leader.minutes_until_requeued(lambda _: None, minutes=30) is None
 
 
 def test_nothing_is_requeued_during_a_halt():
     leader = Leader()
-    leader.cluster.running(leader.job)
+    leader.cluster.start_job(leader.job)
     leader.cluster.do(HaltAll(by="test", reason="test"))
     assert leader.minutes_until_requeued(lambda _: None) is None

@@ -2,11 +2,11 @@
 
 from managers.cluster.twins import FORGET_S, LATE_S, DuplicateNodeDetector
 from managers.state.commands import Join
-from tests.commanded import Commanded
+from tests.commanded import StateBuilder
 
 
 def test_a_node_runs_twice_when_an_earlier_session_goes_on():
-    cluster, twins = Commanded("a"), DuplicateNodeDetector()
+    cluster, twins = StateBuilder("a"), DuplicateNodeDetector()
     cluster.do(Join(node="n", session=2, cores=1))
     member = cluster.state.members["n"]
     for session, at in ((2, 0.0), (1, 1.0), (1, 1.1)):  # requests of a process that has ended

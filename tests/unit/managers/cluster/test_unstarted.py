@@ -5,17 +5,17 @@ from managers.cluster.unstarted import FETCH_S, PAUSE_S, UNREPORTED_S, Unstarted
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Assign, HaltAll, Release, ResumeAll, Start
 from managers.state.jobs import JobStatus
-from tests.commanded import Commanded, training
+from tests.commanded import StateBuilder, training
 
 
-def given(cluster: Commanded, name: str, node: str = "b") -> int:
+def given(cluster: StateBuilder, name: str, node: str = "b") -> int:
     return cluster.do(Assign(job=name, node=node, session=1)).seq
 
 
-def made() -> tuple[Commanded, UnstartedJobReaper, str]:
-    cluster = Commanded("a")
+def made() -> tuple[StateBuilder, UnstartedJobReaper, str]:
+    cluster = StateBuilder("a")
     cluster.join("b")
-    return cluster, UnstartedJobReaper(LiveSettings(Settings())), cluster.queued(training())
+    return cluster, UnstartedJobReaper(LiveSettings(Settings())), cluster.enqueue(training())
 
 
 def test_a_job_that_its_node_does_not_even_name_is_taken_back_soon():
@@ -23,7 +23,7 @@ def test_a_job_that_its_node_does_not_even_name_is_taken_back_soon():
     fence = given(cluster, name)
     assert not unstarted.decide(cluster.state, (), 0.0).commands
     assert not unstarted.decide(cluster.state, (), UNREPORTED_S).commands
-    cluster.follow(taken := unstarted.decide(cluster.state, (), UNREPORTED_S + 1))
+    cluster.apply_decision(taken := unstarted.decide(cluster.state, (), UNREPORTED_S + 1))
     assert taken.commands == (Release(job=name, fence=fence, reason="b did not start the job in time"),)
     assert cluster.state.jobs.active[name].status is JobStatus.QUEUED
 
@@ -53,7 +53,7 @@ def test_who_lets_jobs_lapse_again_and_again_gets_fewer_until_it_starts_one():
         given(cluster, name)
         unstarted.decide(cluster.state, (), at)
         at += UNREPORTED_S + 1
-        cluster.follow(unstarted.decide(cluster.state, (), at))
+        cluster.apply_decision(unstarted.decide(cluster.state, (), at))
         assert "failed to start" in unstarted.penalized_nodes(at)["b"]
         pauses.append(next(s for s in range(0, 10_000, 10) if not unstarted.penalized_nodes(at + s)))
     assert pauses == [PAUSE_S, 4 * PAUSE_S, 16 * PAUSE_S]

@@ -6,7 +6,7 @@ import pytest
 from managers.deciders.audit_schedule import INTERVAL_S, OVERDUE_S, OWN_DUTY, AuditResult, AuditSchedule
 from managers.state.members import CLOCK_SESSION_MIN
 from ringrift_core.selfplay.suspicion import AuditCounts
-from tests.commanded import Commanded, selfplay
+from tests.commanded import StateBuilder, selfplay
 
 HONEST = AuditResult(compared=AuditCounts(choices=(32, 30), rows=192))
 FAULTY = AuditResult(compared=AuditCounts(choices=(70, 400), rows=768))
@@ -15,13 +15,13 @@ FIRST = "guest.10000000"
 
 class Fleet:
     def __init__(self, count, seed=1):
-        self.cluster, self.schedule = Commanded("owner"), AuditSchedule(np.random.default_rng(seed))
+        self.cluster, self.schedule = StateBuilder("owner"), AuditSchedule(np.random.default_rng(seed))
         self.guests = {f"guest.1{it:07x}" for it in range(count)}
         self.audits, self.stopped, self.now = [], set(), self.cluster.now
         self.cluster.join()
         for guest in sorted(self.guests):
             self.cluster.join(guest, session=CLOCK_SESSION_MIN, gpus=1)
-            self.cluster.running(self.cluster.queued(selfplay()), guest)
+            self.cluster.start_job(self.cluster.enqueue(selfplay()), guest)
 
     def run(self, seconds, result, took_s=5):
         for _ in range(int(seconds / took_s)):

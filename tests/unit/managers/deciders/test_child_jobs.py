@@ -22,21 +22,21 @@ from managers.state.commands import (
 )
 from managers.state.jobs import TrainingPace
 from managers.state.schema import NotFinalizedError
-from tests.commanded import GAME, OTHER_GAME, A, Commanded, selfplay, training, training_outcome
-from tests.game_settings import settings_of
+from tests.commanded import GAME, OTHER_GAME, A, StateBuilder, selfplay, training, training_outcome
+from tests.game_settings import build_settings
 from tests.unit.p2p.net.test_command_rights import refused
 
 
-class SharedRun(Commanded):
+class SharedRun(StateBuilder):
     """A contest on the first of some one-core nodes."""
 
     def __init__(self, nodes="abc", machines=2, schema=2):
         super().__init__(nodes[0], schema=schema)
         for node in nodes:
             self.join(node, cores=1)
-        self.settings = settings_of(training={"machines": machines})
-        self.run = self.queued(training().model_copy(update={"size": "nano", "rival_size": "micro"}))
-        self.fence = self.running(self.run)
+        self.settings = build_settings(training={"machines": machines})
+        self.run = self.enqueue(training().model_copy(update={"size": "nano", "rival_size": "micro"}))
+        self.fence = self.start_job(self.run)
         if schema > 1:
             self.do(self.pace("nano"))
 
@@ -45,10 +45,10 @@ class SharedRun(Commanded):
 
     def decide(self, unfit=(), doubted=()):
         """One pass by a leader that remembers nothing; returns the helper jobs."""
-        self.follow(decide_helpers(self.settings, self.state, self.now))
+        self.apply_decision(decide_helpers(self.settings, self.state, self.now))
         dispatcher = Dispatcher(self.settings, SelfplayScheduler(self.settings), lambda: dict(doubted))
         self.decision = dispatcher.decide(self.state, self.now, dict(unfit))
-        self.follow(self.decision)
+        self.apply_decision(self.decision)
         return self.state.jobs.for_game(GAME, "helper")
 
 
@@ -58,7 +58,7 @@ def failure(job):
 
 def test_each_rank_gets_its_own_node_and_seed_and_takes_a_core_from_selfplay():
     cluster = SharedRun(machines=3)
-    cluster.running(playing := cluster.queued(selfplay()), "b")
+    cluster.start_job(playing := cluster.enqueue(selfplay()), "b")
     cluster.join("c", cores=16, session=2)
     helpers = cluster.decide()
     assert [(job.task.rank, job.task.world_size) for job in helpers] == [(1, 3), (2, 3)]
@@ -83,7 +83,7 @@ def test_a_helper_without_a_node_says_why_and_is_no_trouble(problem):
     cluster = SharedRun("ab")
     cluster.join("b", cores=16, session=2, memory_bytes=1000 * (problem == "memory"))
     if problem == "already training":
-        cluster.running(cluster.queued(training(OTHER_GAME)), "b")
+        cluster.start_job(cluster.enqueue(training(OTHER_GAME)), "b")
     unfit, doubted = ({"b": problem} if problem == cause else {} for cause in ("silent", "bad results"))
     (helper,) = cluster.decide(unfit, doubted)
     (wait,) = cluster.decision.waits
@@ -96,8 +96,8 @@ def test_a_helper_without_a_node_says_why_and_is_no_trouble(problem):
 def test_a_helper_that_has_waited_long_does_not_hold_up_other_jobs():
     cluster = SharedRun("ab")
     cluster.decide({"b": "silent"})
-    cluster.later(86_400)
-    other = cluster.queued(training(OTHER_GAME), priority=70)
+    cluster.advance(86_400)
+    other = cluster.enqueue(training(OTHER_GAME), priority=70)
     cluster.decide()
     assert cluster.job(other).node == "b"
 
@@ -118,7 +118,7 @@ def test_helpers_end_in_the_command_that_ends_their_run(ending, unfit):
     }
     cluster.do(bodies[ending])
     assert cluster.job(helper.id).status == "cancelled"
-    assert "not a training run" in cluster.refused(Enqueue(task=helper.task, priority=1))
+    assert "not a training run" in cluster.expect_refusal(Enqueue(task=helper.task, priority=1))
     assert [job.task.training.size for job in cluster.decide()] == ["micro"] * (ending == "second net")
 
 
@@ -143,7 +143,7 @@ def test_replacements_are_delayed_on_the_same_node_and_limited():
     for _ in range(HELPERS_MAX):
         cluster.do(failure(*cluster.decide()))
         assert not any(job.node for job in cluster.decide())
-        cluster.later(EXCLUDED_S)
+        cluster.advance(EXCLUDED_S)
     assert cluster.decide() == ()
 
 
@@ -161,10 +161,10 @@ def test_a_halted_cluster_queues_no_helper():
 
 def test_a_run_reports_one_pace_for_each_net():
     cluster = SharedRun()
-    cluster.refused(cluster.pace("huge"))
+    cluster.expect_refusal(cluster.pace("huge"))
     cluster.do(cluster.pace("micro"))
     for size in ("nano", "micro"):
-        cluster.refused(cluster.pace(size))
+        cluster.expect_refusal(cluster.pace(size))
 
 
 @pytest.mark.parametrize(("nodes", "code"), [("wb", ""), ("ab", "not_allowed")])
@@ -180,5 +180,5 @@ def test_helpers_need_finalization_and_a_finding_says_so():
     assert cluster.decide() == ()
     (finding,) = group_conditions(cluster.state, cluster.settings, cluster.now)
     assert "upgrade finalize" in finding.remedy
-    assert not [*group_conditions(cluster.state, settings_of(), cluster.now)]
+    assert not [*group_conditions(cluster.state, build_settings(), cluster.now)]
     assert not [*group_conditions(SharedRun().state, cluster.settings, cluster.now)]

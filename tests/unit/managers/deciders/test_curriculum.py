@@ -3,22 +3,22 @@
 import pytest
 
 from managers.deciders.curriculum import curriculum_weights
-from tests.commanded import GAME, OTHER_GAME, A, B, C, Commanded
-from tests.game_settings import settings_of
+from tests.commanded import GAME, OTHER_GAME, A, B, C, StateBuilder
+from tests.game_settings import build_settings
 
 FORM = {"weight_max": 1.5, "weight_min": 0.7, "ema_alpha": 0.3, "rebalance_seconds": 3600}
 
 
-def weight(cluster: Commanded, at: float, **changes: object) -> float:
-    return curriculum_weights(cluster.state, settings_of(GAME, OTHER_GAME, curriculum=FORM | changes), at)[GAME]
+def weight(cluster: StateBuilder, at: float, **changes: object) -> float:
+    return curriculum_weights(cluster.state, build_settings(GAME, OTHER_GAME, curriculum=FORM | changes), at)[GAME]
 
 
-def judged(*verdicts: str) -> Commanded:
-    cluster = Commanded("a")
+def judged(*verdicts: str) -> StateBuilder:
+    cluster = StateBuilder("a")
     cluster.join()
     for sha256, verdict in zip((A, B, C), verdicts, strict=False):
-        cluster.candidate(sha256)
-        cluster.decided(cluster.gauntlet().id, verdict)
+        cluster.add_candidate(sha256)
+        cluster.finish_gauntlet(cluster.gauntlet().id, verdict)
     return cluster
 
 
@@ -39,7 +39,7 @@ def test_every_verdict_moves_the_weight_towards_its_end(verdicts, expected):
 
 def test_other_configurations_stay_where_they_are():
     cluster = judged("passed")
-    weights = curriculum_weights(cluster.state, settings_of(GAME, OTHER_GAME, curriculum=FORM), cluster.now + 7200)
+    weights = curriculum_weights(cluster.state, build_settings(GAME, OTHER_GAME, curriculum=FORM), cluster.now + 7200)
     assert weights[OTHER_GAME] == 1.0
 
 
@@ -59,9 +59,9 @@ def test_a_verdict_counts_from_the_next_rebalancing_on():
 
 
 def test_who_waits_for_a_verdict_counts_for_nothing():
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join()
-    cluster.candidate(A)
+    cluster.add_candidate(A)
     assert weight(cluster, cluster.now + 7200) == 1.0
 
 

@@ -5,15 +5,15 @@ import pytest
 from managers.deciders.feedback_loop_controller import FeedbackLoopController, newest_candidate
 from managers.state.commands import AddNet, Cancel, Complete, HoldRollbacks, Promote, QueueGauntlet
 from managers.state.learners import NetStatus
-from tests.commanded import GAME, A, B, C, Commanded, gauntlet_outcome
-from tests.game_settings import settings_of
+from tests.commanded import GAME, A, B, C, StateBuilder, gauntlet_outcome
+from tests.game_settings import build_settings
 
 D = "d" * 64
 
 
-def decide(cluster: Commanded, **promotion: bool) -> list[str]:
+def decide(cluster: StateBuilder, **promotion: bool) -> list[str]:
     """What the controller would do, as text: judge digest, cancel job."""
-    decision = FeedbackLoopController(settings_of(promotion=promotion)).decide(cluster.state, cluster.now)
+    decision = FeedbackLoopController(build_settings(promotion=promotion)).decide(cluster.state, cluster.now)
     told = []
     for body in decision.commands:
         match body:
@@ -26,7 +26,7 @@ def decide(cluster: Commanded, **promotion: bool) -> list[str]:
     return told
 
 
-def forced(cluster: Commanded, sha256: str) -> None:
+def forced(cluster: StateBuilder, sha256: str) -> None:
     """A person brings a champion."""
     cluster.do(AddNet(game=GAME, sha256=sha256, size_bytes=1, version=1, parent=None))
     champion = cluster.learner().champion
@@ -34,139 +34,139 @@ def forced(cluster: Commanded, sha256: str) -> None:
 
 
 @pytest.fixture
-def cluster() -> Commanded:
-    made = Commanded("a")
+def cluster() -> StateBuilder:
+    made = StateBuilder("a")
     made.join()
     return made
 
 
-def test_what_is_in_order_is_left_alone(cluster: Commanded):
+def test_what_is_in_order_is_left_alone(cluster: StateBuilder):
     assert decide(cluster) == []
-    cluster.candidate(A)
+    cluster.add_candidate(A)
     assert decide(cluster) == []
-    cluster.running(cluster.gauntlet().id)
+    cluster.start_job(cluster.gauntlet().id)
     assert decide(cluster) == []
 
 
 @pytest.mark.parametrize("verdict", ["failed", "undecided"])
-def test_a_verdict_is_final(cluster: Commanded, verdict):
-    cluster.candidate(A)
-    cluster.decided(cluster.gauntlet().id, verdict)
-    cluster.later(1e6)
+def test_a_verdict_is_final(cluster: StateBuilder, verdict):
+    cluster.add_candidate(A)
+    cluster.finish_gauntlet(cluster.gauntlet().id, verdict)
+    cluster.advance(1e6)
     assert decide(cluster) == []
 
 
-def test_a_candidate_whose_gauntlet_was_given_up_is_judged_again_after_a_pause(cluster: Commanded):
-    cluster.candidate(A)
-    cluster.failed(cluster.gauntlet().id, "no disk")
-    decision = FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now)
+def test_a_candidate_whose_gauntlet_was_given_up_is_judged_again_after_a_pause(cluster: StateBuilder):
+    cluster.add_candidate(A)
+    cluster.fail_job(cluster.gauntlet().id, "no disk")
+    decision = FeedbackLoopController(build_settings()).decide(cluster.state, cluster.now)
     assert [(wait.subject, wait.message) for wait in decision.waits] == [
         ("gauntlet", "failed (no disk); next attempt in 60 s")
     ]
     assert decision.commands == ()
-    cluster.later(60)
+    cluster.advance(60)
     assert decide(cluster) == ["judge a"]
-    cluster.follow(FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now))
+    cluster.apply_decision(FeedbackLoopController(build_settings()).decide(cluster.state, cluster.now))
     assert cluster.learner().nets[A].status is NetStatus.CANDIDATE
     assert decide(cluster) == []
 
 
-def test_the_reason_for_another_gauntlet_is_told(cluster: Commanded):
-    cluster.candidate(B)
-    cluster.decided(cluster.gauntlet().id)
+def test_the_reason_for_another_gauntlet_is_told(cluster: StateBuilder):
+    cluster.add_candidate(B)
+    cluster.finish_gauntlet(cluster.gauntlet().id)
     forced(cluster, C)
-    decision = FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now)
+    decision = FeedbackLoopController(build_settings()).decide(cluster.state, cluster.now)
     assert [wait.message for wait in decision.waits] == ["tested again: the champion has changed"]
 
 
-def test_gauntlets_take_their_share_of_the_time(cluster: Commanded):
-    cluster.crowned(A)
-    cluster.trained(B)
+def test_gauntlets_take_their_share_of_the_time(cluster: StateBuilder):
+    cluster.add_champion(A)
+    cluster.train_net(B)
     assert decide(cluster) == ["judge b"], "the last one took no time"
-    cluster.follow(FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now))
+    cluster.apply_decision(FeedbackLoopController(build_settings()).decide(cluster.state, cluster.now))
     job = cluster.gauntlet()
-    fence = cluster.running(job.id)
-    cluster.trained(C)
+    fence = cluster.start_job(job.id)
+    cluster.train_net(C)
     assert decide(cluster) == [], "the gauntlet of an earlier net goes on"
-    cluster.later(100)
+    cluster.advance(100)
     cluster.do(Complete(job=job.id, fence=fence, outcome=gauntlet_outcome("failed")))
-    decision = FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now)
+    decision = FeedbackLoopController(build_settings()).decide(cluster.state, cluster.now)
     assert [wait.message for wait in decision.waits] == [
         "the next gauntlet starts in 300 s, because gauntlets may use only 25% of the time"
     ]
-    cluster.later(300)
+    cluster.advance(300)
     assert decide(cluster) == ["judge c"]
 
 
-def test_until_there_is_a_champion_they_take_half_of_it(cluster: Commanded):
-    cluster.candidate(A)
+def test_until_there_is_a_champion_they_take_half_of_it(cluster: StateBuilder):
+    cluster.add_candidate(A)
     job = cluster.gauntlet()
-    fence = cluster.running(job.id)
-    cluster.trained(B)
-    cluster.later(100)
+    fence = cluster.start_job(job.id)
+    cluster.train_net(B)
+    cluster.advance(100)
     cluster.do(Complete(job=job.id, fence=fence, outcome=gauntlet_outcome("failed")))
-    cluster.later(99)
+    cluster.advance(99)
     assert decide(cluster) == []
-    cluster.later(1)
+    cluster.advance(1)
     assert decide(cluster) == ["judge b"]
 
 
-def test_without_gauntlets_nobody_is_judged(cluster: Commanded):
-    cluster.trained(A)
+def test_without_gauntlets_nobody_is_judged(cluster: StateBuilder):
+    cluster.train_net(A)
     assert decide(cluster, skip_gauntlet=True) == []
 
 
-def test_one_that_passed_against_a_former_champion_is_judged_again(cluster: Commanded):
-    cluster.crowned(A)
-    cluster.candidate(B)
-    cluster.decided(cluster.gauntlet().id)
+def test_one_that_passed_against_a_former_champion_is_judged_again(cluster: StateBuilder):
+    cluster.add_champion(A)
+    cluster.add_candidate(B)
+    cluster.finish_gauntlet(cluster.gauntlet().id)
     assert decide(cluster) == [], "it may be promoted"
     forced(cluster, C)
     assert decide(cluster) == ["judge b"]
 
 
-def test_only_the_newest_candidate_is_judged_again(cluster: Commanded):
-    cluster.trained(A)
-    cluster.trained(B)
+def test_only_the_newest_candidate_is_judged_again(cluster: StateBuilder):
+    cluster.train_net(A)
+    cluster.train_net(B)
     assert decide(cluster) == ["judge b"]
 
 
-def test_a_net_that_a_person_brought_is_not_judged(cluster: Commanded):
+def test_a_net_that_a_person_brought_is_not_judged(cluster: StateBuilder):
     cluster.do(AddNet(game=GAME, sha256=A, size_bytes=1, version=1, parent=None))
     assert newest_candidate(cluster.learner()) is None
     assert decide(cluster) == []
 
 
-def test_a_gauntlet_against_a_former_champion_ends(cluster: Commanded):
-    cluster.crowned(A)
-    cluster.candidate(B)
+def test_a_gauntlet_against_a_former_champion_ends(cluster: StateBuilder):
+    cluster.add_champion(A)
+    cluster.add_candidate(B)
     job = cluster.gauntlet()
-    cluster.running(job.id)
+    cluster.start_job(job.id)
     forced(cluster, C)
     assert decide(cluster)[0] == f"cancel {job.id}: the champion changed, so this gauntlet is out of date"
-    cluster.follow(FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now))
+    cluster.apply_decision(FeedbackLoopController(build_settings()).decide(cluster.state, cluster.now))
     assert decide(cluster) == ["judge b"]
 
 
-def test_a_gauntlet_that_waits_ends_when_a_newer_candidate_is_there(cluster: Commanded):
-    cluster.candidate(A)
+def test_a_gauntlet_that_waits_ends_when_a_newer_candidate_is_there(cluster: StateBuilder):
+    cluster.add_candidate(A)
     old = cluster.gauntlet().id
-    cluster.candidate(B)
+    cluster.add_candidate(B)
     assert decide(cluster) == [f"cancel {old}: a newer candidate will be tested instead"]
 
 
-def test_a_gauntlet_that_runs_may_end_although_a_newer_candidate_is_there(cluster: Commanded):
-    cluster.candidate(A)
-    cluster.running(cluster.gauntlet().id)
-    cluster.candidate(B)
+def test_a_gauntlet_that_runs_may_end_although_a_newer_candidate_is_there(cluster: StateBuilder):
+    cluster.add_candidate(A)
+    cluster.start_job(cluster.gauntlet().id)
+    cluster.add_candidate(B)
     assert decide(cluster) == []
 
 
-def test_another_gauntlet_has_another_seed(cluster: Commanded):
-    cluster.trained(A)
+def test_another_gauntlet_has_another_seed(cluster: StateBuilder):
+    cluster.train_net(A)
     seeds = set()
     for reason in ("x", "y"):
-        decision = FeedbackLoopController(settings_of()).decide(cluster.state, cluster.now)
+        decision = FeedbackLoopController(build_settings()).decide(cluster.state, cluster.now)
         seeds |= {body.seed for body in decision.commands if isinstance(body, QueueGauntlet)}
         cluster.do(HoldRollbacks(game=GAME, reason=reason))
     assert len(seeds) == 2

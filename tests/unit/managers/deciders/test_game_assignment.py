@@ -12,25 +12,25 @@ from managers.deciders.training_machines import RUN_S
 from managers.state.commands import Cancel, Leave
 from managers.state.members import CLOCK_SESSION_MIN
 from ringrift_core.game.config_key import CONFIG_KEYS
-from tests.commanded import GAME, OTHER_GAME, Commanded, selfplay, training
-from tests.game_settings import settings_of
+from tests.commanded import GAME, OTHER_GAME, StateBuilder, selfplay, training
+from tests.game_settings import build_settings
 
-SETTINGS = settings_of(*map(str, CONFIG_KEYS))
+SETTINGS = build_settings(*map(str, CONFIG_KEYS))
 
 
-def rent(cluster: Commanded, machines: int, cores: int = 16) -> list[str]:
+def rent(cluster: StateBuilder, machines: int, cores: int = 16) -> list[str]:
     nodes = [f"guest.10{cluster.state.seq + number:06x}" for number in range(machines)]
     for node in nodes:
         cluster.join(node, cores, gpus=1, session=CLOCK_SESSION_MIN)
     return nodes
 
 
-def settle(cluster: Commanded) -> dict[str, set[str]]:
+def settle(cluster: StateBuilder) -> dict[str, set[str]]:
     """The configurations of each machine, once all cores are busy and nothing more is decided."""
     scheduler = SelfplayScheduler(SETTINGS)
     deciders = (QueuePopulator(SETTINGS, scheduler), Dispatcher(SETTINGS, scheduler))
     for decider in 4 * deciders:
-        cluster.follow(decider.decide(cluster.state, cluster.later(20)))
+        cluster.apply_decision(decider.decide(cluster.state, cluster.advance(20)))
     assert not any(decider.decide(cluster.state, cluster.now).commands for decider in deciders)
     jobs = cluster.state.jobs.by_node()
     assert all(sum(job.cores for job in jobs[node]) == member.cores for node, member in cluster.state.members.items())
@@ -38,7 +38,7 @@ def settle(cluster: Commanded) -> dict[str, set[str]]:
 
 
 def test_every_game_is_played_while_a_fleet_grows_and_shrinks():
-    cluster, nodes = Commanded(), []
+    cluster, nodes = StateBuilder(), []
     for change in [1] * 14 + [-1] * 13:
         if change > 0:
             nodes += rent(cluster, 1)
@@ -50,7 +50,7 @@ def test_every_game_is_played_while_a_fleet_grows_and_shrinks():
 
 
 def test_machines_keep_their_games_when_their_jobs_are_replaced():
-    cluster = Commanded()
+    cluster = StateBuilder()
     rent(cluster, 24)
     before = settle(cluster)
     for job in list(cluster.state.jobs.active):
@@ -59,28 +59,28 @@ def test_machines_keep_their_games_when_their_jobs_are_replaced():
 
 
 def test_a_machine_with_fewer_cores_than_games_takes_turns():
-    cluster = Commanded()
+    cluster = StateBuilder()
     nodes = rent(cluster, 1, cores=1)
     assert assign_games(cluster.state, nodes, {GAME: 0.5, OTHER_GAME: 0.5}) == {}
 
 
 @pytest.mark.parametrize(("share", "machines"), [(0.5, 5), (0.56, 5), (0.8, 8), (1.0, 9)])
 def test_machines_move_only_for_a_clear_change_of_shares(share, machines):
-    cluster = Commanded()
+    cluster = StateBuilder()
     nodes = rent(cluster, 10)
     for node, game in zip(nodes, 5 * (GAME, OTHER_GAME), strict=True):
-        cluster.running(cluster.queued(selfplay(game)), node)
+        cluster.start_job(cluster.enqueue(selfplay(game)), node)
     assigned = assign_games(cluster.state, nodes, {GAME: share, OTHER_GAME: 1 - share})
     assert Counter(assigned.values())[GAME,] == machines
 
 
 @pytest.mark.parametrize("is_rented_later", [True, False])
 def test_a_long_run_on_cores_moves_only_to_a_gpu_that_was_rented_after_it_began(is_rented_later):
-    cluster, dispatcher = Commanded("owner", tick_s=1.0), Dispatcher(SETTINGS, SelfplayScheduler(SETTINGS))
+    cluster, dispatcher = StateBuilder("owner", tick_s=1.0), Dispatcher(SETTINGS, SelfplayScheduler(SETTINGS))
     rent(cluster, 0 if is_rented_later else 1)
-    cluster.running(run := cluster.queued(training()))
+    cluster.start_job(run := cluster.enqueue(training()))
     (gpu,) = rent(cluster, 1)
     assert not dispatcher.decide(cluster.state, cluster.now).commands
     for _ in range(3):
-        cluster.follow(dispatcher.decide(cluster.state, cluster.later(RUN_S)))
+        cluster.apply_decision(dispatcher.decide(cluster.state, cluster.advance(RUN_S)))
     assert cluster.job(run).node == (gpu if is_rented_later else "owner")

@@ -9,13 +9,15 @@ from managers.state.commands import Cancel, Complete, Drain, Enqueue, ExpireLeas
 from managers.state.jobs import JobStatus
 from managers.state.tasks import GauntletPartTask
 from tests.commanded import GAME, gauntlet_outcome, training
-from tests.game_settings import settings_of
-from tests.unit.managers.splitting import PLAYED, Splitting, ahead
+from tests.game_settings import build_settings
+from tests.unit.managers.splitting import PLAYED, SplitGauntletState, ahead
 
 
-def told(cluster: Splitting, chunks: tuple[PendingChunk, ...] | None, unfit: str = "", split_max: int = 8) -> list[str]:
+def told(
+    cluster: SplitGauntletState, chunks: tuple[PendingChunk, ...] | None, unfit: str = "", split_max: int = 8
+) -> list[str]:
     """What the splitter would do: +first block of a part that is queued, -job that ends; carried out."""
-    settings = settings_of(GAME, evaluation={"split_max": split_max})
+    settings = build_settings(GAME, evaluation={"split_max": split_max})
     job = cluster.gauntlet().id if cluster.state.jobs.for_game(GAME, "gauntlet") else ""
     known = {} if chunks is None else {job: chunks}
     splitter = GauntletSplitter(settings, SelfplayScheduler(settings))
@@ -30,82 +32,82 @@ def told(cluster: Splitting, chunks: tuple[PendingChunk, ...] | None, unfit: str
                 said.append(f"+{task.first}")
             case _:
                 raise AssertionError(body)
-    cluster.follow(decision)
+    cluster.apply_decision(decision)
     return said
 
 
 def test_each_other_node_gets_one_chunk_of_those_that_the_judge_will_need_next():
-    cluster = Splitting("b", "c")
+    cluster = SplitGauntletState("b", "c")
     assert told(cluster, ahead(25, 57, 89)) == ["+25", "+57"]
     assert told(cluster, ahead(25, 57, 89)) == []
 
 
 def test_a_chunk_that_was_played_makes_room_for_the_next():
-    cluster = Splitting("b")
+    cluster = SplitGauntletState("b")
     assert told(cluster, ahead(25, 57)) == ["+25"]
-    cluster.done(next(iter(cluster.state.jobs.for_game(GAME, "part"))).id, PLAYED)
+    cluster.complete(next(iter(cluster.state.jobs.for_game(GAME, "part"))).id, PLAYED)
     assert told(cluster, ahead(25, 57)) == ["+57"]
     assert count_chunks_by_node(cluster.state, cluster.gauntlet()) == {"a": 1}
 
 
 def test_nothing_is_split_without_a_word_of_the_judge_or_without_others():
-    assert told(Splitting("b"), None) == []
-    assert told(Splitting("b"), ()) == []
-    assert told(Splitting(), ahead(25)) == []
-    assert told(Splitting("b"), ahead(25), split_max=0) == []
-    assert told(Splitting("b", "c"), ahead(25, 57), split_max=1) == ["+25"]
+    assert told(SplitGauntletState("b"), None) == []
+    assert told(SplitGauntletState("b"), ()) == []
+    assert told(SplitGauntletState(), ahead(25)) == []
+    assert told(SplitGauntletState("b"), ahead(25), split_max=0) == []
+    assert told(SplitGauntletState("b", "c"), ahead(25, 57), split_max=1) == ["+25"]
 
 
 def test_nodes_that_cannot_play_now_are_not_counted():
-    assert told(Splitting("b", "c"), ahead(25, 57), unfit="b") == ["+25"]
-    cluster = Splitting("b", "c")
+    assert told(SplitGauntletState("b", "c"), ahead(25, 57), unfit="b") == ["+25"]
+    cluster = SplitGauntletState("b", "c")
     cluster.do(Drain(node="b"))
     assert told(cluster, ahead(25, 57)) == ["+25"]
-    busy = Splitting("b", "c")
-    busy.running(busy.queued(training()), "b")
+    busy = SplitGauntletState("b", "c")
+    busy.start_job(busy.enqueue(training()), "b")
     assert told(busy, ahead(25, 57)) == ["+25"]
-    idle = Splitting("b")
+    idle = SplitGauntletState("b")
     idle.member("c", cores=0)
     assert told(idle, ahead(25, 57)) == ["+25"]
 
 
 def test_a_part_that_failed_or_was_lost_is_not_tried_again():
-    cluster = Splitting("b")
+    cluster = SplitGauntletState("b")
     assert told(cluster, ahead(25, 57, 89)) == ["+25"]
     part = cluster.state.jobs.for_game(GAME, "part")[0].id
-    cluster.do(Fail(job=part, fence=cluster.running(part, "b"), reason="no"))
+    cluster.do(Fail(job=part, fence=cluster.start_job(part, "b"), reason="no"))
     assert cluster.job(part).status is JobStatus.FAILED
-    cluster.later(100)
+    cluster.advance(100)
     assert told(cluster, ahead(25, 57, 89)) == ["+57"]
     part = cluster.state.jobs.for_game(GAME, "part")[0].id
-    cluster.running(part, "b")
+    cluster.start_job(part, "b")
     cluster.do(ExpireLeases(node="b", session=1))
     assert cluster.job(part).status is JobStatus.LOST
-    cluster.later(1000)
+    cluster.advance(1000)
     assert told(cluster, ahead(25, 57, 89)) == ["+89"]
 
 
 def test_after_a_failure_parts_rest_as_other_jobs_do():
-    cluster = Splitting("b")
+    cluster = SplitGauntletState("b")
     told(cluster, ahead(25, 57))
-    cluster.failed(cluster.state.jobs.for_game(GAME, "part")[0].id)
+    cluster.fail_job(cluster.state.jobs.for_game(GAME, "part")[0].id)
     assert told(cluster, ahead(25, 57)) == []
-    cluster.later(61)
+    cluster.advance(61)
     assert told(cluster, ahead(25, 57)) == ["+57"]
 
 
 def test_a_part_that_the_judge_needs_no_more_ends():
-    cluster = Splitting("b", "c")
+    cluster = SplitGauntletState("b", "c")
     told(cluster, ahead(25, 57))
     waiting, running = (job.id for job in cluster.state.jobs.for_game(GAME, "part"))
-    cluster.running(running, "b")
+    cluster.start_job(running, "b")
     assert told(cluster, None) == [], "a leader who has not heard the judge ends nothing"
     assert told(cluster, ahead(89, row=1)) == [f"-{waiting}", f"-{running}", "+89"]
 
 
 def test_the_parts_of_a_gauntlet_that_is_over_or_given_back_end():
     for end in ("over", "back"):
-        cluster = Splitting("b")
+        cluster = SplitGauntletState("b")
         told(cluster, ahead(25))
         part, gauntlet = cluster.state.jobs.for_game(GAME, "part")[0].id, cluster.gauntlet().id
         if end == "over":
@@ -117,15 +119,15 @@ def test_the_parts_of_a_gauntlet_that_is_over_or_given_back_end():
 
 
 def test_a_part_that_came_to_the_judge_itself_ends():
-    cluster = Splitting("b")
+    cluster = SplitGauntletState("b")
     told(cluster, ahead(25))
     part = cluster.state.jobs.for_game(GAME, "part")[0].id
-    cluster.running(part, "a")
+    cluster.start_job(part, "a")
     assert told(cluster, ahead(25)) == [f"-{part}"]
 
 
 def test_nothing_is_decided_while_all_is_halted():
-    cluster = Splitting("b")
+    cluster = SplitGauntletState("b")
     cluster.do(HaltAll(by="me", reason="a look"))
     assert told(cluster, ahead(25)) == []
 

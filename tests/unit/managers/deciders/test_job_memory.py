@@ -17,8 +17,8 @@ from managers.deciders.job_memory import (
 from managers.jobs.process_ending import StderrTail, classify_exit, memory_limit_message
 from managers.state.ports import ExitCause
 from ringrift_core.jobs.__main__ import NO_MEMORY
-from tests.commanded import A, Commanded, selfplay, training
-from tests.unit.managers.jobs.test_job_manager import Node, run, until
+from tests.commanded import A, StateBuilder, selfplay, training
+from tests.unit.managers.jobs.test_job_manager import JobManagerHarness, run, until
 from tests.unit.managers.test_pipeline import pipeline_of
 
 
@@ -35,12 +35,12 @@ def test_jobs_on_large_boards_need_more():
 
 @pytest.mark.parametrize("schema", [1, 2])
 def test_the_state_knows_where_a_job_ran_out_of_memory(tmp_path: Path, schema):
-    cluster = Commanded("a", schema=schema)
+    cluster = StateBuilder("a", schema=schema)
     cluster.join("a", 4)
-    name, other = cluster.queued(selfplay()), cluster.queued(selfplay())
+    name, other = cluster.enqueue(selfplay()), cluster.enqueue(selfplay())
     for job in (name, other):
-        cluster.running(job)
-    node = Node(tmp_path, cluster)
+        cluster.start_job(job)
+    node = JobManagerHarness(tmp_path, cluster)
 
     async def main(group: asyncio.TaskGroup) -> None:
         await node.started(group, 2)
@@ -77,7 +77,7 @@ def test_the_state_knows_where_a_job_ran_out_of_memory(tmp_path: Path, schema):
 )
 def test_only_schema_1_infers_a_lack_of_memory_from_the_message(reason, is_for_memory):
     for schema in (1, 2):
-        cluster = Commanded(schema=schema)
-        name = cluster.queued(selfplay())
-        cluster.failed(name, reason)
+        cluster = StateBuilder(schema=schema)
+        name = cluster.enqueue(selfplay())
+        cluster.fail_job(name, reason)
         assert (cluster.job(name).cause == "out_of_memory") is (is_for_memory and schema == 1)

@@ -3,16 +3,16 @@
 from managers.deciders.lost_nets import lost_net_conditions, replace_lost_nets
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.training_coordinator import TrainingCoordinator
-from tests.commanded import GAME, A, B, C, Commanded
-from tests.game_settings import settings_of
+from tests.commanded import GAME, A, B, C, StateBuilder
+from tests.game_settings import build_settings
 
 
 def test_selfplay_and_training_go_on_from_the_last_net_that_exists():
-    cluster, settings = Commanded("a"), settings_of()
+    cluster, settings = StateBuilder("a"), build_settings()
     cluster.join()
-    cluster.counted(10_000)
+    cluster.count_games(10_000)
     for net in (A, B, C):
-        cluster.trained(net)
+        cluster.train_net(net)
     assert cluster.learner().current == C
     state = replace_lost_nets(cluster.state, {B, C})
     assert SelfplayScheduler(settings).build_task(state, GAME).model == A
@@ -24,8 +24,8 @@ def test_selfplay_and_training_go_on_from_the_last_net_that_exists():
 
 
 def test_without_any_net_the_heuristic_plays_again():
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join()
-    cluster.trained(A)
+    cluster.train_net(A)
     state = replace_lost_nets(cluster.state, {A})
-    assert SelfplayScheduler(settings_of()).build_task(state, GAME).model == "heuristic"
+    assert SelfplayScheduler(build_settings()).build_task(state, GAME).model == "heuristic"

@@ -5,18 +5,18 @@ import pytest
 from managers.deciders.member_policy import HOUR_S, MemberExpiryPolicy, SilenceAccumulator
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Join, Leave, SetVoters
-from tests.commanded import Commanded
-from tests.game_settings import settings_of
+from tests.commanded import StateBuilder
+from tests.game_settings import build_settings
 
-SETTINGS = settings_of(node={"forget_after_hours": 10, "forget_spot_after_hours": 2}, jobs={"lease_seconds": 30})
+SETTINGS = build_settings(node={"forget_after_hours": 10, "forget_spot_after_hours": 2}, jobs={"lease_seconds": 30})
 
 
 def gone(silent_h: dict[str, float], **node: float) -> list[str]:
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     for name in ("a", "b", "spot", "voter"):
         cluster.do(Join(node=name, session=1, cores=1, raft_address=f"{name}:1", spot=name == "spot"))
     cluster.do(SetVoters(voters=("voter",)))
-    settings = SETTINGS if not node else settings_of(node=node)
+    settings = SETTINGS if not node else build_settings(node=node)
     decision = MemberExpiryPolicy(settings).decide(
         cluster.state, cluster.now, {name: HOUR_S * for_h for name, for_h in silent_h.items()}
     )
@@ -44,7 +44,7 @@ def test_a_limit_of_0_forgets_nobody():
 
 
 def test_an_invitation_ends_when_it_says_and_a_guest_that_has_come_stays():
-    cluster, names = Commanded("a"), ("guest.00000001", "guest.00000002", "guest.00000003")
+    cluster, names = StateBuilder("a"), ("guest.00000001", "guest.00000002", "guest.00000003")
     for name, for_s in zip(names, (-1, 1, -1), strict=True):
         cluster.invite(name, for_s)
     cluster.join(names[2])

@@ -7,8 +7,8 @@ from managers.state.commands import Complete, Fail
 from managers.state.learners import Learner, NetRecord, Reign
 from managers.state.tasks import TrainingOutcome
 from ringrift_core.errors import RulesError
-from tests.commanded import GAME, OTHER_GAME, A, Commanded, training
-from tests.game_settings import settings_of
+from tests.commanded import GAME, OTHER_GAME, A, StateBuilder, training
+from tests.game_settings import build_settings
 
 
 def net(size: str, waits: float = 0.0, number: int = 1) -> NetRecord:
@@ -29,8 +29,8 @@ def size_of_next(nets, champions=(), *, how="gate", asked="auto", cluster=None, 
         Reign(sha256=it.sha256, seq=1, at=0.0, kind=how, replaced=None, evidence=None, reason="") for it in champions
     )
     learner = Learner(game=GAME, nets={it.sha256: it for it in nets}, reigns=reigns)
-    state = (cluster or Commanded("a")).state.model_copy(update={"learners": {GAME: learner}})
-    sizes = choose_net_sizes(state, GAME, nets[-1], settings_of(*games, training={"size": asked}))
+    state = (cluster or StateBuilder("a")).state.model_copy(update={"learners": {GAME: learner}})
+    sizes = choose_net_sizes(state, GAME, nets[-1], build_settings(*games, training={"size": asked}))
     return sizes if sizes.rival_size else sizes.size
 
 
@@ -54,11 +54,11 @@ def test_two_sizes_compete_when_many_samples_have_made_no_champion(size, waits, 
     ("games", "gpus", "rest_s"), [((GAME,), 0, 600), ((GAME, OTHER_GAME), 0, 1500), ((GAME, OTHER_GAME), 4, 600)]
 )
 def test_contests_take_a_third_of_the_time_at_most(games, gpus, rest_s):
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join(gpus=gpus)
-    job = cluster.queued(training().model_copy(update={"size": "nano", "rival_size": "micro"}))
-    fence = cluster.running(job)
-    cluster.later(300)
+    job = cluster.enqueue(training().model_copy(update={"size": "nano", "rival_size": "micro"}))
+    fence = cluster.start_job(job)
+    cluster.advance(300)
     made = TrainingOutcome(candidate=A, size_bytes=1, version=1, steps=1, samples_total=1, rows=1, evaluations=0)
     cluster.do(Complete(job=job, fence=fence, outcome=made))
     first, last = lineage(nano=[0, 2])
@@ -68,12 +68,12 @@ def test_contests_take_a_third_of_the_time_at_most(games, gpus, rest_s):
 
 
 def test_a_contest_that_failed_at_once_is_not_repeated_soon():
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join()
-    job = cluster.queued(training().model_copy(update={"size": "nano", "rival_size": "micro"}))
+    job = cluster.enqueue(training().model_copy(update={"size": "nano", "rival_size": "micro"}))
     while job in cluster.state.jobs.active:
-        cluster.later(600)
-        cluster.do(Fail(job=job, fence=cluster.running(job), reason="not enough memory"))
+        cluster.advance(600)
+        cluster.do(Fail(job=job, fence=cluster.start_job(job), reason="not enough memory"))
     first, last = lineage(nano=[0, 2])
     for after_s, wanted in ((3500, None), (3700, ("nano", "micro"))):
         assert size_of_next([first, last.model_copy(update={"at": cluster.now + after_s})], cluster=cluster) == wanted
@@ -137,7 +137,7 @@ def test_a_run_takes_as_long_as_the_nets_that_it_trains():
     ("gpus", "waits", "wanted"), [(5, [3.9, 4.1], ("nano", "micro")), (5, [2.9, 3.1], None), (1, [3.9, 4.1], None)]
 )
 def test_with_machines_to_spare_a_net_that_still_improves_has_a_contest_at_each_doubling(gpus, waits, wanted):
-    cluster, nets = Commanded("a"), lineage(nano=waits)
+    cluster, nets = StateBuilder("a"), lineage(nano=waits)
     for node in "ab":
         cluster.join(node, gpus=gpus)
     assert size_of_next(nets, nets, cluster=cluster) == wanted

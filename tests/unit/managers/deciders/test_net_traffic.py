@@ -9,7 +9,7 @@ from managers.deciders.net_traffic import (
     run_copy_interval_s,
     transfer_bytes,
 )
-from tests.commanded import GAME, A, alone
+from tests.commanded import GAME, A, single_node
 from tests.large_nets import GAMES, HUGE_BYTES, RENTED, rented_cluster, train_huge
 
 
@@ -17,7 +17,7 @@ from tests.large_nets import GAMES, HUGE_BYTES, RENTED, rented_cluster, train_hu
 def test_nets_helpers_and_copies_cost_under_seven_percent(machines, games):
     cluster = rented_cluster(games, machines=machines)
     for game in games:
-        cluster.queued_training(game)
+        cluster.enqueue_training(game)
     state, runs, sent = cluster.state, len(games), transfer_bytes(HUGE_BYTES)
     interval_s = net_interval_s(state, GAME)
     helpers = runs * affordable_helpers(state, HUGE_BYTES, interval_s, runs)
@@ -29,6 +29,6 @@ def test_nets_helpers_and_copies_cost_under_seven_percent(machines, games):
 
 
 def test_own_machines_have_no_budget():
-    cluster = alone()
+    cluster = single_node()
     train_huge(cluster, A, node="n1")
     assert (net_interval_s(cluster.state, GAME), affordable_helpers(cluster.state, HUGE_BYTES, 1, 1)) == (0, 7)

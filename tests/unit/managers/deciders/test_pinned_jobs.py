@@ -6,8 +6,8 @@ from managers.deciders.dispatcher import PINNED_WAIT_S
 from managers.deciders.queue_populator import QueuePopulator
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Enqueue, Leave
-from tests.commanded import GAME, A, Commanded, selfplay, training
-from tests.game_settings import settings_of
+from tests.commanded import GAME, A, StateBuilder, selfplay, training
+from tests.game_settings import build_settings
 from tests.unit.managers.deciders.test_dispatcher import carried_out, decide
 
 FINITE = selfplay().model_copy(update={"games": 10})
@@ -15,7 +15,7 @@ FINITE = selfplay().model_copy(update={"games": 10})
 
 @pytest.fixture
 def cluster():
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join("a", 1)
     return cluster
 
@@ -26,7 +26,7 @@ def pin(cluster, task, node="a"):
 
 @pytest.mark.parametrize("task", [FINITE, training()])
 def test_it_preempts_selfplay_on_its_node_although_another_is_idle(cluster, task):
-    filler = cluster.queued(selfplay())
+    filler = cluster.enqueue(selfplay())
     carried_out(cluster)
     cluster.join("b", 8)
     job = pin(cluster, task)
@@ -36,7 +36,7 @@ def test_it_preempts_selfplay_on_its_node_although_another_is_idle(cluster, task
 def test_selfplay_takes_a_gpu_slot_rather_than_a_free_core(cluster):
     cluster.join("b", 4, gpus=1)
     one_slot = {"gpu_slots_per_device": 1}
-    filler = cluster.queued(selfplay().model_copy(update={"model": A}))
+    filler = cluster.enqueue(selfplay().model_copy(update={"model": A}))
     carried_out(cluster, jobs=one_slot)
     job = pin(cluster, FINITE.model_copy(update={"model": A}), "b")
     assert decide(cluster, jobs=one_slot) == [f"-{filler}", f"+{job} b"]
@@ -45,7 +45,7 @@ def test_selfplay_takes_a_gpu_slot_rather_than_a_free_core(cluster):
 def test_selfplay_is_never_preempted_and_waits_for_a_busy_node(cluster):
     first, _ = pin(cluster, FINITE), pin(cluster, FINITE)
     assert carried_out(cluster) == [first]
-    cluster.queued(training())
+    cluster.enqueue(training())
     cluster.now += 2 * PINNED_WAIT_S
     assert decide(cluster) == []
 
@@ -55,7 +55,7 @@ def test_the_loop_neither_cancels_it_nor_leaves_other_nodes_idle(cluster):
     for _ in range(5):
         pin(cluster, FINITE.model_copy(update={"model": "random"}))
     carried_out(cluster)
-    settings = settings_of(GAME)
+    settings = build_settings(GAME)
     decision = QueuePopulator(settings, SelfplayScheduler(settings)).decide(cluster.state, cluster.now)
     assert [body.kind for body in decision.commands] == ["enqueue", "enqueue"]
 

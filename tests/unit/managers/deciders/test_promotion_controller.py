@@ -14,8 +14,8 @@ from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Promote, QueueGauntlet, RollBack
 from managers.state.learners import NetStatus
 from managers.state.tasks import GateOptions
-from tests.commanded import GAME, NETS, START, added
-from tests.unit.managers.verdicts import STRONG, WEAK, Gated
+from tests.commanded import GAME, NETS, START, add_net_command
+from tests.unit.managers.verdicts import STRONG, WEAK, GauntletState
 
 A, B, C, *_ = NETS
 
@@ -24,7 +24,7 @@ def settings(**promotion: object) -> Settings:
     return Settings(promotion=PromotionSettings.model_validate(promotion))
 
 
-def decided(world: Gated, **promotion: object) -> Decision:
+def decided(world: GauntletState, **promotion: object) -> Decision:
     return PromotionController(LiveSettings(settings(**promotion)), world.read).decide(world.state, world.now)
 
 
@@ -35,8 +35,8 @@ def why(decision: Decision) -> str:
 
 
 def test_a_net_that_passed_becomes_champion_in_the_place_of_the_one_it_met():
-    world = Gated()
-    world.sealed(A)
+    world = GauntletState()
+    world.force_promote(A)
     stem = world.examined(B)
     decision = decided(world)
     (body,) = decision.commands
@@ -51,16 +51,16 @@ def test_without_the_controller_what_passed_does_not_become_champion():
     """The removal test: every other part that decides about nets works on, and nobody is crowned."""
 
     def run(*, controller: bool) -> str | None:
-        world = Gated()
-        world.candidate(A)
+        world = GauntletState()
+        world.add_candidate(A)
         feedback = FeedbackLoopController(settings())
         for _ in range(5):
             for job in list(world.state.jobs.active):
-                world.done(job, world.outcome_of(world.job(job)))
+                world.complete(job, world.outcome_of(world.job(job)))
             bodies = feedback.decide(world.state, world.now).commands
             if controller:
                 bodies += decided(world).commands
-            world.follow(Decision(bodies))
+            world.apply_decision(Decision(bodies))
         assert world.learner().nets[A].status in {NetStatus.PASSED, NetStatus.PROMOTED}
         return world.learner().champion
 
@@ -69,21 +69,21 @@ def test_without_the_controller_what_passed_does_not_become_champion():
 
 
 def test_what_did_not_pass_waits_for_nothing():
-    world = Gated()
+    world = GauntletState()
     world.examined(A, WEAK)
     assert decided(world) == Decision()
 
 
 def test_a_net_that_met_a_former_champion_is_not_promoted():
-    world = Gated()
+    world = GauntletState()
     world.examined(B)
-    world.sealed(A)
+    world.force_promote(A)
     assert decided(world) == Decision()
 
 
 def test_a_blocked_net_is_not_promoted():
-    world = Gated()
-    world.sealed(A, B)
+    world = GauntletState()
+    world.force_promote(A, B)
     world.do(RollBack(game=GAME, expected=B, to=A, trigger="manual", reason="weak"))
     world.examined(B)
     assert world.learner().nets[B].status is NetStatus.PASSED
@@ -91,7 +91,7 @@ def test_a_blocked_net_is_not_promoted():
 
 
 def test_the_newest_that_passed_is_promoted():
-    world = Gated()
+    world = GauntletState()
     world.examined(A)
     world.examined(B)
     (body,) = decided(world).commands
@@ -100,7 +100,7 @@ def test_the_newest_that_passed_is_promoted():
 
 
 def test_a_gauntlet_that_cannot_be_read_promotes_nobody():
-    world = Gated()
+    world = GauntletState()
     stem = world.examined(A)
     world.stored.clear()
     controller = PromotionController(LiveSettings(settings()), world.read)
@@ -111,8 +111,8 @@ def test_a_gauntlet_that_cannot_be_read_promotes_nobody():
 
 
 def test_the_stored_gauntlet_decides_and_not_what_the_job_said_of_it():
-    world = Gated()
-    world.sealed(C)
+    world = GauntletState()
+    world.force_promote(C)
     stem = world.examined(A)
     other = world.examined(B, WEAK)
     world.stored[stem] = world.stored[other].model_copy(update={"candidate": world.stored[stem].candidate})
@@ -120,7 +120,7 @@ def test_the_stored_gauntlet_decides_and_not_what_the_job_said_of_it():
 
 
 def test_the_gauntlet_of_another_net_promotes_nobody():
-    world = Gated()
+    world = GauntletState()
     stem = world.examined(A)
     other = world.examined(B)
     world.stored[stem], world.stored[other] = world.stored[other], world.stored[stem]
@@ -128,14 +128,14 @@ def test_the_gauntlet_of_another_net_promotes_nobody():
 
 
 def test_without_auto_promote_a_person_is_told_what_to_type():
-    world = Gated()
+    world = GauntletState()
     world.examined(A)
     told = why(decided(world, auto_promote=False))
     assert f"`ringrift promote --game {GAME} --model models/versions/{A}.pth`" in told
 
 
 def test_a_net_that_a_person_has_submitted_is_promoted_by_every_leader_also_without_auto_promote():
-    world = Gated()
+    world = GauntletState()
     world.examined(A, form=GateOptions(asked=True))
     world.examined(B)
     (body,) = decided(world, auto_promote=False).commands
@@ -144,14 +144,17 @@ def test_a_net_that_a_person_has_submitted_is_promoted_by_every_leader_also_with
 
 
 def test_a_node_that_works_for_one_request_promotes_nothing_else():
-    world, controller = Gated(), PromotionController(LiveSettings(settings(skip_gauntlet=True)), Gated().read)
-    world.trained(C)
+    world, controller = (
+        GauntletState(),
+        PromotionController(LiveSettings(settings(skip_gauntlet=True)), GauntletState().read),
+    )
+    world.train_net(C)
     world.examined(A)
     assert controller.decide(world.state, world.now, only_requested=True) == Decision()
 
 
 def test_a_submitted_net_whose_gauntlet_is_lost_is_in_nobodys_way():
-    world = Gated()
+    world = GauntletState()
     lost = world.examined(A, form=GateOptions(asked=True))
     world.examined(B)
     del world.stored[lost]
@@ -165,7 +168,7 @@ def test_a_submitted_net_whose_gauntlet_is_lost_is_in_nobodys_way():
 
 
 def test_no_more_promotions_a_day_than_allowed_by_the_gate():
-    world = Gated()
+    world = GauntletState()
     for sha256 in (A, B):
         world.examined(sha256)
         world.do(*decided(world).commands)
@@ -177,8 +180,8 @@ def test_no_more_promotions_a_day_than_allowed_by_the_gate():
 
 
 def test_promotions_by_hand_do_not_count_for_the_day():
-    world = Gated()
-    world.sealed(A, B)
+    world = GauntletState()
+    world.force_promote(A, B)
     world.examined(C)
     assert decided(world, max_promotions_per_day=1).commands
 
@@ -191,7 +194,7 @@ def by(**variables: str) -> Settings:
 
 
 def test_ringrift_auto_promote_false_waits_for_a_person():
-    world = Gated()
+    world = GauntletState()
     world.examined(A)
     controller = PromotionController(LiveSettings(by(RINGRIFT_AUTO_PROMOTE="false")), world.read)
     assert "auto_promote (RINGRIFT_AUTO_PROMOTE) is false" in why(controller.decide(world.state, START))
@@ -199,8 +202,8 @@ def test_ringrift_auto_promote_false_waits_for_a_person():
 
 def test_ringrift_skip_gauntlet_promotes_every_candidate_without_games_and_queues_none():
     chosen = by(RINGRIFT_SKIP_GAUNTLET="true")
-    world = Gated()
-    world.trained(A)
+    world = GauntletState()
+    world.train_net(A)
     controller = PromotionController(LiveSettings(chosen), world.read)
     assert FeedbackLoopController(chosen).decide(world.state, START) == Decision()
     (body,) = controller.decide(world.state, START).commands
@@ -212,14 +215,14 @@ def test_ringrift_skip_gauntlet_promotes_every_candidate_without_games_and_queue
 
 
 def test_skipping_gauntlets_promotes_neither_a_blocked_net_nor_one_that_a_person_brought():
-    world = Gated()
-    world.trained(A)
-    world.sealed(B)
+    world = GauntletState()
+    world.train_net(A)
+    world.force_promote(B)
     blocked = world.learner().model_copy(update={"blocked": {A: "weak"}})
     state = world.state.model_copy(update={"learners": {GAME: blocked}})
     controller = PromotionController(LiveSettings(settings(skip_gauntlet=True)), world.read)
     assert controller.decide(state, START) == Decision()
-    world = Gated()
+    world = GauntletState()
     world.examined(A, WEAK)
     assert (
         PromotionController(LiveSettings(settings(skip_gauntlet=True)), world.read).decide(world.state, START)
@@ -241,8 +244,8 @@ def test_ringrift_gauntlet_games_are_the_least_games_of_the_next_gauntlet():
     ],
 )
 def test_a_win_rate_of_the_environment_is_asked_of_the_next_gauntlet_and_of_every_stored_one(variable, opponent):
-    world = Gated()
-    world.sealed(C)
+    world = GauntletState()
+    world.force_promote(C)
     world.examined(A, STRONG)  # under the documented rates
     strict = by(**{variable: "0.93"})
     assert getattr(gate_options(strict), opponent) == 0.93
@@ -254,9 +257,9 @@ def test_a_win_rate_of_the_environment_is_asked_of_the_next_gauntlet_and_of_ever
 
 @pytest.mark.parametrize(("asked", "cancelled"), [(True, 0), (False, 1)])
 def test_a_gauntlet_that_a_person_waits_for_is_not_given_up_for_a_newer_candidate(asked, cancelled):
-    world = Gated()
-    world.trained(A)
-    world.do(added(B))
+    world = GauntletState()
+    world.train_net(A)
+    world.do(add_net_command(B))
     world.do(QueueGauntlet(game=GAME, candidate=B, seed=1, form=GateOptions(asked=asked)))
     bodies = FeedbackLoopController(settings()).decide(world.state, START).commands
     assert sum(body.kind == "cancel" for body in bodies) == cancelled

@@ -11,8 +11,8 @@ from managers.state.bounds import COUNT_MAX
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Assign, Cancel, Drain, Enqueue, HaltAll, Leave
 from managers.state.tasks import SelfplayTask
-from tests.commanded import GAME, OTHER_GAME, A, B, Commanded, selfplay, training
-from tests.game_settings import settings_of
+from tests.commanded import GAME, OTHER_GAME, A, B, StateBuilder, selfplay, training
+from tests.game_settings import build_settings
 
 SECTIONS: Mapping[str, Mapping[str, object]] = {
     "selfplay": {"bootstrap_games": 100},
@@ -21,17 +21,17 @@ SECTIONS: Mapping[str, Mapping[str, object]] = {
 
 
 def populator(*games: str, **sections: Mapping[str, object]) -> QueuePopulator:
-    settings = settings_of(*games, **{**SECTIONS, **sections})
+    settings = build_settings(*games, **{**SECTIONS, **sections})
     return QueuePopulator(settings, SelfplayScheduler(settings))
 
 
-def ends(cluster: Commanded, decider: QueuePopulator) -> dict[str, str]:
+def ends(cluster: StateBuilder, decider: QueuePopulator) -> dict[str, str]:
     """The jobs to end, and why."""
     decision = decider.decide(cluster.state, cluster.now)
     return {body.job: body.reason for body in decision.commands if isinstance(body, Cancel)}
 
 
-def queues(cluster: Commanded, decider: QueuePopulator) -> list[SelfplayTask]:
+def queues(cluster: StateBuilder, decider: QueuePopulator) -> list[SelfplayTask]:
     decision = decider.decide(cluster.state, cluster.now)
     return [
         body.task for body in decision.commands if isinstance(body, Enqueue) and isinstance(body.task, SelfplayTask)
@@ -39,8 +39,8 @@ def queues(cluster: Commanded, decider: QueuePopulator) -> list[SelfplayTask]:
 
 
 @pytest.fixture
-def cluster() -> Commanded:
-    made = Commanded("a")
+def cluster() -> StateBuilder:
+    made = StateBuilder("a")
     made.join()
     return made
 
@@ -48,13 +48,13 @@ def cluster() -> Commanded:
 # ---- how many ----
 
 
-def test_a_job_for_every_core_and_then_no_more(cluster: Commanded):
-    jobs = cluster.follow(populator().decide(cluster.state, cluster.now))
+def test_a_job_for_every_core_and_then_no_more(cluster: StateBuilder):
+    jobs = cluster.apply_decision(populator().decide(cluster.state, cluster.now))
     assert [(job.kind, job.cores, job.priority) for job in jobs] == [("selfplay", 1, 50)] * 4
     assert populator().decide(cluster.state, cluster.now).commands == ()
 
 
-def test_a_machine_that_cannot_be_gets_no_jobs(cluster: Commanded):
+def test_a_machine_that_cannot_be_gets_no_jobs(cluster: StateBuilder):
     """An older voter may have let its record into the log."""
     cluster.join("b", COUNT_MAX)
     assert len(queues(cluster, populator())) == 4
@@ -63,13 +63,13 @@ def test_a_machine_that_cannot_be_gets_no_jobs(cluster: Commanded):
     )
 
 
-def test_jobs_for_cores_that_are_gone_end_and_leave_room_for_others(cluster: Commanded):
+def test_jobs_for_cores_that_are_gone_end_and_leave_room_for_others(cluster: StateBuilder):
     cluster.join("b", 500)
-    cluster.follow(populator().decide(cluster.state, cluster.now))
+    cluster.apply_decision(populator().decide(cluster.state, cluster.now))
     assert ends(cluster, populator()) == {}
     cluster.do(Leave(node="b"))
     assert {*ends(cluster, populator()).values()} == {"there are not enough cores for all jobs"}
-    cluster.follow(populator().decide(cluster.state, cluster.now))
+    cluster.apply_decision(populator().decide(cluster.state, cluster.now))
     assert len(cluster.state.jobs.active) == 4
 
 
@@ -83,21 +83,21 @@ class CountingScheduler(SelfplayScheduler):
         return super().score_components(state, game, now)
 
 
-def test_a_decision_scores_each_configuration_once_however_many_jobs_it_ends_and_queues(cluster: Commanded):
+def test_a_decision_scores_each_configuration_once_however_many_jobs_it_ends_and_queues(cluster: StateBuilder):
     """It looks at thousands of nets and jobs, and the event loop waits meanwhile."""
-    settings = settings_of(GAME, OTHER_GAME, **SECTIONS)
+    settings = build_settings(GAME, OTHER_GAME, **SECTIONS)
     scheduler = CountingScheduler(settings)
     decider = QueuePopulator(settings, scheduler)
     cluster.join("b", 64)
-    for job in cluster.follow(decider.decide(cluster.state, cluster.now)):
-        cluster.running(job.id)
-    cluster.later(3600)
+    for job in cluster.apply_decision(decider.decide(cluster.state, cluster.now)):
+        cluster.start_job(job.id)
+    cluster.advance(3600)
     scheduler.scored = 0
     decider.decide(cluster.state, cluster.now)
     assert scheduler.scored == 2
 
 
-def test_all_nodes_count_but_those_that_drain(cluster: Commanded):
+def test_all_nodes_count_but_those_that_drain(cluster: StateBuilder):
     cluster.join("b", 2)
     cluster.join("c", 0)
     assert populator().target_selfplay_cores(cluster.state) == 6
@@ -105,154 +105,154 @@ def test_all_nodes_count_but_those_that_drain(cluster: Commanded):
     assert populator().target_selfplay_cores(cluster.state) == 2
 
 
-def test_jobs_on_a_node_that_drains_do_not_stand_for_those_of_other_nodes(cluster: Commanded):
+def test_jobs_on_a_node_that_drains_do_not_stand_for_those_of_other_nodes(cluster: StateBuilder):
     for _ in range(4):
-        cluster.running(cluster.queued(selfplay()))
+        cluster.start_job(cluster.enqueue(selfplay()))
     cluster.join("b", 2)
     cluster.do(Drain(node="a"))
     assert len(queues(cluster, populator())) == 2
 
 
 @pytest.mark.parametrize(("others", "wanted"), [(0, 4), (1, 3), (2, 2), (3, 2), (4, 2)])
-def test_cores_of_other_jobs_are_not_counted_on_down_to_the_share_of_selfplay(cluster: Commanded, others, wanted):
+def test_cores_of_other_jobs_are_not_counted_on_down_to_the_share_of_selfplay(cluster: StateBuilder, others, wanted):
     for game in (GAME, OTHER_GAME, "hex8_3p", "hex8_4p")[:others]:
-        cluster.running(cluster.queued(training(game)))
+        cluster.start_job(cluster.enqueue(training(game)))
     assert populator().target_selfplay_cores(cluster.state) == wanted
 
 
-def test_a_job_that_waits_for_a_core_is_not_queued_again(cluster: Commanded):
+def test_a_job_that_waits_for_a_core_is_not_queued_again(cluster: StateBuilder):
     for _ in range(4):
-        cluster.queued(selfplay())
-    cluster.running(cluster.queued(training()))
+        cluster.enqueue(selfplay())
+    cluster.start_job(cluster.enqueue(training()))
     assert queues(cluster, populator()) == []
 
 
 # ---- of what ----
 
 
-def test_jobs_are_shared_out_as_if_those_before_were_queued_already(cluster: Commanded):
+def test_jobs_are_shared_out_as_if_those_before_were_queued_already(cluster: StateBuilder):
     tasks = queues(cluster, populator(GAME, OTHER_GAME))
     assert sorted(task.game for task in tasks) == [GAME, GAME, OTHER_GAME, OTHER_GAME]
 
 
-def test_a_configuration_whose_jobs_fail_rests_and_says_so(cluster: Commanded):
-    cluster.failed(cluster.queued(selfplay()), "no such file")
+def test_a_configuration_whose_jobs_fail_rests_and_says_so(cluster: StateBuilder):
+    cluster.fail_job(cluster.enqueue(selfplay()), "no such file")
     decision = populator(GAME, OTHER_GAME).decide(cluster.state, cluster.now)
     assert {task.game for task in queues(cluster, populator(GAME, OTHER_GAME))} == {OTHER_GAME}
     assert [(wait.game, wait.subject, wait.message) for wait in decision.waits] == [
         (GAME, "selfplay", "failed (no such file); next attempt in 60 s")
     ]
-    cluster.later(60)
+    cluster.advance(60)
     assert {task.game for task in queues(cluster, populator(GAME, OTHER_GAME))} == {GAME, OTHER_GAME}
 
 
-def test_the_heuristic_rests_when_its_games_are_played_and_says_so(cluster: Commanded):
-    cluster.counted(100)
+def test_the_heuristic_rests_when_its_games_are_played_and_says_so(cluster: StateBuilder):
+    cluster.count_games(100)
     decision = populator(GAME, OTHER_GAME).decide(cluster.state, cluster.now)
     assert {task.game for task in queues(cluster, populator(GAME, OTHER_GAME))} == {OTHER_GAME}
     assert [(wait.game, wait.message) for wait in decision.waits] == [(GAME, BOOTSTRAPPED)]
 
 
-def test_where_the_first_training_fails_the_heuristic_rests_and_says_why(cluster: Commanded):
-    cluster.counted(100)
-    cluster.failed(cluster.queued(training()), "torch is not installed")
+def test_where_the_first_training_fails_the_heuristic_rests_and_says_why(cluster: StateBuilder):
+    cluster.count_games(100)
+    cluster.fail_job(cluster.enqueue(training()), "torch is not installed")
     (wait,) = populator().decide(cluster.state, cluster.now).waits
     assert wait.message == f"{BOOTSTRAPPED}: failed (torch is not installed); next attempt in 60 s"
 
 
-def test_nothing_is_queued_where_everybody_rests(cluster: Commanded):
-    cluster.counted(100)
+def test_nothing_is_queued_where_everybody_rests(cluster: StateBuilder):
+    cluster.count_games(100)
     assert queues(cluster, populator()) == []
 
 
 # ---- what ends ----
 
 
-def test_jobs_of_another_net_end(cluster: Commanded):
-    name = cluster.queued(selfplay())
+def test_jobs_of_another_net_end(cluster: StateBuilder):
+    name = cluster.enqueue(selfplay())
     assert ends(cluster, populator()) == {}
-    cluster.trained(A)
+    cluster.train_net(A)
     assert ends(cluster, populator()) == {name: "selfplay has switched to another net"}
     assert {task.model for task in queues(cluster, populator())} == {A}
 
 
-def test_a_job_outlives_its_first_net_because_its_node_gives_it_the_next_ones(cluster: Commanded):
+def test_a_job_outlives_its_first_net_because_its_node_gives_it_the_next_ones(cluster: StateBuilder):
     """It ends after four times the length of a job, for nodes of older versions change no net."""
-    cluster.trained(A)
-    name = cluster.queued(selfplay(model=A))
-    cluster.running(name)
-    cluster.trained(B)
-    cluster.later(4 * 600 - 1)
+    cluster.train_net(A)
+    name = cluster.enqueue(selfplay(model=A))
+    cluster.start_job(name)
+    cluster.train_net(B)
+    cluster.advance(4 * 600 - 1)
     assert ends(cluster, populator()) == {}
-    cluster.later(1)
+    cluster.advance(1)
     assert ends(cluster, populator()) == {name: "selfplay has switched to another net"}
 
 
-def test_a_job_that_has_not_begun_makes_room_for_one_with_the_current_net(cluster: Commanded):
-    cluster.trained(A)
-    name = cluster.queued(selfplay(model=A))
-    cluster.trained(B)
+def test_a_job_that_has_not_begun_makes_room_for_one_with_the_current_net(cluster: StateBuilder):
+    cluster.train_net(A)
+    name = cluster.enqueue(selfplay(model=A))
+    cluster.train_net(B)
     assert ends(cluster, populator()) == {name: "selfplay has switched to another net"}
 
 
-def test_games_of_the_champion_do_not_end_while_it_is_current(cluster: Commanded):
-    cluster.crowned(A)
-    cluster.queued(selfplay(model=A))
-    cluster.candidate(B)
+def test_games_of_the_champion_do_not_end_while_it_is_current(cluster: StateBuilder):
+    cluster.add_champion(A)
+    cluster.enqueue(selfplay(model=A))
+    cluster.add_candidate(B)
     assert ends(cluster, populator()) == {}
 
 
-def test_jobs_of_a_configuration_that_is_not_learned_any_more_end(cluster: Commanded):
-    name = cluster.queued(selfplay(OTHER_GAME))
+def test_jobs_of_a_configuration_that_is_not_learned_any_more_end(cluster: StateBuilder):
+    name = cluster.enqueue(selfplay(OTHER_GAME))
     assert ends(cluster, populator()) == {name: "square8_2p is no longer trained"}
 
 
-def test_the_heuristics_jobs_end_with_its_games(cluster: Commanded):
-    name = cluster.queued(selfplay())
-    cluster.counted(100)
+def test_the_heuristics_jobs_end_with_its_games(cluster: StateBuilder):
+    name = cluster.enqueue(selfplay())
+    cluster.count_games(100)
     assert ends(cluster, populator()) == {name: BOOTSTRAPPED}
 
 
-def test_a_job_whose_time_is_over_ends_for_another_configuration(cluster: Commanded):
-    cluster.state = Commanded("a").state
+def test_a_job_whose_time_is_over_ends_for_another_configuration(cluster: StateBuilder):
+    cluster.state = StateBuilder("a").state
     cluster.join(cores=1)
-    name = cluster.queued(selfplay())
-    cluster.running(name)
+    name = cluster.enqueue(selfplay())
+    cluster.start_job(name)
     assert ends(cluster, populator(GAME, OTHER_GAME)) == {}
-    cluster.later(599)
+    cluster.advance(599)
     assert ends(cluster, populator(GAME, OTHER_GAME)) == {}
-    cluster.later(1)
+    cluster.advance(1)
     assert ends(cluster, populator(GAME, OTHER_GAME)) == {
         name: "stopped at the end of its time slice, to give another configuration a turn"
     }
     assert [task.game for task in queues(cluster, populator(GAME, OTHER_GAME))] == [OTHER_GAME]
 
 
-def test_a_job_whose_time_is_over_plays_on_where_nobody_else_waits(cluster: Commanded):
-    cluster.running(cluster.queued(selfplay()))
-    cluster.later(6000)
+def test_a_job_whose_time_is_over_plays_on_where_nobody_else_waits(cluster: StateBuilder):
+    cluster.start_job(cluster.enqueue(selfplay()))
+    cluster.advance(6000)
     assert ends(cluster, populator()) == {}
 
 
 @pytest.mark.parametrize("rest", ["paused", "bootstrapped"])
-def test_a_configuration_that_rests_is_nobody_to_end_for(cluster: Commanded, rest):
-    cluster.running(cluster.queued(selfplay()))
+def test_a_configuration_that_rests_is_nobody_to_end_for(cluster: StateBuilder, rest):
+    cluster.start_job(cluster.enqueue(selfplay()))
     if rest == "bootstrapped":
-        cluster.counted(100, game=OTHER_GAME)
-    cluster.later(30_000)
-    cluster.counted(1)
+        cluster.count_games(100, game=OTHER_GAME)
+    cluster.advance(30_000)
+    cluster.count_games(1)
     if rest == "paused":
-        cluster.failed(cluster.queued(selfplay(OTHER_GAME)))
+        cluster.fail_job(cluster.enqueue(selfplay(OTHER_GAME)))
     assert ends(cluster, populator(GAME, OTHER_GAME)) == {}
 
 
-def test_nothing_is_decided_while_all_is_halted(cluster: Commanded):
+def test_nothing_is_decided_while_all_is_halted(cluster: StateBuilder):
     cluster.do(HaltAll(by="people", reason="a look"))
     assert populator().decide(cluster.state, cluster.now).commands == ()
 
 
-def test_a_job_that_has_not_begun_is_not_over(cluster: Commanded):
-    name = cluster.queued(selfplay())
+def test_a_job_that_has_not_begun_is_not_over(cluster: StateBuilder):
+    name = cluster.enqueue(selfplay())
     cluster.do(Assign(job=name, node="a", session=1))
-    cluster.later(1e5)
+    cluster.advance(1e5)
     assert ends(cluster, populator(GAME, OTHER_GAME)) == {}

@@ -12,8 +12,8 @@ from managers.state.commands import HoldRollbacks, RollBack
 from managers.state.learners import CanaryJobGames, ChampionBaseline, Learner, ReportedCanaryBlocks
 from ringrift_core.players.names import BUILT_IN_PLAYERS
 from ringrift_core.registry import Trigger
-from tests.commanded import GAME, NETS, START, alone, digest
-from tests.unit.managers.verdicts import Gated
+from tests.commanded import GAME, NETS, START, digest, single_node
+from tests.unit.managers.verdicts import GauntletState
 
 A, B, C, D, *_ = NETS
 HEURISTIC = BUILT_IN_PLAYERS["heuristic"].sha256
@@ -25,13 +25,13 @@ def settings(**changes: object) -> Settings:
     return Settings(rollback=RollbackSettings.model_validate(changes))
 
 
-def reigning(*nets: str) -> Gated:
-    world = Gated()
-    world.sealed(*nets)
+def reigning(*nets: str) -> GauntletState:
+    world = GauntletState()
+    world.force_promote(*nets)
     return world
 
 
-def with_learner(world: Gated, **changes: object) -> ClusterState:
+def with_learner(world: GauntletState, **changes: object) -> ClusterState:
     learner = world.learner().model_copy(update=changes)
     return world.state.model_copy(update={"learners": {GAME: learner}})
 
@@ -110,7 +110,7 @@ def test_a_third_rollback_in_a_day_is_left_to_a_person():
     world = reigning(A, B)
     for bad in (B, C):
         world.do(RollBack(game=GAME, expected=bad, to=A, trigger="auto_elo", reason="weak"))
-        world.sealed(D if bad == C else C)
+        world.force_promote(D if bad == C else C)
     (body,) = decided(with_learner(world, seen=seen(LOST))).commands
     assert isinstance(body, HoldRollbacks)
     assert "2 rollbacks in the last 24 hours did not help" in body.reason
@@ -120,7 +120,7 @@ def test_rollbacks_by_hand_do_not_count_for_the_day():
     world = reigning(A, B)
     for bad in (B, C):
         world.do(RollBack(game=GAME, expected=bad, to=A, trigger="manual", reason="weak"))
-        world.sealed(D if bad == C else C)
+        world.force_promote(D if bad == C else C)
     (body,) = decided(with_learner(world, seen=seen(LOST))).commands
     assert isinstance(body, RollBack)
 
@@ -147,7 +147,7 @@ def test_the_history_is_newest_first_of_one_configuration_and_bounded():
     world = reigning(A, B)
     world.do(RollBack(game=GAME, expected=B, to=A, trigger="manual", reason="first"))
     world.now += 60
-    world.sealed(C)
+    world.force_promote(C)
     world.do(RollBack(game=GAME, expected=C, to=A, trigger="auto_error", reason="second"))
     events = get_rollback_history([world.learner()])
     assert [event.reason for event in events] == ["second", "first"]
@@ -157,9 +157,9 @@ def test_the_history_is_newest_first_of_one_configuration_and_bounded():
 
 
 def test_the_history_says_what_both_nets_were_rated_when_they_were_promoted():
-    loop = alone()
-    loop.crowned(digest(1), elo=1410.0)
-    loop.crowned(digest(2), elo=1450.0)
+    loop = single_node()
+    loop.add_champion(digest(1), elo=1410.0)
+    loop.add_champion(digest(2), elo=1450.0)
     loop.do(RollBack(game=GAME, expected=digest(2), to=digest(1), trigger="auto_elo", reason="weaker"))
     (event,) = get_rollback_history([loop.state.learner(GAME)])
     assert (event.metrics_before, event.metrics_after) == ({"elo": 1450.0}, {"elo": 1410.0})

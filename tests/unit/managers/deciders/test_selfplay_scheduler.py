@@ -10,21 +10,21 @@ from managers.deciders.selfplay_scheduler import JobTargets, SelfplayScheduler
 from managers.state.commands import Cancel, Enqueue, QualifyCandidate, QueueGauntlet
 from managers.state.members import Member
 from managers.state.tasks import AgentRating, CanaryTask, GateOptions, SelfplayOpponent
-from tests.commanded import GAME, OTHER_GAME, A, B, Commanded, gauntlet_outcome, selfplay
-from tests.game_settings import settings_of
+from tests.commanded import GAME, OTHER_GAME, A, B, StateBuilder, gauntlet_outcome, selfplay
+from tests.game_settings import build_settings
 
 TWELVE = tuple(f"{board}_{players}p" for board in ("hex8", "hexagonal", "square19", "square8") for players in (2, 3, 4))
 
 
 @pytest.fixture
-def cluster() -> Commanded:
-    made = Commanded("a")
+def cluster() -> StateBuilder:
+    made = StateBuilder("a")
     made.join()
     return made
 
 
 def scheduler_of(*games: str, **sections: Mapping[str, object]) -> SelfplayScheduler:
-    return SelfplayScheduler(settings_of(*games, **sections))
+    return SelfplayScheduler(build_settings(*games, **sections))
 
 
 def member(cores: int, gpus: int = 0) -> Member:
@@ -56,19 +56,19 @@ def test_selfplay_keeps_its_share_of_a_node_but_never_all_of_it(cores, share, ke
 
 
 @pytest.mark.parametrize("games", [1, 2, 5, 12])
-def test_shares_sum_to_one_and_nobody_has_less_than_the_floor(cluster: Commanded, games):
-    cluster.counted(10_000, game=TWELVE[0])
-    cluster.later(1e6)
+def test_shares_sum_to_one_and_nobody_has_less_than_the_floor(cluster: StateBuilder, games):
+    cluster.count_games(10_000, game=TWELVE[0])
+    cluster.advance(1e6)
     shares = scheduler_of(*TWELVE[:games]).target_shares(cluster.state, cluster.now)
     assert math.isclose(sum(shares.values()), 1.0)
     assert min(shares.values()) >= min(0.1, 1 / games) - 1e-9
 
 
-def test_a_configuration_with_stale_games_gets_more(cluster: Commanded):
-    cluster.counted(100)
-    cluster.counted(100, game=OTHER_GAME)
-    cluster.later(7200)
-    cluster.counted(101)
+def test_a_configuration_with_stale_games_gets_more(cluster: StateBuilder):
+    cluster.count_games(100)
+    cluster.count_games(100, game=OTHER_GAME)
+    cluster.advance(7200)
+    cluster.count_games(101)
     parts = [
         scheduler_of(GAME, OTHER_GAME).score_components(cluster.state, game, cluster.now) for game in (GAME, OTHER_GAME)
     ]
@@ -76,33 +76,33 @@ def test_a_configuration_with_stale_games_gets_more(cluster: Commanded):
 
 
 @pytest.mark.parametrize("ahead_s", [60.0, 1e6, 1e9])
-def test_games_that_are_dated_in_the_future_are_fresh_and_no_more_than_that(cluster: Commanded, ahead_s):
+def test_games_that_are_dated_in_the_future_are_fresh_and_no_more_than_that(cluster: StateBuilder, ahead_s):
     """Files bear the time of the machine's clock, which somebody may have put forward for a while."""
-    cluster.counted(100, newest_at=cluster.now + ahead_s)
+    cluster.count_games(100, newest_at=cluster.now + ahead_s)
     scheduler = scheduler_of(GAME, OTHER_GAME)
     assert scheduler.score_components(cluster.state, GAME, cluster.now)["staleness"] == 0.0
     assert all(0.1 <= share <= 0.9 for share in scheduler.target_shares(cluster.state, cluster.now).values())
 
 
-def test_a_configuration_that_lacks_games_for_its_training_gets_more(cluster: Commanded):
+def test_a_configuration_that_lacks_games_for_its_training_gets_more(cluster: StateBuilder):
     scheduler = scheduler_of(selfplay={"bootstrap_games": 400})
     assert scheduler.score_components(cluster.state, GAME, cluster.now)["data_deficit"] == pytest.approx(0.15)
-    cluster.counted(300)
+    cluster.count_games(300)
     assert scheduler.score_components(cluster.state, GAME, cluster.now)["data_deficit"] == pytest.approx(0.15 / 4)
-    cluster.counted(800)
+    cluster.count_games(800)
     assert scheduler.score_components(cluster.state, GAME, cluster.now)["data_deficit"] == 0.0
 
 
-def test_canaries_that_fail_lower_the_quality(cluster: Commanded):
-    cluster.crowned(A)
+def test_canaries_that_fail_lower_the_quality(cluster: StateBuilder):
+    cluster.add_champion(A)
     task = CanaryTask(game=GAME, model=A, opponents=("heuristic",), number=0, games=16, seed=1)
     name = cluster.do(Enqueue(task=task, priority=90)).job or ""
     assert scheduler_of().score_components(cluster.state, GAME, cluster.now)["quality"] == pytest.approx(0.15)
-    cluster.failed(name)
+    cluster.fail_job(name)
     assert scheduler_of().score_components(cluster.state, GAME, cluster.now)["quality"] == 0.0
 
 
-def test_only_the_proportions_of_the_weights_count(cluster: Commanded):
+def test_only_the_proportions_of_the_weights_count(cluster: StateBuilder):
     one, ten = (
         SelfplayScheduler(
             Settings.model_validate({
@@ -113,27 +113,27 @@ def test_only_the_proportions_of_the_weights_count(cluster: Commanded):
         )
         for it in (1.0, 10.0)
     )  # fmt: skip
-    cluster.counted(500)
+    cluster.count_games(500)
     assert one.target_shares(cluster.state, cluster.now) == pytest.approx(ten.target_shares(cluster.state, cluster.now))
 
 
 # ---- the next choice ----
 
 
-def test_whoever_is_furthest_behind_its_share_plays_next(cluster: Commanded):
+def test_whoever_is_furthest_behind_its_share_plays_next(cluster: StateBuilder):
     scheduler = scheduler_of(GAME, OTHER_GAME)
     first = scheduler.pick_weighted_config(cluster.state, cluster.now)
-    cluster.queued(selfplay(first or ""))
+    cluster.enqueue(selfplay(first or ""))
     second = scheduler.pick_weighted_config(cluster.state, cluster.now)
     assert {first, second} == {GAME, OTHER_GAME}
 
 
-def test_the_same_state_gives_the_same_choice(cluster: Commanded):
+def test_the_same_state_gives_the_same_choice(cluster: StateBuilder):
     scheduler = scheduler_of(*TWELVE)
     assert len({scheduler.pick_weighted_config(cluster.state, cluster.now) for _ in range(5)}) == 1
 
 
-def test_who_rests_is_not_chosen(cluster: Commanded):
+def test_who_rests_is_not_chosen(cluster: StateBuilder):
     scheduler = scheduler_of(GAME, OTHER_GAME)
     assert scheduler.pick_weighted_config(cluster.state, cluster.now, {GAME}) == OTHER_GAME
     assert scheduler.pick_weighted_config(cluster.state, cluster.now, {GAME, OTHER_GAME}) is None
@@ -148,7 +148,7 @@ def test_one_core_plays_every_configuration_and_none_less_than_its_floor(games, 
     settings = Settings.model_validate({
         "games": games, "selfplay": {"minutes_per_job": minutes}, "scheduler": {"minimum_share": floor},
     })  # fmt: skip
-    scheduler, cluster = SelfplayScheduler(settings), Commanded("a")
+    scheduler, cluster = SelfplayScheduler(settings), StateBuilder("a")
     cluster.join(cores=1)
     turns = max(60, int(3 / floor))
     counts = dict.fromkeys(games, 0)
@@ -156,10 +156,10 @@ def test_one_core_plays_every_configuration_and_none_less_than_its_floor(games, 
         game = scheduler.pick_weighted_config(cluster.state, cluster.now)
         assert game is not None
         counts[game] += 1
-        name = cluster.queued(selfplay(game))
-        cluster.running(name)
-        cluster.later(60 * minutes)
-        cluster.counted(10 * counts[game], game=game)
+        name = cluster.enqueue(selfplay(game))
+        cluster.start_job(name)
+        cluster.advance(60 * minutes)
+        cluster.count_games(10 * counts[game], game=game)
         cluster.do(Cancel(job=name, reason="over"))
     least = settings.scheduler.share_floor(len(games))
     assert min(counts.values()) >= 0.7 * least * turns - 1, counts
@@ -168,27 +168,27 @@ def test_one_core_plays_every_configuration_and_none_less_than_its_floor(games, 
 # ---- what was received ----
 
 
-def test_waiting_and_running_jobs_count_ahead_of_time(cluster: Commanded):
+def test_waiting_and_running_jobs_count_ahead_of_time(cluster: StateBuilder):
     scheduler = scheduler_of(selfplay={"minutes_per_job": 10.0})
-    name = cluster.queued(selfplay(), cores=2)
+    name = cluster.enqueue(selfplay(), cores=2)
     assert scheduler.recent_core_seconds(cluster.state, cluster.now)[GAME] == 1200
-    cluster.running(name)
-    assert scheduler.recent_core_seconds(cluster.state, cluster.later(100))[GAME] == 1200
-    assert scheduler.recent_core_seconds(cluster.state, cluster.later(800))[GAME] == 1800
+    cluster.start_job(name)
+    assert scheduler.recent_core_seconds(cluster.state, cluster.advance(100))[GAME] == 1200
+    assert scheduler.recent_core_seconds(cluster.state, cluster.advance(800))[GAME] == 1800
 
 
-def test_ended_jobs_count_as_long_as_they_ran_until_they_are_forgotten(cluster: Commanded):
+def test_ended_jobs_count_as_long_as_they_ran_until_they_are_forgotten(cluster: StateBuilder):
     scheduler = scheduler_of()
-    name = cluster.queued(selfplay())
-    cluster.running(name)
-    cluster.later(100)
+    name = cluster.enqueue(selfplay())
+    cluster.start_job(name)
+    cluster.advance(100)
     cluster.do(Cancel(job=name, reason="over"))
     assert scheduler.recent_core_seconds(cluster.state, cluster.now)[GAME] == 100
-    assert scheduler.recent_core_seconds(cluster.state, cluster.later(1e6))[GAME] == 0
+    assert scheduler.recent_core_seconds(cluster.state, cluster.advance(1e6))[GAME] == 0
 
 
-def test_a_job_that_never_ran_received_nothing(cluster: Commanded):
-    name = cluster.queued(selfplay())
+def test_a_job_that_never_ran_received_nothing(cluster: StateBuilder):
+    name = cluster.enqueue(selfplay())
     cluster.do(Cancel(job=name, reason="over"))
     assert scheduler_of().recent_core_seconds(cluster.state, cluster.now)[GAME] == 0
 
@@ -196,23 +196,23 @@ def test_a_job_that_never_ran_received_nothing(cluster: Commanded):
 # ---- nets ----
 
 
-def test_before_there_is_a_net_bootstrap_says_who_plays(cluster: Commanded):
+def test_before_there_is_a_net_bootstrap_says_who_plays(cluster: StateBuilder):
     assert scheduler_of().choose_model(cluster.state, GAME) == "heuristic"
     assert scheduler_of(selfplay={"bootstrap": "none"}).choose_model(cluster.state, GAME) == "random"
-    cluster.trained(A)
+    cluster.train_net(A)
     assert scheduler_of().choose_model(cluster.state, GAME) == A
 
 
-def test_the_current_net_plays_and_not_the_champion(cluster: Commanded):
-    cluster.crowned(A)
-    cluster.candidate(B)
+def test_the_current_net_plays_and_not_the_champion(cluster: StateBuilder):
+    cluster.add_champion(A)
+    cluster.add_candidate(B)
     assert scheduler_of().choose_model(cluster.state, GAME) == A
     job = cluster.gauntlet()
-    cluster.do(QualifyCandidate(job=job.id, fence=cluster.running(job.id), games=64, wins=40))
+    cluster.do(QualifyCandidate(job=job.id, fence=cluster.start_job(job.id), games=64, wins=40))
     assert (scheduler_of().choose_model(cluster.state, GAME), cluster.learner().champion) == (B, A)
 
 
-def test_the_first_games_have_their_own_search_and_no_opponents(cluster: Commanded):
+def test_the_first_games_have_their_own_search_and_no_opponents(cluster: StateBuilder):
     selfplay_form: dict[str, object] = {
         "bootstrap_sims": 8,
         "sims": 32,
@@ -222,17 +222,17 @@ def test_the_first_games_have_their_own_search_and_no_opponents(cluster: Command
     }
     task = scheduler_of(selfplay=selfplay_form).build_task(cluster.state, GAME)
     assert (task.model, task.sims, task.cheap_sims, task.full_share, task.opponents) == ("heuristic", 8, None, None, ())
-    cluster.trained(A)
+    cluster.train_net(A)
     task = scheduler_of(selfplay=selfplay_form).build_task(cluster.state, GAME)
     assert (task.model, task.sims, task.cheap_sims, task.full_share) == (A, 32, 4, 0.5)
     assert task.opponents == (SelfplayOpponent(model="heuristic", share=0.2),)
 
 
-def test_a_share_against_the_previous_champion_needs_one(cluster: Commanded):
+def test_a_share_against_the_previous_champion_needs_one(cluster: StateBuilder):
     scheduler = scheduler_of(selfplay={"previous_share": 0.1})
-    cluster.crowned(A)
+    cluster.add_champion(A)
     assert scheduler.build_task(cluster.state, GAME).opponents == ()
-    cluster.crowned(B)
+    cluster.add_champion(B)
     assert scheduler.build_task(cluster.state, GAME).opponents == (SelfplayOpponent(model=A, share=0.1),)
 
 
@@ -242,51 +242,51 @@ BOOTSTRAP: dict[str, object] = {"bootstrap_games": 100}
 SHORT: dict[str, object] = {"bootstrap_steps": 10, "batch_size": 128}
 
 
-def test_the_heuristic_stops_when_its_games_are_played(cluster: Commanded):
+def test_the_heuristic_stops_when_its_games_are_played(cluster: StateBuilder):
     scheduler = scheduler_of(selfplay=BOOTSTRAP, training=SHORT)
-    cluster.counted(99)
+    cluster.count_games(99)
     assert not scheduler.is_bootstrapped(cluster.state, GAME, cluster.now)
-    cluster.counted(100)
+    cluster.count_games(100)
     assert scheduler.is_bootstrapped(cluster.state, GAME, cluster.now)
-    cluster.trained(A)
+    cluster.train_net(A)
     assert not scheduler.is_bootstrapped(cluster.state, GAME, cluster.now)
 
 
-def test_the_heuristic_plays_on_while_its_rows_do_not_allow_the_first_training(cluster: Commanded):
+def test_the_heuristic_plays_on_while_its_rows_do_not_allow_the_first_training(cluster: StateBuilder):
     """Or nobody would ever play again: the training waits for rows."""
     scheduler = scheduler_of(selfplay=BOOTSTRAP, training={"bootstrap_steps": 100, "batch_size": 256})
-    cluster.counted(100)  # 3000 rows allow 12,000 samples
+    cluster.count_games(100)  # 3000 rows allow 12,000 samples
     assert not scheduler.is_bootstrapped(cluster.state, GAME, cluster.now)
-    cluster.counted(220)
+    cluster.count_games(220)
     assert scheduler.is_bootstrapped(cluster.state, GAME, cluster.now)
 
 
-def test_the_heuristic_plays_on_when_its_games_are_too_old_for_the_first_training(cluster: Commanded):
+def test_the_heuristic_plays_on_when_its_games_are_too_old_for_the_first_training(cluster: StateBuilder):
     """A loop that stood still for days before its first net: the training waits for new games, who else plays them?"""
     scheduler = scheduler_of(selfplay=BOOTSTRAP, training=SHORT | {"max_age_hours": 48})
-    cluster.counted(100)
-    assert scheduler.is_bootstrapped(cluster.state, GAME, cluster.later(48 * 3600))
-    assert not scheduler.is_bootstrapped(cluster.state, GAME, cluster.later(1))
-    cluster.counted(101)
+    cluster.count_games(100)
+    assert scheduler.is_bootstrapped(cluster.state, GAME, cluster.advance(48 * 3600))
+    assert not scheduler.is_bootstrapped(cluster.state, GAME, cluster.advance(1))
+    cluster.count_games(101)
     assert scheduler.is_bootstrapped(cluster.state, GAME, cluster.now)
 
 
-def test_without_the_heuristic_nothing_stops(cluster: Commanded):
-    cluster.counted(10_000_000)
+def test_without_the_heuristic_nothing_stops(cluster: StateBuilder):
+    cluster.count_games(10_000_000)
     assert not scheduler_of(selfplay={"bootstrap": "none"}).is_bootstrapped(cluster.state, GAME, cluster.now)
 
 
-def test_choosing_changes_nothing(cluster: Commanded):
+def test_choosing_changes_nothing(cluster: StateBuilder):
     before = cluster.state.model_dump_json()
     scheduler_of(*TWELVE).pick_weighted_config(cluster.state, cluster.now)
     assert cluster.state.model_dump_json() == before
 
 
-def test_a_current_net_that_is_rated_as_a_disaster_leaves_selfplay_to_the_champion(cluster: Commanded):
-    cluster.crowned(A)
-    cluster.trained(B)
+def test_a_current_net_that_is_rated_as_a_disaster_leaves_selfplay_to_the_champion(cluster: StateBuilder):
+    cluster.add_champion(A)
+    cluster.train_net(B)
     assert scheduler_of().choose_model(cluster.state, GAME) == B
     cluster.do(QueueGauntlet(game=GAME, candidate=B, seed=1, form=GateOptions()))
     ratings = tuple(AgentRating(sha256=net, sims=64, elo=elo, margin=5) for net, elo in ((A, 1300.0), (B, 1149.0)))
-    cluster.done(cluster.gauntlet().id, gauntlet_outcome("failed", ratings=ratings))
+    cluster.complete(cluster.gauntlet().id, gauntlet_outcome("failed", ratings=ratings))
     assert scheduler_of().choose_model(cluster.state, GAME) == A

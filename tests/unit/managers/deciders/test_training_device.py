@@ -12,20 +12,20 @@ from managers.report.condition_rows import render_wait_row
 from managers.state.commands import Fail, Release
 from managers.state.jobs import JobEndCause
 from tests.commanded import GAME, training
-from tests.game_settings import settings_of
-from tests.unit.managers.deciders.test_learning_pace import Learning
+from tests.game_settings import build_settings
+from tests.unit.managers.deciders.test_learning_pace import LearningState
 
-SETTINGS = settings_of()
+SETTINGS = build_settings()
 BROKEN = {"gpu": ReportedCapacity(1 << 40, 0, frozenset(), frozenset())}
 
 
 @pytest.fixture
 def cluster():
-    cluster = Learning()
+    cluster = LearningState()
     cluster.join()
     cluster.join("gpu", gpus=1)
     cluster.run(rows=9_000_000, between_s=600, took_s=300, samples=10_240_000, sized_for="gpu")
-    cluster.counted(10**6, 3 * 10**7)
+    cluster.count_games(10**6, 3 * 10**7)
     return cluster
 
 
@@ -41,46 +41,46 @@ def assigned(cluster, machines, unfit=()):
 
 
 def test_a_gpu_run_waits_with_a_warning_and_is_then_replaced_by_a_shorter_one(cluster):
-    (run,) = cluster.follow(coordinate(cluster, {}))
+    (run,) = cluster.apply_decision(coordinate(cluster, {}))
     assert assigned(cluster, {}) == ["gpu"]
     assert assigned(cluster, BROKEN) == assigned(cluster, {}, unfit=["gpu"]) == []
     waiting = coordinate(cluster, BROKEN)
     assert not waiting.commands
     assert any(render_wait_row(wait).is_trouble and "doctor --gpu" in wait.message for wait in waiting.waits)
-    cluster.later(GPU_WAIT_S)
+    cluster.advance(GPU_WAIT_S)
     assert assigned(cluster, BROKEN) == []
-    cluster.follow(coordinate(cluster, BROKEN))
+    cluster.apply_decision(coordinate(cluster, BROKEN))
     assert cluster.job(run.id).reason == RESIZED
-    (shorter,) = cluster.follow(coordinate(cluster, BROKEN))
+    (shorter,) = cluster.apply_decision(coordinate(cluster, BROKEN))
     assert 20 * shorter.task.steps * shorter.task.batch < run.task.steps * run.task.batch
     assert assigned(cluster, BROKEN)
 
 
 def test_learning_continues_at_once_when_no_member_has_a_gpu_left(cluster):
-    cluster.follow(coordinate(cluster, {}))
+    cluster.apply_decision(coordinate(cluster, {}))
     cluster.join("gpu", session=2)
-    cluster.follow(coordinate(cluster, {}))
-    (run,) = cluster.follow(coordinate(cluster, {}))
+    cluster.apply_decision(coordinate(cluster, {}))
+    (run,) = cluster.apply_decision(coordinate(cluster, {}))
     assert f"{run.id} is sized for CPUs" in coordinate(cluster, {}).waits[0].message
 
 
 def test_the_first_cpu_run_replaces_the_speed_of_the_gpu(cluster):
     cluster.rows = 3 * 10**7
     cluster.run(rows=1000, between_s=600, took_s=310, samples=25_600, sized_for="cpu")
-    cluster.counted(10**7, 3 * 10**8)
+    cluster.count_games(10**7, 3 * 10**8)
     assert TrainingCoordinator(SETTINGS).training_task(cluster.state, GAME, has_gpu=False).steps == 100
 
 
 def test_a_run_that_ran_out_of_memory_returns_to_the_only_gpu(cluster):
-    (run,) = cluster.follow(coordinate(cluster, {}))
-    fence = cluster.running(run.id, "gpu")
+    (run,) = cluster.apply_decision(coordinate(cluster, {}))
+    fence = cluster.start_job(run.id, "gpu")
     cluster.do(Fail(job=run.id, fence=fence, reason="full", retry_after_s=0, cause=JobEndCause.OUT_OF_MEMORY))
     assert assigned(cluster, {}) == ["gpu"]
 
 
 def test_a_requeued_run_with_fixed_steps_waits_for_a_limited_time(cluster):
-    job = cluster.queued(training(GAME, cluster.learner().current))
-    cluster.do(Release(job=job, fence=cluster.leased(job, "gpu"), reason="no GPU"))
+    job = cluster.enqueue(training(GAME, cluster.learner().current))
+    cluster.do(Release(job=job, fence=cluster.lease(job, "gpu"), reason="no GPU"))
     assert assigned(cluster, BROKEN) == []
-    cluster.later(GPU_WAIT_S)
+    cluster.advance(GPU_WAIT_S)
     assert assigned(cluster, BROKEN)

@@ -19,22 +19,22 @@ from managers.state.commands import (
 from managers.state.jobs import JobEndCause, TrainingPace
 from managers.state.members import CLOCK_SESSION_MIN
 from p2p.net.command_rights import RIGHTS
-from tests.commanded import GAME, OTHER_GAME, A, Commanded, training, training_outcome
-from tests.game_settings import settings_of
+from tests.commanded import GAME, OTHER_GAME, A, StateBuilder, training, training_outcome
+from tests.game_settings import build_settings
 from tests.unit.managers.deciders.test_child_jobs import SharedRun
 
 NETWORK, RENTED, ALONE_S = "10.0.0.0/24", "guest.10000001", 300
 PAIR = {"a": 1, "b": 1}
 
 
-class Lan(Commanded):
+class Lan(StateBuilder):
     """Machines with these numbers of GPUs, all with an address in the trusted network."""
 
     decide = SharedRun.decide
 
     def __init__(self, gpus, **training_settings):
         super().__init__("a")
-        self.settings = settings_of(training={"trusted_network": NETWORK, **training_settings})
+        self.settings = build_settings(training={"trusted_network": NETWORK, **training_settings})
         for node, count in gpus.items():
             self.join(node, cores=8, gpus=count, session=CLOCK_SESSION_MIN)
             self.report(node, model="RTX 4090" if count else "")
@@ -43,8 +43,8 @@ class Lan(Commanded):
         self.do(ReportNetwork(node=node, session=CLOCK_SESSION_MIN, address=address, gpu_model=model))
 
     def train(self, batch=4096, alone_s=ALONE_S, node="a", game=GAME):
-        self.run = self.queued(training(game).model_copy(update={"batch": batch}))
-        self.running(self.run, node)
+        self.run = self.enqueue(training(game).model_copy(update={"batch": batch}))
+        self.start_job(self.run, node)
         return self.measure(alone_s)
 
     def measure(self, alone_s=ALONE_S):
@@ -132,7 +132,7 @@ def test_a_group_that_is_slower_than_one_machine_is_retried_hours_later():
     assert lan.decide() == ()
     assert "RTX 4090 was slower than on one machine" in lan.findings()
     for pause_s, helpers in ((0, 0), (SLOW_PAUSE_S, 1)):
-        lan.later(pause_s + 1)
+        lan.advance(pause_s + 1)
         lan.do(Cancel(job=lan.run, reason=""))
         assert len(lan.train(2048)) == helpers
     assert not lan.findings()
@@ -154,7 +154,7 @@ def test_the_rest_continue_after_a_lost_helper_and_regroup_after_a_lost_host():
 
 def test_two_runs_divide_the_network():
     lan = Lan(dict.fromkeys("abcd", 1))
-    lan.settings = settings_of(GAME, OTHER_GAME, training={"trusted_network": NETWORK})
+    lan.settings = build_settings(GAME, OTHER_GAME, training={"trusted_network": NETWORK})
     (helper,) = lan.train()
     lan.train(node=min({"b", "c"} - {helper.node}), game=OTHER_GAME)
     assert sorted(job.node for job in lan.state.jobs.active.values()) == list("abcd")
@@ -165,7 +165,7 @@ def test_a_group_ends_when_a_machine_is_no_longer_in_the_network(change):
     lan = Lan(PAIR)
     assert lan.train()
     if change == "setting":
-        lan.settings = settings_of()
+        lan.settings = build_settings()
     else:
         lan.report(change, "192.168.0.2")
     assert lan.decide() == lan.decide() == ()
@@ -182,24 +182,24 @@ def test_a_group_ends_when_a_machine_is_no_longer_in_the_network(change):
 def test_a_run_goes_where_it_gets_most_gpus_and_prefers_them_in_one_machine(gpus, hosts):
     lan = Lan(gpus)
     lan.report("a", "")
-    run = lan.queued(training().model_copy(update={"batch": 4096}))
+    run = lan.enqueue(training().model_copy(update={"batch": 4096}))
     lan.decide()
     assert lan.job(run).node in hosts
 
 
 def test_the_batch_of_a_long_run_grows_to_fill_its_group():
     lan = Lan(dict.fromkeys("abcd", 1))
-    lan.done(lan.queued(training().model_copy(update={"steps": 4})), training_outcome(A))
+    lan.complete(lan.enqueue(training().model_copy(update={"steps": 4})), training_outcome(A))
     lan.do(ReportDataCount(game=GAME, node="a", count={"games": 10**5, "rows": 10**7}))
     assert LearningPace(lan.settings).choose_run_size(lan.state, GAME).batch == 4096
-    assert LearningPace(settings_of()).choose_run_size(lan.state, GAME).batch == 256
+    assert LearningPace(build_settings()).choose_run_size(lan.state, GAME).batch == 256
 
 
 @pytest.mark.parametrize(("nodes", "speedup"), [("abcd", 1.5), ("a", 1)])
 def test_rivals_and_contests_are_sized_by_the_measured_speedup_and_not_by_the_number_of_helpers(nodes, speedup):
     lan = Lan(dict.fromkeys(nodes, 1))
     lan.train()
-    lan.later(RUN_OVERHEAD_S + ALONE_S / 1.5)
+    lan.advance(RUN_OVERHEAD_S + ALONE_S / 1.5)
     lan.do(Complete(job=lan.run, fence=lan.job(lan.run).fence, outcome=training_outcome(A)))
     assert LearningPace(lan.settings).helper_speedup(lan.state, GAME) == pytest.approx(speedup)
 
@@ -207,9 +207,9 @@ def test_rivals_and_contests_are_sized_by_the_measured_speedup_and_not_by_the_nu
 def test_a_wrong_network_and_a_pending_upgrade_are_reported():
     lan = Lan(PAIR, trusted_network="10.9.0.0/16")
     assert not lan.findings()
-    lan.later(REPORT_S + 1)
+    lan.advance(REPORT_S + 1)
     assert "fewer than two of your own machines" in lan.findings()
-    (finding,) = group_conditions(Commanded("a", schema=1).state, lan.settings, lan.now)
+    (finding,) = group_conditions(StateBuilder("a", schema=1).state, lan.settings, lan.now)
     assert "train alone" in finding.message
 
 

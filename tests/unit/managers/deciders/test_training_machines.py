@@ -7,8 +7,8 @@ from managers.deciders.training_machines import concurrent_runs_max, diloco_grou
 from managers.state.commands import Drain
 from managers.state.members import CLOCK_SESSION_MIN
 from ringrift_core.game.config_key import CONFIG_KEYS
-from tests.commanded import INVITED_PREFIX, OTHER_GAME, A, Commanded, training, training_outcome
-from tests.game_settings import settings_of
+from tests.commanded import INVITED_PREFIX, OTHER_GAME, A, StateBuilder, training, training_outcome
+from tests.game_settings import build_settings
 
 
 @pytest.mark.parametrize(
@@ -27,24 +27,24 @@ from tests.game_settings import settings_of
     ],
 )
 def test_a_long_run_gets_a_fifth_of_the_gpus_unless_a_person_has_chosen(gpus, batch, alone_s, asked, machines):
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     for number, count in enumerate(gpus):
         cluster.join(f"n{number}", gpus=count)
-    job = cluster.job(cluster.queued(training().model_copy(update={"batch": batch})))
+    job = cluster.job(cluster.enqueue(training().model_copy(update={"batch": batch})))
     request = {"diloco": True} if asked == "auto" else {"machines": asked}
-    assert diloco_group_size(cluster.state, settings_of(training=request), job, alone_s) == machines
-    assert diloco_group_size(cluster.state, settings_of(), job, alone_s) == 1, "DiLoCo runs only on request"
+    assert diloco_group_size(cluster.state, build_settings(training=request), job, alone_s) == machines
+    assert diloco_group_size(cluster.state, build_settings(), job, alone_s) == 1, "DiLoCo runs only on request"
 
 
 def test_only_free_nodes_that_are_trusted_with_training_help():
-    cluster, invited = Commanded("a"), INVITED_PREFIX.ljust(len("guest.") + 8, "1")
+    cluster, invited = StateBuilder("a"), INVITED_PREFIX.ljust(len("guest.") + 8, "1")
     for node, gpus in {"a": 8, "one": 1, "four": 4, "cpu": 0, "busy": 8, "leaving": 8, invited: 2}.items():
         cluster.join(node, gpus=gpus, session=CLOCK_SESSION_MIN)
     cluster.do(Drain(node="leaving"))
-    cluster.running(cluster.queued(training(OTHER_GAME)), "busy")
-    cluster.running(name := cluster.queued(training().model_copy(update={"batch": 4096})))
-    assert rank_helper_nodes(cluster.state, settings_of(), cluster.job(name)) == ["four", "one"]
-    trusting = settings_of(jobs={"trained_by": "invited"})
+    cluster.start_job(cluster.enqueue(training(OTHER_GAME)), "busy")
+    cluster.start_job(name := cluster.enqueue(training().model_copy(update={"batch": 4096})))
+    assert rank_helper_nodes(cluster.state, build_settings(), cluster.job(name)) == ["four", "one"]
+    trusting = build_settings(jobs={"trained_by": "invited"})
     assert rank_helper_nodes(cluster.state, trusting, cluster.job(name)) == ["four", invited, "one"]
 
 
@@ -63,10 +63,12 @@ def test_only_free_nodes_that_are_trusted_with_training_help():
     ],
 )
 def test_half_of_the_gpus_may_train_different_games_unless_a_limit_is_set(prefix, gpus, training_settings, runs):
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     for number, count in enumerate(gpus):
         cluster.join(f"{prefix}{number:06x}", gpus=count, session=CLOCK_SESSION_MIN)
-    assert concurrent_runs_max(cluster.state, settings_of(*map(str, CONFIG_KEYS), training=training_settings)) == runs
+    assert (
+        concurrent_runs_max(cluster.state, build_settings(*map(str, CONFIG_KEYS), training=training_settings)) == runs
+    )
 
 
 def test_loaded_default_settings_set_no_limit():
@@ -75,11 +77,11 @@ def test_loaded_default_settings_set_no_limit():
 
 @pytest.mark.parametrize(("prefix", "machines"), [("own.10", 8), ("guest.10", 2)])
 def test_rented_helpers_are_limited_by_their_traffic(prefix, machines):
-    cluster = Commanded("a")
-    cluster.done(
-        cluster.queued(training()), training_outcome(A).model_copy(update={"size_bytes": 196_000_000, "arch": "huge"})
+    cluster = StateBuilder("a")
+    cluster.complete(
+        cluster.enqueue(training()), training_outcome(A).model_copy(update={"size_bytes": 196_000_000, "arch": "huge"})
     )
     for number in range(100):
         cluster.join(f"{prefix}{number:06x}", gpus=1, session=CLOCK_SESSION_MIN)
-    job = cluster.job(cluster.queued(training(parent=A)))
-    assert diloco_group_size(cluster.state, settings_of(training={"diloco": True}), job, 9999) == machines
+    job = cluster.job(cluster.enqueue(training(parent=A)))
+    assert diloco_group_size(cluster.state, build_settings(training={"diloco": True}), job, 9999) == machines

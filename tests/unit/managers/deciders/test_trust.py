@@ -9,35 +9,35 @@ from managers.deciders.trust import TrustPolicy, is_trusted_net
 from managers.state.commands import AddNet, Assign, Complete
 from managers.state.tasks import GateOptions, TrainingOutcome
 from p2p.membership.invitation import create_join_token
-from tests.commanded import A, B, Commanded, selfplay, training
-from tests.game_settings import settings_of
+from tests.commanded import A, B, StateBuilder, selfplay, training
+from tests.game_settings import build_settings
 
 OWN, RENTED, INVITED = "own", "guest.12345678", "guest.00345678"
 
 
 @pytest.fixture
-def cluster() -> Commanded:
-    made = Commanded("a")
+def cluster() -> StateBuilder:
+    made = StateBuilder("a")
     for node in (OWN, RENTED, INVITED):
         made.join(node)
     return made
 
 
-def takers(cluster: Commanded, job: str, trust: TrustPolicy | None = None) -> set[str]:
+def takers(cluster: StateBuilder, job: str, trust: TrustPolicy | None = None) -> set[str]:
     ranked = NodeSelector(cluster.state, {}, trust or TrustPolicy()).rank_nodes(cluster.state.jobs.active[job])
     return {it.node for it in ranked if not it.unfit}
 
 
-def gauntlet_of_a_net_made_by(cluster: Commanded, node: str) -> str:
-    name = cluster.queued(training(gate=GateOptions()))
-    fence = cluster.running(name, node)
+def gauntlet_of_a_net_made_by(cluster: StateBuilder, node: str) -> str:
+    name = cluster.enqueue(training(gate=GateOptions()))
+    fence = cluster.start_job(name, node)
     outcome = TrainingOutcome(candidate=A, size_bytes=1, version=1, steps=10, samples_total=1, rows=1000, evaluations=0)
     cluster.do(Complete(job=name, fence=fence, outcome=outcome))
     return cluster.gauntlet().id
 
 
 def test_in_schema_1_the_name_of_a_guest_shows_whether_its_machine_is_rented():
-    state = Commanded("a", schema=1).state.model_copy(update={"cluster_id": "c" * 32})
+    state = StateBuilder("a", schema=1).state.model_copy(update={"cluster_id": "c" * 32})
     people = {create_join_token(state, (), until=1e9)[0].node[:8] for _ in range(300)}
     rented = {create_join_token(state, (), until=1e9, rented=True)[0].node[:8] for _ in range(300)}
     assert people == {"guest.00"}
@@ -47,26 +47,29 @@ def test_in_schema_1_the_name_of_a_guest_shows_whether_its_machine_is_rented():
 @pytest.mark.parametrize(
     ("least", "able"), [("own", {OWN}), ("rented", {OWN, RENTED}), ("invited", {OWN, RENTED, INVITED})]
 )
-def test_settings_say_who_trains_and_who_judges_and_everybody_plays(cluster: Commanded, least: str, able: set[str]):
-    trained = cluster.queued(training())
-    assert takers(cluster, trained, TrustPolicy.from_settings(settings_of(jobs={"trained_by": least}))) == able
-    assert takers(cluster, cluster.queued(selfplay())) == {OWN, RENTED, INVITED}
+def test_settings_say_who_trains_and_who_judges_and_everybody_plays(cluster: StateBuilder, least: str, able: set[str]):
+    trained = cluster.enqueue(training())
+    assert takers(cluster, trained, TrustPolicy.from_settings(build_settings(jobs={"trained_by": least}))) == able
+    assert takers(cluster, cluster.enqueue(selfplay())) == {OWN, RENTED, INVITED}
 
 
-def test_nobody_judges_a_net_that_it_made(cluster: Commanded):
+def test_nobody_judges_a_net_that_it_made(cluster: StateBuilder):
     job = gauntlet_of_a_net_made_by(cluster, RENTED)
     assert takers(cluster, job) == {OWN}
-    assert takers(cluster, job, TrustPolicy.from_settings(settings_of(jobs={"judged_by": "invited"}))) == {OWN, INVITED}
+    assert takers(cluster, job, TrustPolicy.from_settings(build_settings(jobs={"judged_by": "invited"}))) == {
+        OWN,
+        INVITED,
+    }
 
 
-def test_the_only_machine_that_may_judge_also_judges_its_own_nets(cluster: Commanded):
+def test_the_only_machine_that_may_judge_also_judges_its_own_nets(cluster: StateBuilder):
     job = gauntlet_of_a_net_made_by(cluster, OWN)
     assert takers(cluster, job) == {RENTED}
-    assert takers(cluster, job, TrustPolicy.from_settings(settings_of(jobs={"judged_by": "own"}))) == {OWN}
+    assert takers(cluster, job, TrustPolicy.from_settings(build_settings(jobs={"judged_by": "own"}))) == {OWN}
 
 
 def test_an_own_machine_with_a_gpu_leaves_its_nets_only_to_another_one_with_a_gpu():
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join("gpu", gpus=1)
     cluster.join("laptop")
     job = gauntlet_of_a_net_made_by(cluster, "gpu")
@@ -75,43 +78,43 @@ def test_an_own_machine_with_a_gpu_leaves_its_nets_only_to_another_one_with_a_gp
     assert takers(cluster, job) == {"laptop", "another"}
 
 
-def test_a_maker_judges_after_all_when_nobody_else_has_room_for_ten_minutes(cluster: Commanded):
+def test_a_maker_judges_after_all_when_nobody_else_has_room_for_ten_minutes(cluster: StateBuilder):
     job = gauntlet_of_a_net_made_by(cluster, OWN)
-    cluster.later(OTHER_NODE_WAIT_S)
+    cluster.advance(OTHER_NODE_WAIT_S)
     cluster.join("another")  # the state knows the time by its commands
     assert OWN in takers(cluster, job)
 
 
-def test_a_job_that_only_others_may_have_reserves_no_machine_that_may_not(cluster: Commanded):
+def test_a_job_that_only_others_may_have_reserves_no_machine_that_may_not(cluster: StateBuilder):
     """Or nobody would play any more while a training waits for a machine that is trusted."""
-    settings = settings_of(jobs={"trained_by": "own"})
+    settings = build_settings(jobs={"trained_by": "own"})
     away, dispatcher = {OWN: "silent"}, Dispatcher(settings, SelfplayScheduler(settings))
-    cluster.queued(training(), priority=70)
-    now = cluster.later(AGEING_S + 1)
-    cluster.queued(selfplay())
+    cluster.enqueue(training(), priority=70)
+    now = cluster.advance(AGEING_S + 1)
+    cluster.enqueue(selfplay())
     (body,) = dispatcher.decide(cluster.state, now, away).commands
     assert isinstance(body, Assign)
 
 
-def test_who_is_doubted_trains_and_judges_nothing_and_still_plays(cluster: Commanded):
+def test_who_is_doubted_trains_and_judges_nothing_and_still_plays(cluster: StateBuilder):
     trust = TrustPolicy(doubted={RENTED: "its gauntlet failed verification"})
-    assert takers(cluster, cluster.queued(training()), trust) == {OWN}
-    assert takers(cluster, cluster.queued(selfplay()), trust) == {OWN, RENTED, INVITED}
+    assert takers(cluster, cluster.enqueue(training()), trust) == {OWN}
+    assert takers(cluster, cluster.enqueue(selfplay()), trust) == {OWN, RENTED, INVITED}
 
 
-def test_a_doubted_machine_of_ones_own_still_works_if_there_is_no_other(cluster: Commanded):
+def test_a_doubted_machine_of_ones_own_still_works_if_there_is_no_other(cluster: StateBuilder):
     trust = TrustPolicy(doubted={OWN: "its disk has lost a net"})
-    name = cluster.queued(training())
+    name = cluster.enqueue(training())
     assert takers(cluster, name, trust) == {RENTED}
-    alone = Commanded("a")
+    alone = StateBuilder("a")
     alone.join(OWN)
-    assert takers(alone, alone.queued(training()), trust) == {OWN}
+    assert takers(alone, alone.enqueue(training()), trust) == {OWN}
 
 
-def test_a_job_says_that_it_waits_for_a_machine_that_is_trusted(cluster: Commanded):
-    settings = settings_of(jobs={"trained_by": "own"})
+def test_a_job_says_that_it_waits_for_a_machine_that_is_trusted(cluster: StateBuilder):
+    settings = build_settings(jobs={"trained_by": "own"})
     dispatcher = Dispatcher(settings, SelfplayScheduler(settings))
-    name = cluster.queued(training(), cores=4)
+    name = cluster.enqueue(training(), cores=4)
     why = dispatcher.unschedulable_reasons(
         cluster.state.jobs.active[name], cluster.state, cluster.now, {OWN: "disk full"}
     )
@@ -120,7 +123,7 @@ def test_a_job_says_that_it_waits_for_a_machine_that_is_trusted(cluster: Command
     assert not dispatcher.decide(cluster.state, cluster.now, {OWN: "disk full"}).commands
 
 
-def test_a_net_is_vouched_for_by_its_maker_if_that_is_ones_own_and_by_people(cluster: Commanded):
+def test_a_net_is_vouched_for_by_its_maker_if_that_is_ones_own_and_by_people(cluster: StateBuilder):
     gauntlet_of_a_net_made_by(cluster, RENTED)
     assert not is_trusted_net(cluster.state, A)
     assert not is_trusted_net(cluster.state, B), "nobody knows it"

@@ -9,7 +9,7 @@ from managers.deciders import voter_policy
 from managers.deciders.voter_policy import VoterPolicy
 from managers.state.commands import Join, TakeRole
 from managers.state.members import LEADER
-from tests.commanded import Commanded
+from tests.commanded import StateBuilder
 
 NODES = "abcdefghi"
 SILENT_S = 20.0  # after which the leader counts a node as silent
@@ -19,7 +19,7 @@ SILENT_S = 20.0  # after which the leader counts a node as silent
 class Churn:
     """A cluster second by second: machines, the voters that the state wants, and the group that there is."""
 
-    cluster: Commanded = field(default_factory=Commanded)
+    cluster: StateBuilder = field(default_factory=StateBuilder)
     policy: VoterPolicy = field(default_factory=VoterPolicy)
     up: set[str] = field(default_factory=set)
     gone_at: dict[str, float] = field(default_factory=dict)
@@ -34,7 +34,7 @@ class Churn:
         if not self.leader or self.has_majority:
             self.cluster.do(Join(node=node, session=self.session, cores=1, raft_address=f"{node}:1", spot=spot))
 
-    def go(self, node: str) -> None:
+    def train_to_end(self, node: str) -> None:
         self.up.discard(node)
         self.gone_at[node] = self.cluster.now
 
@@ -45,7 +45,7 @@ class Churn:
 
     def second(self) -> None:
         """What the leader does in a second, if there is one."""
-        now = self.cluster.later(1.0)
+        now = self.cluster.advance(1.0)
         if not self.has_majority:
             return
         if self.leader not in (self.group or {self.leader}) & self.up:
@@ -82,7 +82,7 @@ def random_run(seed: int) -> Churn:
     for _ in range(1800):
         for node in NODES:
             if node in made.up and rng.random() < 1 / stay_s:
-                made.go(node)
+                made.train_to_end(node)
             elif node not in made.up and rng.random() < 1 / away_s:
                 made.come(node, spot=node in "ghi")
         made.second()
@@ -118,13 +118,13 @@ def test_two_of_three_that_live_go_on_while_other_machines_come_and_vanish():
     wait(12)
     made.come("g", spot=True)
     wait(10)
-    made.go("g")
-    made.go("c")
+    made.train_to_end("g")
+    made.train_to_end("c")
     wait(2)
     made.come("d")
     wait(30)
     assert made.group == {*"abc"}
-    made.go("d")
+    made.train_to_end("d")
     wait(200)
     made.come("e")
     wait(70)

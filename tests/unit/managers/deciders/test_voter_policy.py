@@ -12,25 +12,25 @@ from managers.deciders.voter_policy import (
 )
 from managers.state.commands import Drain, Join, SetVoters, TakeRole
 from managers.state.members import LEADER
-from tests.commanded import Commanded
+from tests.commanded import StateBuilder
 
 LONG = REPLACE_AFTER_S + 1
 
 
-def cluster_of(nodes: str, *, spot: str = "", idle: str = "", deaf: str = "") -> Commanded:
+def cluster_of(nodes: str, *, spot: str = "", idle: str = "", deaf: str = "") -> StateBuilder:
     """A cluster led by its first node; `deaf` ones cannot be voters."""
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     for node in nodes:
         address = "" if node in deaf else f"{node}:8771"
         cores = 0 if node in idle else 4
         cluster.do(Join(node=node, session=1, cores=cores, raft_address=address, spot=node in spot))
-        cluster.later(1)
+        cluster.advance(1)
     if nodes:
         cluster.do(TakeRole(role=LEADER, node=nodes[0], session=1, lease_s=60))
     return cluster
 
 
-def wanted(cluster: Commanded, stable: str = "abcdefg", **silent_s: float) -> str:
+def wanted(cluster: StateBuilder, stable: str = "abcdefg", **silent_s: float) -> str:
     """The voters after one decision."""
     voters = choose_voters(cluster.state, silent_s, {*stable})
     if voters != cluster.state.voters:
@@ -59,7 +59,7 @@ def test_a_node_is_stable_when_one_session_was_heard_without_a_gap_in_one_epoch(
     cluster, policy = cluster_of("abc"), VoterPolicy()
 
     def stable(after_s: float, **silent_s: float) -> str:
-        policy.decide(cluster.state, cluster.later(after_s), silent_s)
+        policy.decide(cluster.state, cluster.advance(after_s), silent_s)
         return "".join(sorted(policy.stable))
 
     assert stable(0) == ""

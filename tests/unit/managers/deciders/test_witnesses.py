@@ -10,46 +10,46 @@ from managers.report.condition_rows import render_wait_row
 from managers.state.commands import Complete, Enqueue, Fail, TakeRole
 from managers.state.members import RENTER
 from managers.state.tasks import CanaryTask
-from tests.commanded import GAME, A, B, Commanded, canary_outcome
-from tests.game_settings import settings_of
+from tests.commanded import GAME, A, B, StateBuilder, canary_outcome
+from tests.game_settings import build_settings
 
 RENTED, OTHER_RENTED, INVITED = "guest.12345678", "guest.87654321", "guest.00123456"
 LOST, EVEN, WON = (0,) * 60, (1,) * 60, (2,) * 600  # games won in each block
 
 
-def reigning(*guests: str, schema: int = 2) -> Commanded:
+def reigning(*guests: str, schema: int = 2) -> StateBuilder:
     """A cluster with the node `a` and some guests, in which B has replaced A."""
-    cluster = Commanded("a", schema=schema)
+    cluster = StateBuilder("a", schema=schema)
     for node in ("a", *guests):
         cluster.join(node)
-    cluster.crowned(A)
-    cluster.crowned(B)
+    cluster.add_champion(A)
+    cluster.add_champion(B)
     return cluster
 
 
-def queued(cluster: Commanded) -> str:
-    cluster.later(300)
+def queued(cluster: StateBuilder) -> str:
+    cluster.advance(300)
     task = CanaryTask(game=GAME, model=B, opponents=(A,), games=120, number=cluster.learner().canaries, seed=1)
     return cluster.do(Enqueue(task=task, priority=90)).job
 
 
-def plays(cluster: Commanded, node: str, wins: tuple[int, ...]) -> None:
+def plays(cluster: StateBuilder, node: str, wins: tuple[int, ...]) -> None:
     job = queued(cluster)
-    cluster.do(Complete(job=job, fence=cluster.running(job, node), outcome=canary_outcome(wins, A)))
+    cluster.do(Complete(job=job, fence=cluster.start_job(job, node), outcome=canary_outcome(wins, A)))
 
 
-def fails(cluster: Commanded, node: str, retry_after_s: float | None = None) -> None:
+def fails(cluster: StateBuilder, node: str, retry_after_s: float | None = None) -> None:
     job = next(iter(cluster.state.jobs.active), None) or queued(cluster)
-    cluster.later(1)
-    cluster.do(Fail(job=job, fence=cluster.running(job, node), reason="it broke", retry_after_s=retry_after_s))
+    cluster.advance(1)
+    cluster.do(Fail(job=job, fence=cluster.start_job(job, node), reason="it broke", retry_after_s=retry_after_s))
 
 
-def decided(cluster: Commanded, *withdrawn: str) -> Decision:
-    manager = RollbackManager(settings_of(), lambda: dict.fromkeys(withdrawn, cluster.now))
+def decided(cluster: StateBuilder, *withdrawn: str) -> Decision:
+    manager = RollbackManager(build_settings(), lambda: dict.fromkeys(withdrawn, cluster.now))
     return manager.decide(cluster.state, cluster.now)
 
 
-def rolls_back(cluster: Commanded, *withdrawn: str) -> bool:
+def rolls_back(cluster: StateBuilder, *withdrawn: str) -> bool:
     return [it.kind for it in decided(cluster, *withdrawn).commands] == ["roll_back"]
 
 
@@ -86,7 +86,7 @@ def test_a_guest_cannot_cause_a_rollback_by_failing_its_jobs(retry_after_s: floa
 def test_games_that_end_at_the_same_time_keep_their_own_players():
     cluster = reigning(RENTED)
     plays(cluster, "a", EVEN)
-    cluster.later(-300)
+    cluster.advance(-300)
     plays(cluster, RENTED, 10 * LOST)
     assert len({games.at for games in cluster.learner().seen}) == 1
     assert not rolls_back(cluster)
@@ -125,18 +125,18 @@ def test_the_next_canary_goes_to_another_machine_than_the_guest_that_played_the_
     name = queued(cluster)
     job = cluster.state.jobs.active[name]
     assert set(NodeSelector(cluster.state).refusals(job)) == {RENTED}
-    cluster.done(job.id, canary_outcome(EVEN, A))
+    cluster.complete(job.id, canary_outcome(EVEN, A))
     name = queued(cluster)
     assert not NodeSelector(cluster.state).refusals(cluster.state.jobs.active[name])
 
 
 def test_a_champion_is_tested_again_once_after_a_withdrawal():
     cluster, withdrawn = reigning(RENTED), {}
-    tournament = ShadowTournament(settings_of(evaluation={"shadow_interval_seconds": 3600}), lambda: withdrawn)
+    tournament = ShadowTournament(build_settings(evaluation={"shadow_interval_seconds": 3600}), lambda: withdrawn)
     plays(cluster, RENTED, EVEN)
     withdrawn[RENTED] = cluster.now + 10
     assert not tournament.decide(cluster.state, cluster.now).commands, "the accuser's clock is ahead"
-    (job,) = cluster.follow(tournament.decide(cluster.state, cluster.later(10)))
+    (job,) = cluster.apply_decision(tournament.decide(cluster.state, cluster.advance(10)))
     assert job.task.games * len(job.task.opponents) >= 64
-    cluster.done(job.id, canary_outcome((1,) * 32, A))
-    assert not tournament.decide(cluster.state, cluster.later(10)).commands
+    cluster.complete(job.id, canary_outcome((1,) * 32, A))
+    assert not tournament.decide(cluster.state, cluster.advance(10)).commands

@@ -20,7 +20,7 @@ from managers.state.jobs import Job
 from managers.state.ports import JobMessage
 from managers.state.tasks import GateOptions, GauntletTask, Task
 from ringrift_core.errors import RulesError
-from tests.commanded import GAME, Commanded, canary, digest, gauntlet_outcome, selfplay, training, training_outcome
+from tests.commanded import GAME, StateBuilder, canary, digest, gauntlet_outcome, selfplay, training, training_outcome
 from tests.unit.managers.told import everything, short
 
 A, B = digest(10), digest(11)
@@ -59,9 +59,9 @@ def gauntlet() -> GauntletTask:
 
 
 def test_what_changed_is_published_once_however_often_it_is_told():
-    node, cluster = Node(), Commanded()
-    job_name = cluster.queued(training())
-    fence, before = cluster.leased(job_name), cluster.state
+    node, cluster = Node(), StateBuilder()
+    job_name = cluster.enqueue(training())
+    fence, before = cluster.lease(job_name), cluster.state
     result = cluster.do(asked.Complete(job=job_name, fence=fence, outcome=training_outcome(A)))
     for _ in range(2):
         node.events.publish_transitions(before, cluster.state, result)
@@ -70,11 +70,11 @@ def test_what_changed_is_published_once_however_often_it_is_told():
 
 
 def test_a_transition_that_cannot_be_told_is_logged_and_left_out(caplog: pytest.LogCaptureFixture):
-    node, cluster = Node(), Commanded()
+    node, cluster = Node(), StateBuilder()
     outcome = gauntlet_outcome()
     impossible = outcome.rows[0].model_copy(update={"wins": 41})  # of 40
-    name = cluster.candidate(A)
-    fence, before = cluster.leased(name), cluster.state
+    name = cluster.add_candidate(A)
+    fence, before = cluster.lease(name), cluster.state
     outcome = outcome.model_copy(update={"rows": (impossible,)})
     result = cluster.do(asked.Complete(job=name, fence=fence, outcome=outcome))
     with caplog.at_level(logging.ERROR):
@@ -92,7 +92,7 @@ def test_a_router_that_takes_nothing_stops_nobody(caplog: pytest.LogCaptureFixtu
         def publish_here(self, *_: object, **__: object) -> object:  # type: ignore[override]
             raise RulesError("a handler publishes too much")
 
-    node, cluster = Node(Full("n1", "life", lambda: 5.0)), Commanded()
+    node, cluster = Node(Full("n1", "life", lambda: 5.0)), StateBuilder()
     result = cluster.do(asked.HaltAll(by="me", reason="smoke"))
     with caplog.at_level(logging.ERROR):
         node.events.publish_transitions(ClusterState(), cluster.state, result)

@@ -16,14 +16,14 @@ from managers.state.experiments import EXPERIMENTS_MAX, RUNNING_MAX
 from managers.state.tasks import TrialOutcome
 from p2p.exchange.net_eviction import unneeded_nets
 from ringrift_core.errors import RulesError
-from tests.commanded import GAME, Commanded, added, digest
+from tests.commanded import GAME, StateBuilder, add_net_command, digest
 
 SETTINGS = validate_cluster_values({"games": (GAME,)})
 VARIANTS = [{"training.learning_rate": "0.003"}]
 TICK_S = 5
 
 
-class Lab(Commanded):
+class Lab(StateBuilder):
     """A cluster with a champion, in which every trial takes `trial_s` and the variant wins 75% of its games."""
 
     def __init__(self, nodes=3, cores=1, rented=0):
@@ -33,8 +33,8 @@ class Lab(Commanded):
             self.join(f"n{number + 1}", cores=cores)
         for number in range(rented):
             self.join(f"guest.{number:08x}", cores=8, gpus=1, origin="rented")
-        self.counted(5000, 300_000)
-        self.crowned(digest(1))
+        self.count_games(5000, 300_000)
+        self.add_champion(digest(1))
 
     def plan(self, **fields):
         request = ExperimentRequest(**{"variants": () if "players" in fields else VARIANTS} | fields)
@@ -44,14 +44,14 @@ class Lab(Commanded):
         self.do(commands.StartExperiment(plan=self.plan(**fields)))
 
     def tick(self, seconds=TICK_S):
-        now = self.later(seconds)
+        now = self.advance(seconds)
         for job in self.state.jobs.active_trials():
             if job.started_at and now - job.started_at >= self.trial_s:
                 self.do(self.completion(job))
         for _ in range(2):
-            self.follow(decide_experiments(SETTINGS, self.state, now, withdrawn=self.withdrawn))
+            self.apply_decision(decide_experiments(SETTINGS, self.state, now, withdrawn=self.withdrawn))
             unfit = dict.fromkeys(self.withdrawn, "withdrawn")
-            self.follow(Dispatcher(SETTINGS, SelfplayScheduler(SETTINGS)).decide(self.state, now, unfit))
+            self.apply_decision(Dispatcher(SETTINGS, SelfplayScheduler(SETTINGS)).decide(self.state, now, unfit))
         for job in self.state.jobs.active_trials():
             if job.status == "leased":
                 self.do(commands.Start(job=job.id, fence=job.fence))
@@ -94,7 +94,7 @@ def test_rented_gpus_run_the_trials_and_the_loop_gets_other_ones():
     nodes = {job.node for job in trials}
     assert len(trials) == len(nodes) == len({job.task.runs[0].seed for job in trials}) == 5
     assert all(len({run.seed for run in job.task.runs}) == 1 for job in trials)
-    loop_jobs = [lab.candidate(digest(2)), lab.queued_training()]
+    loop_jobs = [lab.add_candidate(digest(2)), lab.enqueue_training()]
     lab.tick()
     loop_nodes = {lab.job(job).node for job in loop_jobs}
     assert all(map(lab.state.is_rented, nodes | loop_nodes))
@@ -118,7 +118,7 @@ def test_a_large_share_leaves_a_core_for_training(nodes, cores):
     lab.start(share=0.95)
     for _ in range(15):
         lab.tick()
-    run = lab.queued_training()
+    run = lab.enqueue_training()
     assert len(lab.tick()) == nodes * cores - 1
     assert lab.job(run).node
 
@@ -127,14 +127,14 @@ def test_a_trial_counts_once_and_an_outage_costs_little():
     lab = Lab()
     lab.start()
     (first,) = lab.tick()
-    lab.later(86_400)
+    lab.advance(86_400)
     lab.join(first.node, cores=1, session=2)
     (second,) = lab.tick()
-    lab.refused(lab.completion(first))
-    assert "other games" in lab.refused(lab.completion(second, extra=1))
+    lab.expect_refusal(lab.completion(first))
+    assert "other games" in lab.expect_refusal(lab.completion(second, extra=1))
     lab.do(lab.completion(second))
-    lab.refused(lab.completion(second))
-    lab.refused(commands.Enqueue(task=second.task, priority=1))
+    lab.expect_refusal(lab.completion(second))
+    lab.expect_refusal(commands.Enqueue(task=second.task, priority=1))
     assert (lab.report().variants[0].games, lab.report().used_s) == (400, 45)
 
 
@@ -187,7 +187,7 @@ def test_only_ended_experiments_are_forgotten():
     for number in range(1, EXPERIMENTS_MAX + 3):
         lab.do(start)
         if number >= RUNNING_MAX:
-            lab.refused(start)
+            lab.expect_refusal(start)
             lab.do(commands.EndExperiment(experiment=number, status="cancelled"))
     assert set(range(1, EXPERIMENTS_MAX + 3)) - lab.state.experiments.keys() == {RUNNING_MAX, RUNNING_MAX + 1}
 
@@ -195,7 +195,7 @@ def test_only_ended_experiments_are_forgotten():
 def test_a_net_is_kept_until_its_experiment_ends():
     lab = Lab()
     for number in range(2, 30):
-        lab.trained(digest(number), gate=None)
+        lab.train_net(digest(number), gate=None)
     lab.start(parent=digest(2))
     assert digest(2) not in unneeded_nets(lab.state)
     lab.finish()
@@ -207,9 +207,9 @@ def test_a_guest_keeps_the_window_of_its_trial_while_the_loop_moves_on():
     lab.start()
     (job,) = lab.tick()
     for number in range(2, 5):
-        lab.later(3600)
-        lab.counted(number * 50_000, number * 3_000_000)
-        lab.trained(digest(number), gate=None)
+        lab.advance(3600)
+        lab.count_games(number * 50_000, number * 3_000_000)
+        lab.train_net(digest(number), gate=None)
     assert replay_window_start(lab.state, GAME, job.node) < job.queued_at < replay_window_start(lab.state, GAME)
 
 
@@ -234,7 +234,7 @@ def test_variants_train_as_the_loop_would_after_adopting_them():
 
 def test_players_are_fixed_at_the_start():
     lab = Lab()
-    lab.do(added(digest(2), version=7))
+    lab.do(add_net_command(digest(2), version=7))
     plan = lab.plan(players=[" V7 : 0.5S", "heuristic", "expert", "Expert-V1", "level:novice", "Champion"], sims=8)
     assert [arm.label for arm in plan.arms] == [
         "v1:8",

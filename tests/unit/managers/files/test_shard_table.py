@@ -14,7 +14,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.manifest import QUARANTINE
 from ringrift_core.selfplay.shard_index import ShardIndex
-from tests.exchange_files import GAME, fresh, put_shard
+from tests.exchange_files import GAME, advancing_clock, write_fake_shard
 
 
 @pytest.fixture
@@ -27,12 +27,12 @@ def folder(tmp_path: Path) -> NodeFolder:
 
 
 def started(folder: NodeFolder) -> ShardTable:
-    return ShardTable(folder, fresh())
+    return ShardTable(folder, advancing_clock())
 
 
 def put(folder: NodeFolder, count: int) -> list[str]:
     """Own shards of two games each."""
-    return [put_shard(folder.shards(GAME), bytes([number]), hour=number).stem for number in range(count)]
+    return [write_fake_shard(folder.shards(GAME), bytes([number]), hour=number).stem for number in range(count)]
 
 
 def counted(table: ShardTable, *, is_alone: bool = False) -> tuple[int, int]:
@@ -78,7 +78,7 @@ def test_the_folder_of_an_earlier_release_counts_the_same_here_and_back_there(fo
     folder.announced.write_text(f"{GAME} {stems[0]}\n{GAME} {stems[1][:9]}")
     table = started(folder)
     table.delete(ref for ref in table.list_shards_blocking() if ref.stem == stems[0])
-    put_shard(folder.shards(GAME), b"new")
+    write_fake_shard(folder.shards(GAME), b"new")
     assert counted(table) == (6, 1)
     assert not folder.announced.exists()
     assert index.scan(folder.shards(GAME)).of(ConfigKey.parse(GAME)).games == 8

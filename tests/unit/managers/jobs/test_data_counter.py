@@ -15,9 +15,9 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import ReportDataCount
 from managers.state.learners import DataCount
 from ringrift_core.selfplay.shard_folder import LEFTOVER_AGE_S
-from tests.commanded import GAME, START, Commanded
-from tests.exchange_files import fresh, put_shard
-from tests.game_settings import settings_of
+from tests.commanded import GAME, START, StateBuilder
+from tests.exchange_files import advancing_clock, write_fake_shard
+from tests.game_settings import build_settings
 
 
 @pytest.fixture
@@ -30,14 +30,14 @@ def folder(tmp_path: Path) -> NodeFolder:
 
 def counter_of(settings: Settings, folder: NodeFolder) -> GameCounter:
     """A counter of a node that has started without shards."""
-    table = ShardTable(folder, fresh())
+    table = ShardTable(folder, advancing_clock())
     table.list_shards_blocking()
     return GameCounter(settings.node.node_id, folder, table)
 
 
 def test_an_index_that_knows_fewer_games_than_were_counted_is_told(folder: NodeFolder):
     """Or nobody knows why new games do not count."""
-    settings, cluster = settings_of(GAME), Commanded("a")
+    settings, cluster = build_settings(GAME), StateBuilder("a")
     counter = counter_of(settings, folder)
     assert counter.decide(cluster.state).waits == ()
     cluster.join(settings.node.node_id)
@@ -57,15 +57,17 @@ def test_files_of_killed_writers_are_removed_an_hour_after_their_last_change(fol
     for path, at in (*((path, old) for path in (*dead, alone, finished)), (kept, new)):
         path.touch()
         os.utime(path, (at, at))
-    assert counter_of(settings_of(GAME), folder).delete_abandoned_files(START) == 4
+    assert counter_of(build_settings(GAME), folder).delete_abandoned_files(START) == 4
     assert [path for path in (*dead, alone, kept, finished) if path.exists()] == [kept, finished]
 
 
 def test_only_announced_shards_count_and_fetched_ones_never(folder: NodeFolder):
-    settings, cluster = settings_of(GAME), Commanded("a")
+    settings, cluster = build_settings(GAME), StateBuilder("a")
     counter = counter_of(settings, folder)
-    first, second = (put_shard(folder.shards(GAME), bytes([number]), rows=10 * (number + 1)) for number in range(2))
-    put_shard(folder.fetched_shards(GAME), b"of another node", rows=1000)
+    first, second = (
+        write_fake_shard(folder.shards(GAME), bytes([number]), rows=10 * (number + 1)) for number in range(2)
+    )
+    write_fake_shard(folder.fetched_shards(GAME), b"of another node", rows=1000)
     cluster.join("n1")
     cluster.join("n2")
     counter.shards.announce([second.stem])
@@ -79,9 +81,9 @@ def test_only_announced_shards_count_and_fetched_ones_never(folder: NodeFolder):
 
 
 def test_shards_that_wait_for_a_copy_are_told(folder: NodeFolder):
-    settings, cluster = settings_of(GAME), Commanded("a")
+    settings, cluster = build_settings(GAME), StateBuilder("a")
     counter = counter_of(settings, folder)
-    put_shard(folder.shards(GAME), b"games")
+    write_fake_shard(folder.shards(GAME), b"games")
     cluster.join("another")
     cluster.join(settings.node.node_id)
     cluster.do(ReportDataCount(game=GAME, node=settings.node.node_id, count=DataCount(games=5, rows=50)))
@@ -92,7 +94,7 @@ def test_shards_that_wait_for_a_copy_are_told(folder: NodeFolder):
 
 
 def test_what_was_begun_to_be_fetched_goes_after_a_day(folder: NodeFolder):
-    counter = counter_of(settings_of(GAME), folder)
+    counter = counter_of(build_settings(GAME), folder)
     for room in (folder.incoming, folder.incoming_nets):
         room.mkdir(parents=True)
         for name, age_s in (("old.part", INCOMING_AGE_S), ("new.part", INCOMING_AGE_S - 1)):
@@ -104,7 +106,7 @@ def test_what_was_begun_to_be_fetched_goes_after_a_day(folder: NodeFolder):
 
 def test_a_node_counts_for_guests_and_a_guest_reports_seldom(folder: NodeFolder, monkeypatch: pytest.MonkeyPatch):
     """Voters refuse the reports of guests, except those of earlier releases."""
-    settings, cluster, guest = settings_of(GAME), Commanded("a"), "guest.0123abcd"
+    settings, cluster, guest = build_settings(GAME), StateBuilder("a"), "guest.0123abcd"
     cluster.join(guest)
     made = {guest: DataCount(games=5, rows=50), "guest.ffffffff": DataCount(games=7, rows=70)}
     monkeypatch.setattr(GuestShardLog, "counts_by_guest", lambda _games, game: made if game == GAME else {})
@@ -113,12 +115,12 @@ def test_a_node_counts_for_guests_and_a_guest_reports_seldom(folder: NodeFolder,
     cluster.do(ReportDataCount(game=GAME, node=guest, count=made[guest]))
     assert counter.decide(cluster.state).commands == ()
 
-    put_shard(folder.shards(GAME), b"games")
+    write_fake_shard(folder.shards(GAME), b"games")
     node = settings.node.model_copy(update={"node_id": guest})
     own = counter_of(settings.model_copy(update={"node": node}), folder)
     cluster.join("guest.ffffffff")
     cluster.do(ReportDataCount(game=GAME, node="guest.ffffffff", count=DataCount(games=1)))
-    uncounted = Commanded(guest)
+    uncounted = StateBuilder(guest)
     uncounted.join()
     assert [len(own.decide(uncounted.state).commands) for _ in range(3)] == [1, 0, 0]
 
@@ -127,20 +129,20 @@ def test_a_node_counts_for_guests_and_a_guest_reports_seldom(folder: NodeFolder,
 def test_the_nodes_of_a_large_cluster_report_their_counts_less_often(
     folder: NodeFolder, monkeypatch: pytest.MonkeyPatch, members: int, is_paced: bool
 ):
-    settings, cluster, now = settings_of(GAME), Commanded("a"), [1000.0]
+    settings, cluster, now = build_settings(GAME), StateBuilder("a"), [1000.0]
     monkeypatch.setattr(data_counter, "time", SimpleNamespace(monotonic=lambda: now[0]))
     for name in (settings.node.node_id, *(f"n{number}" for number in range(1, members))):
         cluster.join(name)
     counter = counter_of(settings, folder)
-    counter.shards.announce([put_shard(folder.shards(GAME), b"one").stem])
+    counter.shards.announce([write_fake_shard(folder.shards(GAME), b"one").stem])
     cluster.do(*counter.decide(cluster.state).commands)
-    counter.shards.announce([put_shard(folder.shards(GAME), b"two").stem])
+    counter.shards.announce([write_fake_shard(folder.shards(GAME), b"two").stem])
     assert bool(counter.decide(cluster.state).commands) != is_paced
     now[0] += 2 * members / data_counter.COUNTS_PER_S_MAX
     assert counter.decide(cluster.state).commands
 
 
 def test_a_node_counts_whichever_game_the_leader_had_it_play(folder: NodeFolder):
-    settings, cluster = settings_of("square19_4p"), Commanded("a")
-    put_shard(folder.shards(GAME), b"games")
+    settings, cluster = build_settings("square19_4p"), StateBuilder("a")
+    write_fake_shard(folder.shards(GAME), b"games")
     assert [body.game for body in counter_of(settings, folder).decide(cluster.state).commands] == [GAME]

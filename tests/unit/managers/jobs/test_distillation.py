@@ -17,8 +17,8 @@ from managers.state.members import DISTILLATION_LEADER
 from managers.state.ports import ExitCause
 from managers.state.proposer import Proposer
 from managers.state.tasks import TrainingTask
-from tests.commanded import GAME, A, B, Commanded
-from tests.unit.managers.jobs.test_job_manager import FakeChild, Node, until
+from tests.commanded import GAME, A, B, StateBuilder
+from tests.unit.managers.jobs.test_job_manager import FakeChild, JobManagerHarness, until
 
 SMALL = "5" * 64
 TRAINED = {
@@ -28,10 +28,10 @@ TRAINED = {
 }  # fmt: skip
 
 
-class Trainer(Node):
+class Trainer(JobManagerHarness):
     """A node whose champion is larger than `nano`."""
 
-    def __init__(self, root: Path, cluster: Commanded) -> None:
+    def __init__(self, root: Path, cluster: StateBuilder) -> None:
         super().__init__(root, cluster)
         self.arch = "micro"
         write = Proposer(self.consensus, "a/1/DISTILLATION", lambda: cluster.now).propose_once
@@ -57,17 +57,17 @@ class Trainer(Node):
 
 
 def succeed(child: FakeChild) -> None:
-    child.say(TRAINED)
+    child.set_status(TRAINED)
     child.end()
 
 
 @pytest.fixture
-def cluster(monkeypatch: pytest.MonkeyPatch) -> Commanded:
+def cluster(monkeypatch: pytest.MonkeyPatch) -> StateBuilder:
     monkeypatch.setattr(own_training, "CHECK_S", 0.001)
-    made = Commanded("a")
+    made = StateBuilder("a")
     made.join()
-    made.counted(1000)
-    made.crowned(A)
+    made.count_games(1000)
+    made.add_champion(A)
     return made
 
 
@@ -75,7 +75,9 @@ def run(test: Coroutine[None, None, None]) -> None:
     asyncio.run(test)
 
 
-def test_the_first_one_comes_at_once_and_others_a_day_later_after_another_champion(tmp_path: Path, cluster: Commanded):
+def test_the_first_one_comes_at_once_and_others_a_day_later_after_another_champion(
+    tmp_path: Path, cluster: StateBuilder
+):
     node = Trainer(tmp_path, cluster)
 
     async def test() -> None:
@@ -85,20 +87,20 @@ def test_the_first_one_comes_at_once_and_others_a_day_later_after_another_champi
         assert (order.kind, order.cores, order.folder.exists()) == ("training", 1, False)
         assert b'"size":"nano"' in order.spec
         assert order.is_background
-        cluster.crowned(B)
-        cluster.later(DAY_S - 1)
+        cluster.add_champion(B)
+        cluster.advance(DAY_S - 1)
         await node.look(succeed)
         assert len(node.launcher.children) == 1, "a day has not passed"
-        cluster.later(2)
+        cluster.advance(2)
         await node.look(succeed)
-        cluster.later(DAY_S + 1)
+        cluster.advance(DAY_S + 1)
         await node.look(succeed)
         assert len(node.launcher.children) == 2, "there is no other champion"
 
     run(test())
 
 
-def test_there_is_none_without_a_larger_champion_or_room_for_jobs(tmp_path: Path, cluster: Commanded):
+def test_there_is_none_without_a_larger_champion_or_room_for_jobs(tmp_path: Path, cluster: StateBuilder):
     node = Trainer(tmp_path, cluster)
 
     async def test() -> None:
@@ -113,14 +115,16 @@ def test_there_is_none_without_a_larger_champion_or_room_for_jobs(tmp_path: Path
     run(test())
 
 
-def test_it_rests_while_another_node_has_the_role_and_while_the_cluster_is_halted(tmp_path: Path, cluster: Commanded):
+def test_it_rests_while_another_node_has_the_role_and_while_the_cluster_is_halted(
+    tmp_path: Path, cluster: StateBuilder
+):
     node = Trainer(tmp_path, cluster)
     cluster.join("b")
 
     async def test() -> None:
         cluster.do(TakeRole(role=DISTILLATION_LEADER, node="b", session=1, lease_s=100.0))
         await node.look(succeed)
-        cluster.later(101.0)
+        cluster.advance(101.0)
         cluster.do(HaltAll(by="a person", reason="a test"))
         await node.look(succeed)
         assert node.launcher.children == []
@@ -135,21 +139,21 @@ def test_it_rests_while_another_node_has_the_role_and_while_the_cluster_is_halte
     run(test())
 
 
-def test_one_that_fails_is_tried_again_after_an_hour(tmp_path: Path, cluster: Commanded):
+def test_one_that_fails_is_tried_again_after_an_hour(tmp_path: Path, cluster: StateBuilder):
     node = Trainer(tmp_path, cluster)
 
     async def test() -> None:
         await node.look(lambda child: child.end(ExitCause.FAILED, "no memory"))
         await node.look(succeed)
         assert len(node.launcher.children) == 1
-        cluster.later(RETRY_S + 1)
+        cluster.advance(RETRY_S + 1)
         await node.look(succeed)
         assert node.result.exists()
 
     run(test())
 
 
-def test_its_task_is_a_training_from_nothing_without_a_gate(cluster: Commanded, tmp_path: Path):
+def test_its_task_is_a_training_from_nothing_without_a_gate(cluster: StateBuilder, tmp_path: Path):
     node = Trainer(tmp_path, cluster)
     task = TrainingCoordinator(node.manager.host.settings).distillation_task(cluster.state, GAME, "nano")
     assert isinstance(task, TrainingTask)

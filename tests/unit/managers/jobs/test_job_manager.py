@@ -43,10 +43,10 @@ from managers.state.ports import (
 from managers.state.proposer import Proposer
 from managers.state.tasks import CanaryTask
 from ringrift_core.errors import StorageError
-from tests.commanded import GAME, A, B, Commanded, selfplay, training
-from tests.game_settings import settings_of
+from tests.commanded import GAME, A, B, StateBuilder, selfplay, training
+from tests.game_settings import build_settings
 from tests.unit.managers.splitting import PLAYED as PART
-from tests.unit.managers.splitting import Splitting
+from tests.unit.managers.splitting import SplitGauntletState
 from tests.virtual_time import run_virtual
 
 TURNS_MAX = 200_000  # of the loop, until something has come true
@@ -58,7 +58,7 @@ STUCK_S = 1e6
 class State:
     """A consensus over a cluster that was made elsewhere; it refuses to write what it is told to refuse."""
 
-    cluster: Commanded
+    cluster: StateBuilder
     refuses: Callable[[CommandPayload], bool] = lambda _: False
     bodies: list[CommandPayload] = field(default_factory=list)  # that were asked for
     slow_s: float = 0.0  # that a write takes
@@ -93,7 +93,7 @@ class FakeChild:
         self._reports: asyncio.Queue[JobMessage | None] = asyncio.Queue()
         self._ended: asyncio.Future[JobExit] = asyncio.get_running_loop().create_future()
 
-    def say(self, report: JobMessage) -> None:
+    def set_status(self, report: JobMessage) -> None:
         self._reports.put_nowait(report)
 
     def end(self, cause: ExitCause = ExitCause.DONE, error: str = "") -> None:
@@ -134,18 +134,18 @@ class FakeLauncher:
         return []
 
 
-class Node:
+class JobManagerHarness:
     """A job manager with all that is around it."""
 
     def __init__(
-        self, root: Path, cluster: Commanded, inputs: JobInputs | None = None, name="a", grants=None, **sections: Any
+        self, root: Path, cluster: StateBuilder, inputs: JobInputs | None = None, name="a", grants=None, **sections: Any
     ) -> None:
         self.consensus = State(cluster)
         self.launcher = FakeLauncher()
         self.reports: list[JobMessage] = []
         self.manager = JobManager(
             NodeIdentity(name, 1),
-            LiveSettings(settings_of(**sections)),
+            LiveSettings(build_settings(**sections)),
             NodeFolder(root),
             self.launcher,
             lambda client: Proposer(self.consensus, f"{name}/1/{client}", lambda: cluster.now),
@@ -188,23 +188,23 @@ def run(main: Callable[[asyncio.TaskGroup], Coroutine[Any, Any, None]]) -> None:
 
 
 @pytest.fixture
-def cluster() -> Commanded:
-    made = Commanded("a")
+def cluster() -> StateBuilder:
+    made = StateBuilder("a")
     made.join()
     return made
 
 
-def assigned(cluster: Commanded, name: str) -> str:
-    cluster.running(name)
+def assigned(cluster: StateBuilder, name: str) -> str:
+    cluster.start_job(name)
     return name
 
 
-def test_a_job_that_is_done_is_completed(tmp_path: Path, cluster: Commanded):
-    node, name = Node(tmp_path, cluster), assigned(cluster, cluster.queued(selfplay()))
+def test_a_job_that_is_done_is_completed(tmp_path: Path, cluster: StateBuilder):
+    node, name = JobManagerHarness(tmp_path, cluster), assigned(cluster, cluster.enqueue(selfplay()))
 
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
-        child.say(dict(PLAYED))
+        child.set_status(dict(PLAYED))
         child.end()
         await until(lambda: not node.manager.running)
         assert node.job(name).status == "succeeded"
@@ -213,9 +213,11 @@ def test_a_job_that_is_done_is_completed(tmp_path: Path, cluster: Commanded):
     run(main)
 
 
-def test_a_job_that_could_not_be_given_back_goes_on_after_the_halt_and_is_completed(tmp_path: Path, cluster: Commanded):
+def test_a_job_that_could_not_be_given_back_goes_on_after_the_halt_and_is_completed(
+    tmp_path: Path, cluster: StateBuilder
+):
     """It is run again under its fence; commands of the second run are no repetitions of those of the first."""
-    node, name = Node(tmp_path, cluster), cluster.queued(selfplay())
+    node, name = JobManagerHarness(tmp_path, cluster), cluster.enqueue(selfplay())
     cluster.do(Assign(job=name, node="a", session=1))
 
     async def main(group: asyncio.TaskGroup) -> None:
@@ -228,7 +230,7 @@ def test_a_job_that_could_not_be_given_back_goes_on_after_the_halt_and_is_comple
         node.consensus.refuses = lambda _: False
         cluster.do(ResumeAll(by="people"))
         child = await node.started(group, 2)
-        child.say(dict(PLAYED))
+        child.set_status(dict(PLAYED))
         child.end()
         await until(lambda: not node.manager.running)
         assert node.job(name).status == "succeeded"
@@ -236,12 +238,12 @@ def test_a_job_that_could_not_be_given_back_goes_on_after_the_halt_and_is_comple
     run(main)
 
 
-def test_in_a_pause_jobs_are_given_back_at_once_and_new_ones_do_not_begin(tmp_path: Path, cluster: Commanded):
-    node, name = Node(tmp_path, cluster), assigned(cluster, cluster.queued(selfplay()))
+def test_in_a_pause_jobs_are_given_back_at_once_and_new_ones_do_not_begin(tmp_path: Path, cluster: StateBuilder):
+    node, name = JobManagerHarness(tmp_path, cluster), assigned(cluster, cluster.enqueue(selfplay()))
 
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
-        other = assigned(cluster, cluster.queued(selfplay()))
+        other = assigned(cluster, cluster.enqueue(selfplay()))
         node.manager.pause_reason, node.manager.is_owner_waiting = "paused for its owner", True
         node.manager.reconcile(cluster.state, group, node.inputs)
         await until(lambda: not node.manager.running)
@@ -253,8 +255,8 @@ def test_in_a_pause_jobs_are_given_back_at_once_and_new_ones_do_not_begin(tmp_pa
     run(main)
 
 
-def test_a_pause_leaves_jobs_that_are_ending_already_less_time(tmp_path: Path, cluster: Commanded):
-    node, name = Node(tmp_path, cluster), assigned(cluster, cluster.queued(selfplay()))
+def test_a_pause_leaves_jobs_that_are_ending_already_less_time(tmp_path: Path, cluster: StateBuilder):
+    node, name = JobManagerHarness(tmp_path, cluster), assigned(cluster, cluster.enqueue(selfplay()))
     node.launcher.stuck = True
 
     async def main(group: asyncio.TaskGroup) -> None:
@@ -275,18 +277,18 @@ def test_a_pause_leaves_jobs_that_are_ending_already_less_time(tmp_path: Path, c
 
 @pytest.mark.parametrize(("device", "found"), [("GPU-a", False), ("cpu", True)])
 def test_a_net_that_does_not_compute_on_the_granted_gpu_is_found(
-    tmp_path: Path, cluster: Commanded, caplog, device: str, found: bool
+    tmp_path: Path, cluster: StateBuilder, caplog, device: str, found: bool
 ):
-    cluster.crowned(A)
-    node = Node(tmp_path, cluster)
+    cluster.add_champion(A)
+    node = JobManagerHarness(tmp_path, cluster)
     node.manager.gpus.devices = lambda: (Gpu(0, "H100", "GPU-a"),)
-    name, other = (assigned(cluster, cluster.queued(selfplay(model=model))) for model in (A, "heuristic"))
+    name, other = (assigned(cluster, cluster.enqueue(selfplay(model=model))) for model in (A, "heuristic"))
 
     async def main(group: asyncio.TaskGroup) -> None:
         await node.started(group, 2)
         assert {it.order.name: it.order.gpu for it in node.launcher.children} == {name: "GPU-a", other: None}
         child = next(it for it in node.launcher.children if it.name == name)
-        child.say({"event": "device", "device": device})
+        child.set_status({"event": "device", "device": device})
         running = node.manager.running[name]
         await until(lambda: running.device == device)
         assert running.gpu == 0
@@ -299,14 +301,14 @@ def test_a_net_that_does_not_compute_on_the_granted_gpu_is_found(
 
 
 @pytest.mark.parametrize(("games", "wins"), [(0, 0), (64, -1), (10**30, 1), (True, True)])
-def test_a_report_that_qualifies_nobody_hurts_nobody(tmp_path: Path, cluster: Commanded, games: int, wins: int):
-    cluster.crowned(A)
-    cluster.candidate(B)
-    node, name = Node(tmp_path, cluster), assigned(cluster, cluster.gauntlet().id)
+def test_a_report_that_qualifies_nobody_hurts_nobody(tmp_path: Path, cluster: StateBuilder, games: int, wins: int):
+    cluster.add_champion(A)
+    cluster.add_candidate(B)
+    node, name = JobManagerHarness(tmp_path, cluster), assigned(cluster, cluster.gauntlet().id)
 
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
-        child.say({"event": "qualified", "games": games, "wins": wins})
+        child.set_status({"event": "qualified", "games": games, "wins": wins})
         child.end(ExitCause.FAILED, "it broke")
         await until(lambda: not node.manager.running)
         assert (node.job(name).status, node.job(name).reason) == ("queued", "it broke")
@@ -316,19 +318,19 @@ def test_a_report_that_qualifies_nobody_hurts_nobody(tmp_path: Path, cluster: Co
 
 
 def test_a_part_is_run_within_its_limits_and_completed(tmp_path: Path):
-    cluster = Splitting()
+    cluster = SplitGauntletState()
     cluster.member("b")
     whole = cluster.gauntlet()
     cluster.do(Release(job=whole.id, fence=cluster.fence, reason="to another node"))
-    cluster.running(whole.id, "b")
+    cluster.start_job(whole.id, "b")
     part = cluster.part()
-    node, name = Node(tmp_path, cluster), assigned(cluster, part)
+    node, name = JobManagerHarness(tmp_path, cluster), assigned(cluster, part)
 
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
         assert child.order.kind == "part"
         assert (child.order.memory_bytes_max or 0) >= 4 << 30
-        child.say({"event": "done", "sha256": "d" * 64, "games": 64})
+        child.set_status({"event": "done", "sha256": "d" * 64, "games": 64})
         child.end()
         await until(lambda: not node.manager.running)
         assert node.job(name).outcome == PART
@@ -336,13 +338,13 @@ def test_a_part_is_run_within_its_limits_and_completed(tmp_path: Path):
     run(main)
 
 
-def test_a_part_that_a_gauntlet_refuses_is_named_in_the_log_in_one_line(tmp_path: Path, cluster: Commanded, caplog):
-    cluster.candidate(B)
-    node, name = Node(tmp_path, cluster), assigned(cluster, cluster.gauntlet().id)
+def test_a_part_that_a_gauntlet_refuses_is_named_in_the_log_in_one_line(tmp_path: Path, cluster: StateBuilder, caplog):
+    cluster.add_candidate(B)
+    node, name = JobManagerHarness(tmp_path, cluster), assigned(cluster, cluster.gauntlet().id)
 
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
-        child.say({"event": "refused", "part": "ab.json", "reason": "it is\nno part" + "!" * 1000})
+        child.set_status({"event": "refused", "part": "ab.json", "reason": "it is\nno part" + "!" * 1000})
         child.end(ExitCause.FAILED, "it broke")
         await until(lambda: not node.manager.running)
 
@@ -358,12 +360,12 @@ def test_a_part_that_a_gauntlet_refuses_is_named_in_the_log_in_one_line(tmp_path
     [(None, False), (ExitCause.KILLED, False), (ExitCause.FAILED, True), (ExitCause.FAILED, False)],
 )
 def test_a_canary_that_the_machine_hindered_says_nothing_of_the_champion(
-    tmp_path: Path, cluster: Commanded, cause: ExitCause | None, gpu_fails: bool
+    tmp_path: Path, cluster: StateBuilder, cause: ExitCause | None, gpu_fails: bool
 ):
-    cluster.crowned(A)
+    cluster.add_champion(A)
     task = CanaryTask(game=GAME, model=A, opponents=("heuristic",), number=0, games=16, seed=1)
     name = assigned(cluster, cluster.do(Enqueue(task=task, priority=90)).job or "")
-    node = Node(tmp_path, cluster)
+    node = JobManagerHarness(tmp_path, cluster)
     node.launcher.full = cause is None
 
     async def main(group: asyncio.TaskGroup) -> None:
@@ -372,7 +374,7 @@ def test_a_canary_that_the_machine_hindered_says_nothing_of_the_champion(
         else:
             child = await node.started(group)
             if gpu_fails:
-                child.say({"event": "device_failed"})
+                child.set_status({"event": "device_failed"})
             child.end(cause, "it broke")
         await asyncio.wait({node.manager.running[name].task})  # a pause takes no time
         failed = cause is ExitCause.FAILED and not gpu_fails
@@ -382,15 +384,15 @@ def test_a_canary_that_the_machine_hindered_says_nothing_of_the_champion(
     run(main)
 
 
-def test_the_pause_before_another_attempt_ends(tmp_path: Path, cluster: Commanded):
+def test_the_pause_before_another_attempt_ends(tmp_path: Path, cluster: StateBuilder):
     """However patient the settings are: a pause that no command can say would end the node."""
-    node = Node(tmp_path, cluster, jobs={"backoff_seconds": 3600, "attempts_max": 100})
+    node = JobManagerHarness(tmp_path, cluster, jobs={"backoff_seconds": 3600, "attempts_max": 100})
     name = cluster.do(Enqueue(task=selfplay(), priority=50, attempts_max=100)).job or ""
     for _ in range(12):
-        cluster.later(1e6)
-        cluster.do(Fail(job=name, fence=cluster.running(name), reason="it broke"))
-    cluster.later(1e6)
-    cluster.running(name)
+        cluster.advance(1e6)
+        cluster.do(Fail(job=name, fence=cluster.start_job(name), reason="it broke"))
+    cluster.advance(1e6)
+    cluster.start_job(name)
 
     async def main(group: asyncio.TaskGroup) -> None:
         (await node.started(group)).end(ExitCause.FAILED, "it broke")
@@ -400,9 +402,9 @@ def test_the_pause_before_another_attempt_ends(tmp_path: Path, cluster: Commande
     run(main)
 
 
-def test_a_node_ends_while_its_log_cannot_be_written(tmp_path: Path, cluster: Commanded):
-    node = Node(tmp_path, cluster)
-    assigned(cluster, cluster.queued(selfplay()))
+def test_a_node_ends_while_its_log_cannot_be_written(tmp_path: Path, cluster: StateBuilder):
+    node = JobManagerHarness(tmp_path, cluster)
+    assigned(cluster, cluster.enqueue(selfplay()))
 
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
@@ -417,11 +419,11 @@ def test_a_node_ends_while_its_log_cannot_be_written(tmp_path: Path, cluster: Co
 
 
 def test_a_node_that_ends_waits_for_a_write_that_can_come_and_not_for_one_that_cannot(
-    tmp_path: Path, cluster: Commanded
+    tmp_path: Path, cluster: StateBuilder
 ):
     ends: dict[str, float] = {}
 
-    async def end(node: Node, trouble: str) -> None:
+    async def end(node: JobManagerHarness, trouble: str) -> None:
         async with asyncio.TaskGroup() as group:
             await node.started(group)
             began_s = asyncio.get_running_loop().time()
@@ -429,18 +431,18 @@ def test_a_node_that_ends_waits_for_a_write_that_can_come_and_not_for_one_that_c
             ends[trouble] = asyncio.get_running_loop().time() - began_s
 
     for trouble in ("", "no majority"):
-        assigned(cluster, cluster.queued(selfplay()))
-        node = Node(tmp_path, cluster)
+        assigned(cluster, cluster.enqueue(selfplay()))
+        node = JobManagerHarness(tmp_path, cluster)
         node.consensus.slow_s = 20.0
         run_virtual(end(node, trouble))
     assert 20.0 <= ends[""] <= 20.0 + 2 * END_S
     assert ends["no majority"] <= 2 * END_S
 
 
-def test_a_node_ends_although_a_process_does_not(tmp_path: Path, cluster: Commanded):
-    node = Node(tmp_path, cluster)
+def test_a_node_ends_although_a_process_does_not(tmp_path: Path, cluster: StateBuilder):
+    node = JobManagerHarness(tmp_path, cluster)
     node.launcher.stuck = True
-    name = assigned(cluster, cluster.queued(selfplay()))
+    name = assigned(cluster, cluster.enqueue(selfplay()))
 
     async def main(group: asyncio.TaskGroup) -> None:
         await node.started(group)
@@ -456,11 +458,11 @@ def test_a_node_ends_although_a_process_does_not(tmp_path: Path, cluster: Comman
     ("parent", "gpus", "threads"), [(None, 0, 9), (A, 0, 2), (A, 1, PROCESSES_PER_GPU), (A, 2, 2 * PROCESSES_PER_GPU)]
 )
 def test_a_first_run_and_one_on_gpus_may_have_more_threads_than_cores(
-    tmp_path: Path, cluster: Commanded, parent, gpus, threads
+    tmp_path: Path, cluster: StateBuilder, parent, gpus, threads
 ):
     task = training(parent=parent).model_copy(update={"size": None if parent else "nano", "batch": 2048})
-    assigned(cluster, cluster.queued(task, cores=2))
-    node = Node(tmp_path, cluster, training={"bootstrap_threads": 9})
+    assigned(cluster, cluster.enqueue(task, cores=2))
+    node = JobManagerHarness(tmp_path, cluster, training={"bootstrap_threads": 9})
     node.manager.gpus.devices = lambda: tuple(Gpu(it, "H100", f"GPU-{it}") for it in range(gpus))
 
     async def main(group: asyncio.TaskGroup) -> None:
@@ -473,8 +475,8 @@ def test_a_first_run_and_one_on_gpus_may_have_more_threads_than_cores(
     run(main)
 
 
-def test_a_job_is_granted_no_more_cores_than_the_node_has(tmp_path: Path, cluster: Commanded, caplog):
-    node, name = Node(tmp_path, cluster), assigned(cluster, cluster.queued(training(parent=A), cores=64))
+def test_a_job_is_granted_no_more_cores_than_the_node_has(tmp_path: Path, cluster: StateBuilder, caplog):
+    node, name = JobManagerHarness(tmp_path, cluster), assigned(cluster, cluster.enqueue(training(parent=A), cores=64))
 
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
@@ -504,8 +506,8 @@ class Inputs:
             raise LaunchError(self.error)
 
 
-def test_a_job_starts_when_what_it_needs_is_here(tmp_path: Path, cluster: Commanded):
-    node = Node(tmp_path, cluster)
+def test_a_job_starts_when_what_it_needs_is_here(tmp_path: Path, cluster: StateBuilder):
+    node = JobManagerHarness(tmp_path, cluster)
     node.inputs = inputs = Inputs()
     assigned(cluster, cluster.do(Enqueue(task=selfplay(), priority=50)).job or "")
 
@@ -521,11 +523,11 @@ def test_a_job_starts_when_what_it_needs_is_here(tmp_path: Path, cluster: Comman
     run(main)
 
 
-def test_a_net_that_nobody_has_hinders_the_job_and_says_nothing_of_a_champion(tmp_path: Path, cluster: Commanded):
-    cluster.crowned(A)
+def test_a_net_that_nobody_has_hinders_the_job_and_says_nothing_of_a_champion(tmp_path: Path, cluster: StateBuilder):
+    cluster.add_champion(A)
     task = CanaryTask(game=GAME, model=A, opponents=("heuristic",), number=0, games=16, seed=1)
     name = assigned(cluster, cluster.do(Enqueue(task=task, priority=90)).job or "")
-    node = Node(tmp_path, cluster)
+    node = JobManagerHarness(tmp_path, cluster)
     node.inputs = inputs = Inputs("net aaaa was not found on n2")
     inputs.come.set()
 
@@ -539,8 +541,8 @@ def test_a_net_that_nobody_has_hinders_the_job_and_says_nothing_of_a_champion(tm
     run(main)
 
 
-def test_a_job_that_is_taken_away_while_its_inputs_come_stops_at_once(tmp_path: Path, cluster: Commanded):
-    node = Node(tmp_path, cluster)
+def test_a_job_that_is_taken_away_while_its_inputs_come_stops_at_once(tmp_path: Path, cluster: StateBuilder):
+    node = JobManagerHarness(tmp_path, cluster)
     node.inputs = inputs = Inputs()
     name = assigned(cluster, cluster.do(Enqueue(task=selfplay(), priority=50)).job or "")
 
@@ -558,13 +560,13 @@ def test_a_job_that_is_taken_away_while_its_inputs_come_stops_at_once(tmp_path: 
     run(main)
 
 
-def test_a_run_is_requeued_when_its_network_is_no_longer_trusted(tmp_path: Path, cluster: Commanded):
-    node = Node(tmp_path, cluster, training={"trusted_network": "127.0.0.0/8"})
-    name = assigned(cluster, cluster.queued(training().model_copy(update={"size": "nano"})))
+def test_a_run_is_requeued_when_its_network_is_no_longer_trusted(tmp_path: Path, cluster: StateBuilder):
+    node = JobManagerHarness(tmp_path, cluster, training={"trusted_network": "127.0.0.0/8"})
+    name = assigned(cluster, cluster.enqueue(training().model_copy(update={"size": "nano"})))
 
     async def main(group: asyncio.TaskGroup) -> None:
         assert b"127.0.0.0/8" in (await node.started(group)).order.spec
-        node.manager.host = Node(tmp_path, cluster).manager.host
+        node.manager.host = JobManagerHarness(tmp_path, cluster).manager.host
         node.manager.reconcile(cluster.state, group)
         await until(lambda: not node.manager.running)
 

@@ -7,7 +7,7 @@ from managers.jobs.memory_share import GIB, PLANNED_SHARE, job_memory_budget
 from managers.runtime.resource_watch import SLURM_CORE_BYTES
 from ringrift_core.capacity import UsableMemory
 from tests.commanded import GAME
-from tests.game_settings import settings_of
+from tests.game_settings import build_settings
 
 
 @pytest.mark.parametrize(
@@ -22,7 +22,7 @@ from tests.game_settings import settings_of
 def test_on_a_large_machine(monkeypatch, kind, cores, limit, allowed_gib, planned_gib):
     monkeypatch.setattr(under_test, "usable_memory", lambda: UsableMemory(128 * GIB, 100 * GIB))
     monkeypatch.setattr(under_test, "usable_cores", lambda: 16)
-    share = job_memory_budget(kind, cores, settings_of(GAME, jobs={"memory_gb_max": {kind: limit}}))
+    share = job_memory_budget(kind, cores, build_settings(GAME, jobs={"memory_gb_max": {kind: limit}}))
     assert (share.bytes_max, share.planned_bytes) == (allowed_gib * GIB, PLANNED_SHARE * planned_gib * GIB)
 
 
@@ -30,11 +30,11 @@ def test_on_a_large_machine(monkeypatch, kind, cores, limit, allowed_gib, planne
 def test_on_a_small_machine_a_job_is_not_stopped_for_a_moment_beyond_its_share(monkeypatch, kind, allowed_gib):
     monkeypatch.setattr(under_test, "usable_memory", lambda: UsableMemory(8 * GIB, 4 * GIB))
     monkeypatch.setattr(under_test, "usable_cores", lambda: 8)
-    share = job_memory_budget(kind, 1, settings_of(GAME))
+    share = job_memory_budget(kind, 1, build_settings(GAME))
     assert (share.bytes_max, share.planned_bytes) == (allowed_gib * GIB, PLANNED_SHARE * GIB)
 
 
 def test_through_slurm_the_memory_of_this_machine_does_not_matter(monkeypatch):
     monkeypatch.setattr(under_test, "usable_memory", lambda: UsableMemory(GIB, GIB))
-    share = job_memory_budget("selfplay", 2, settings_of(GAME, execution_backend="slurm"))
+    share = job_memory_budget("selfplay", 2, build_settings(GAME, execution_backend="slurm"))
     assert share.planned_bytes == PLANNED_SHARE * 2 * SLURM_CORE_BYTES

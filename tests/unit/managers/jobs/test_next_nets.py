@@ -12,8 +12,8 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.jobs import Job
 from managers.state.ports import ExitCause
 from ringrift_core.errors import RulesError
-from tests.commanded import A, B, Commanded, selfplay
-from tests.unit.managers.jobs.test_job_manager import FakeChild, Node, assigned, run, until
+from tests.commanded import A, B, StateBuilder, selfplay
+from tests.unit.managers.jobs.test_job_manager import FakeChild, JobManagerHarness, assigned, run, until
 
 
 class Inputs:
@@ -28,7 +28,7 @@ class Inputs:
     async def fetch(self, job: Job) -> None:
         """The net that a job begins with is here."""
 
-    async def net(self, game: str, sha256: str) -> None:
+    async def fetch_net(self, game: str, sha256: str) -> None:
         self.asked.append(sha256)
         await self.come.wait()
         if self.error:
@@ -36,10 +36,10 @@ class Inputs:
         self.folder.net(sha256).write_bytes(b"a net")
 
 
-class Learning(Node):
+class Learning(JobManagerHarness):
     """A node with a net that plays, to which others follow."""
 
-    def __init__(self, root: Path, cluster: Commanded) -> None:
+    def __init__(self, root: Path, cluster: StateBuilder) -> None:
         self.folder = NodeFolder(root)
         self.inputs = Inputs(self.folder)
         super().__init__(root, cluster, self.inputs)
@@ -61,14 +61,14 @@ class Learning(Node):
 
 def play(root: Path, jobs: int, main: Callable[[Learning, Inputs, asyncio.TaskGroup], Awaitable[None]]) -> None:
     """Run `main` beside jobs by net A; at its end they end."""
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join()
-    cluster.trained(A)
+    cluster.train_net(A)
     node = Learning(root, cluster)
 
     async def whole(group: asyncio.TaskGroup) -> None:
         for _ in range(jobs):
-            assigned(cluster, cluster.queued(selfplay(model=A)))
+            assigned(cluster, cluster.enqueue(selfplay(model=A)))
         await node.started(group, jobs)
         await main(node, node.inputs, group)
         assert [child.stops for child in node.launcher.children] == [0] * jobs
@@ -83,7 +83,7 @@ def test_jobs_play_with_the_next_net_as_soon_as_it_is_here(tmp_path: Path):
     async def main(node: Learning, inputs: Inputs, group: asyncio.TaskGroup) -> None:
         await node.looks(group, 3)
         assert inputs.asked == []
-        node.consensus.cluster.trained(B)
+        node.consensus.cluster.train_net(B)
         await node.looks(group, 3)
         assert [node.plays(child) for child in node.launcher.children] == [node.folder.net(A)] * 2
         inputs.come.set()
@@ -100,7 +100,7 @@ def test_a_net_that_cannot_be_fetched_is_logged_once_and_asked_for_again(
     async def main(node: Learning, inputs: Inputs, group: asyncio.TaskGroup) -> None:
         inputs.error = "net bbbb was not found on n2"
         inputs.come.set()
-        node.consensus.cluster.trained(B)
+        node.consensus.cluster.train_net(B)
         await node.looks(group, 2 * RETRY_S + 10)
         assert inputs.asked == [B] * 3
         assert caplog.text.count(inputs.error) == 1
@@ -113,15 +113,15 @@ def test_a_net_that_cannot_be_fetched_is_logged_once_and_asked_for_again(
 
 
 def test_a_node_that_ends_does_not_wait_for_a_net(tmp_path: Path):
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join()
-    cluster.trained(A)
+    cluster.train_net(A)
     node = Learning(tmp_path, cluster)
-    assigned(cluster, cluster.queued(selfplay(model=A)))
+    assigned(cluster, cluster.enqueue(selfplay(model=A)))
 
     async def main(group: asyncio.TaskGroup) -> None:
         await node.started(group)
-        cluster.trained(B)
+        cluster.train_net(B)
         await node.looks(group, 3)
         assert node.inputs.asked == [B]
         await node.manager.close(cluster.state)
@@ -130,14 +130,14 @@ def test_a_node_that_ends_does_not_wait_for_a_net(tmp_path: Path):
 
 
 def test_the_heuristic_has_no_next_net(tmp_path: Path):
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join()
     node = Learning(tmp_path, cluster)
-    assigned(cluster, cluster.queued(selfplay()))
+    assigned(cluster, cluster.enqueue(selfplay()))
 
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
-        cluster.trained(A)
+        cluster.train_net(A)
         await node.looks(group, 3)
         assert node.inputs.asked == []
         assert json.loads(child.order.spec)["model"] == "heuristic"

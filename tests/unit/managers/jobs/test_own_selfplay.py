@@ -11,16 +11,16 @@ from managers.runtime.gpu_probe import Gpu
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Cancel, Drain, HaltAll
 from managers.state.ports import ExitCause
-from tests.commanded import A, B, Commanded, selfplay
-from tests.unit.managers.jobs.test_job_manager import FakeChild, Node, assigned, run, until
+from tests.commanded import A, B, StateBuilder, selfplay
+from tests.unit.managers.jobs.test_job_manager import FakeChild, JobManagerHarness, assigned, run, until
 
 TROUBLE = "the raft process has not responded for 11 s"
 
 
-class Alone(Node):
+class Alone(JobManagerHarness):
     """A node with a core, whose consensus has trouble at times."""
 
-    def __init__(self, root: Path, cluster: Commanded) -> None:
+    def __init__(self, root: Path, cluster: StateBuilder) -> None:
         super().__init__(root, cluster)
         self.now = 0.0
         self.own = OfflineSelfplay(self.manager, self.machine, lambda: self.now)
@@ -36,8 +36,8 @@ class Alone(Node):
 
 
 @pytest.fixture
-def cluster() -> Commanded:
-    made = Commanded("a")
+def cluster() -> StateBuilder:
+    made = StateBuilder("a")
     made.join(cores=1)
     return made
 
@@ -67,15 +67,15 @@ async def over(node: Alone) -> None:
 
 
 def test_a_core_whose_job_has_ended_goes_on_with_the_same_net_and_ends_when_there_is_a_majority(
-    tmp_path: Path, cluster: Commanded
+    tmp_path: Path, cluster: StateBuilder
 ):
-    node, name = Alone(tmp_path, cluster), assigned(cluster, cluster.queued(selfplay()))
+    node, name = Alone(tmp_path, cluster), assigned(cluster, cluster.enqueue(selfplay()))
 
     async def main(group: asyncio.TaskGroup) -> None:
         own = await begun(node, group)
         assert own.order.kind == "selfplay"
         assert own.order.folder == NodeFolder(tmp_path).job(own.name)
-        own.say({"event": "progress", "games": 7})
+        own.set_status({"event": "progress", "games": 7})
         await asyncio.sleep(0)
         await node.look(group, after_s=1.0)
         (wait,) = node.own.waits
@@ -90,11 +90,11 @@ def test_a_core_whose_job_has_ended_goes_on_with_the_same_net_and_ends_when_ther
     run(main)
 
 
-def test_its_net_computes_on_the_gpu_of_the_job_before_it(tmp_path: Path, cluster: Commanded):
-    cluster.crowned(A)
+def test_its_net_computes_on_the_gpu_of_the_job_before_it(tmp_path: Path, cluster: StateBuilder):
+    cluster.add_champion(A)
     node = Alone(tmp_path, cluster)
     node.manager.gpus.devices = lambda: (Gpu(0, "H100", "GPU-a"),)
-    assigned(cluster, cluster.queued(selfplay(model=A)))
+    assigned(cluster, cluster.enqueue(selfplay(model=A)))
 
     async def main(group: asyncio.TaskGroup) -> None:
         own = await begun(node, group)
@@ -106,11 +106,11 @@ def test_its_net_computes_on_the_gpu_of_the_job_before_it(tmp_path: Path, cluste
     run(main)
 
 
-def test_it_plays_with_the_net_that_the_job_has_changed_to(tmp_path: Path, cluster: Commanded):
-    cluster.trained(A)
+def test_it_plays_with_the_net_that_the_job_has_changed_to(tmp_path: Path, cluster: StateBuilder):
+    cluster.train_net(A)
     node = Alone(tmp_path, cluster)
-    assigned(cluster, cluster.queued(selfplay(model=A)))
-    cluster.trained(B)
+    assigned(cluster, cluster.enqueue(selfplay(model=A)))
+    cluster.train_net(B)
     NodeFolder(tmp_path).net(B).parent.mkdir(parents=True)
     NodeFolder(tmp_path).net(B).write_bytes(b"a net")
 
@@ -121,9 +121,9 @@ def test_it_plays_with_the_net_that_the_job_has_changed_to(tmp_path: Path, clust
     run(main)
 
 
-def test_what_runs_is_left_alone_and_short_troubles_begin_nothing(tmp_path: Path, cluster: Commanded):
+def test_what_runs_is_left_alone_and_short_troubles_begin_nothing(tmp_path: Path, cluster: StateBuilder):
     node = Alone(tmp_path, cluster)
-    assigned(cluster, cluster.queued(selfplay()))
+    assigned(cluster, cluster.enqueue(selfplay()))
 
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
@@ -141,10 +141,10 @@ def test_what_runs_is_left_alone_and_short_troubles_begin_nothing(tmp_path: Path
 
 
 def test_after_six_hours_nothing_is_played_and_given_selfplay_rests_until_there_is_a_majority(
-    tmp_path: Path, cluster: Commanded
+    tmp_path: Path, cluster: StateBuilder
 ):
     node = Alone(tmp_path, cluster)
-    cluster.running(cluster.queued(selfplay()))
+    cluster.start_job(cluster.enqueue(selfplay()))
 
     async def main(group: asyncio.TaskGroup) -> None:
         child = await node.started(group)
@@ -165,9 +165,9 @@ def test_after_six_hours_nothing_is_played_and_given_selfplay_rests_until_there_
     run(main)
 
 
-def test_own_games_end_after_six_hours(tmp_path: Path, cluster: Commanded):
+def test_own_games_end_after_six_hours(tmp_path: Path, cluster: StateBuilder):
     node = Alone(tmp_path, cluster)
-    cluster.running(cluster.queued(selfplay()))
+    cluster.start_job(cluster.enqueue(selfplay()))
 
     async def main(group: asyncio.TaskGroup) -> None:
         own = await begun(node, group)
@@ -180,9 +180,9 @@ def test_own_games_end_after_six_hours(tmp_path: Path, cluster: Commanded):
 
 
 @pytest.mark.parametrize("why", ["halted", "draining", "unfit"])
-def test_where_nothing_should_be_played_nothing_is(tmp_path: Path, cluster: Commanded, why: str):
-    node, name = Alone(tmp_path, cluster), cluster.queued(selfplay())
-    cluster.running(name)
+def test_where_nothing_should_be_played_nothing_is(tmp_path: Path, cluster: StateBuilder, why: str):
+    node, name = Alone(tmp_path, cluster), cluster.enqueue(selfplay())
+    cluster.start_job(name)
     cluster.do(Cancel(job=name, reason="its time is over"))
     if why == "halted":
         cluster.do(HaltAll(by="people", reason="a look"))
@@ -198,9 +198,9 @@ def test_where_nothing_should_be_played_nothing_is(tmp_path: Path, cluster: Comm
     run(main)
 
 
-def test_one_that_fails_is_begun_again_after_a_while(tmp_path: Path, cluster: Commanded):
+def test_one_that_fails_is_begun_again_after_a_while(tmp_path: Path, cluster: StateBuilder):
     node = Alone(tmp_path, cluster)
-    cluster.running(cluster.queued(selfplay()))
+    cluster.start_job(cluster.enqueue(selfplay()))
 
     async def main(group: asyncio.TaskGroup) -> None:
         own = await begun(node, group)
@@ -215,7 +215,7 @@ def test_one_that_fails_is_begun_again_after_a_while(tmp_path: Path, cluster: Co
     run(main)
 
 
-def test_folders_of_an_earlier_life_are_removed(tmp_path: Path, cluster: Commanded):
+def test_folders_of_an_earlier_life_are_removed(tmp_path: Path, cluster: StateBuilder):
     node, left = Alone(tmp_path, cluster), NodeFolder(tmp_path).job(f"{JOB_PREFIX}-a-0-1")
     left.mkdir(parents=True)
 

@@ -11,53 +11,55 @@ from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.runtime.gpu_probe import Gpu
 from managers.state.commands import Cancel, Complete
 from managers.state.ports import ExitCause
-from tests.commanded import GAME, A, B, Commanded, training, training_outcome
+from tests.commanded import GAME, A, B, StateBuilder, training, training_outcome
 from tests.e2e.test_run_helpers import until
-from tests.game_settings import settings_of
+from tests.game_settings import build_settings
 from tests.unit.managers.deciders.test_dispatcher import decide
-from tests.unit.managers.jobs.test_job_manager import Node
+from tests.unit.managers.jobs.test_job_manager import JobManagerHarness
 from tests.unit.managers.report.test_pace_text import said
 
 TWO = {"machines": 2}
 CONTEST = training().model_copy(update={"size": "nano", "rival_size": "micro"})
 
 
-def after_contest(winner="nano", schema=2) -> Commanded:
-    cluster = Commanded("a", schema=schema)
+def after_contest(winner="nano", schema=2) -> StateBuilder:
+    cluster = StateBuilder("a", schema=schema)
     cluster.join()
     cluster.join("b")
-    cluster.counted(10_000)
+    cluster.count_games(10_000)
     made = training_outcome(A).model_copy(update={"arch": winner})
-    cluster.done(cluster.queued(CONTEST), made)
+    cluster.complete(cluster.enqueue(CONTEST), made)
     return cluster
 
 
-class Keeper(Node):
+class Keeper(JobManagerHarness):
     """Node `a`, while the loop has a run."""
 
     def __init__(self, root):
         self.loop = cluster = after_contest()
         super().__init__(root, cluster, training=TWO)
-        self.job = cluster.queued(training(parent=A))
+        self.job = cluster.enqueue(training(parent=A))
         self.kept = self.manager.host.folder.rival(GAME)
         self.kept.parent.mkdir(parents=True)
         self.kept.write_text("old")
 
     def next_run(self, task):
         self.loop.do(Cancel(job=self.job, reason="the next one"))
-        self.job = self.loop.queued(task)
+        self.job = self.loop.enqueue(task)
 
     def succeed(self):
         (self.child.order.folder / "run").mkdir()
         (self.child.order.folder / "run" / "candidate.pth").write_text("new")
-        self.child.say({"event": "done", "steps": 100})
+        self.child.set_status({"event": "done", "steps": 100})
         self.child.end()
 
     def queue(self, training=TWO):
         if self.loop.job(self.job).node is None:
-            self.loop.running(self.job, "b")
-        settings = settings_of(training=training)
-        return self.loop.follow(decide_rivals(settings, TrainingCoordinator(settings), self.loop.state, self.loop.now))
+            self.loop.start_job(self.job, "b")
+        settings = build_settings(training=training)
+        return self.loop.apply_decision(
+            decide_rivals(settings, TrainingCoordinator(settings), self.loop.state, self.loop.now)
+        )
 
     def reconcile(self):
         self.manager.reconcile(self.loop.state, self.group)
@@ -75,7 +77,7 @@ class Keeper(Node):
             assert decide(self.loop, training=TWO) == [f"+{job.id} a"]
             assert decide(self.loop, {"a": "silent"}, training=TWO) == []
             self.rival = job.id
-            self.loop.leased(job.id)
+            self.loop.lease(job.id)
             asyncio.run(run())
         return bool(queued)
 
@@ -90,11 +92,11 @@ def keeper(tmp_path):
 
 
 def test_it_needs_a_lost_contest_a_second_machine_and_a_free_choice_of_size():
-    assert find_rival(after_contest().state, GAME, settings_of(training=TWO)) == RivalNet("a", "micro")
-    assert find_rival(after_contest(schema=1).state, GAME, settings_of(training=TWO)) is None
-    assert find_rival(after_contest("micro").state, GAME, settings_of(training=TWO)) is None
-    assert find_rival(after_contest().state, GAME, settings_of()) is None
-    assert find_rival(after_contest().state, GAME, settings_of(training=TWO | {"size": "nano"})) is None
+    assert find_rival(after_contest().state, GAME, build_settings(training=TWO)) == RivalNet("a", "micro")
+    assert find_rival(after_contest(schema=1).state, GAME, build_settings(training=TWO)) is None
+    assert find_rival(after_contest("micro").state, GAME, build_settings(training=TWO)) is None
+    assert find_rival(after_contest().state, GAME, build_settings()) is None
+    assert find_rival(after_contest().state, GAME, build_settings(training=TWO | {"size": "nano"})) is None
 
 
 def test_the_status_names_the_net_and_its_node():
@@ -122,7 +124,7 @@ def test_the_kept_net_has_one_run_for_each_run_of_the_loop(keeper):
 
 @pytest.mark.parametrize("finishes", [False, True])
 def test_a_contest_gets_the_net_as_it_is(keeper, finishes):
-    assert keeper.trains(keeper.complete_run, lambda: keeper.loop.queued(CONTEST), *[keeper.succeed] * finishes)
+    assert keeper.trains(keeper.complete_run, lambda: keeper.loop.enqueue(CONTEST), *[keeper.succeed] * finishes)
     assert keeper.loop.job(keeper.rival).reason == "a contest needs the larger net"
     assert keeper.kept.read_text() == "old"
 
@@ -131,7 +133,7 @@ def test_a_failure_is_not_repeated_within_an_hour(keeper):
     assert keeper.trains(lambda: keeper.child.end(ExitCause.FAILED, "not enough memory"))
     keeper.next_run(training(parent=A, rows_made=299_999))
     assert not keeper.trains(keeper.succeed)
-    keeper.loop.later(3601)
+    keeper.loop.advance(3601)
     assert keeper.trains(keeper.succeed)
 
 

@@ -18,8 +18,8 @@ from managers.state.commands import Assign, Enqueue
 from managers.state.jobs import JobStatus
 from managers.state.ports import ExitCause
 from tests.cards.card_speed import process_bytes
-from tests.commanded import A, Commanded, selfplay, training
-from tests.unit.managers.jobs.test_job_manager import Node, run
+from tests.commanded import A, StateBuilder, selfplay, training
+from tests.unit.managers.jobs.test_job_manager import JobManagerHarness, run
 
 
 @dataclass
@@ -35,11 +35,11 @@ class Machine:
     has_cuda: bool = True
 
     def begin(self, root, group):
-        self.cluster, self.group, self.started, self.seconds = Commanded("a"), group, [], 0
+        self.cluster, self.group, self.started, self.seconds = StateBuilder("a"), group, [], 0
         self.cluster.join(cores=16)
         limit = selfplay_processes_max(self.host_gib * GIB, 1)
         self.grants = GpuAllocator(lambda _: 16, asyncio.get_running_loop().time, lambda: (self.gpu,), lambda: limit)
-        self.node = Node(root, self.cluster, grants=self.grants)
+        self.node = JobManagerHarness(root, self.cluster, grants=self.grants)
 
     def processes(self, kind="selfplay"):
         return [child for child in self.node.launcher.children if child.order.kind == kind and not child._ended.done()]
@@ -68,8 +68,8 @@ class Machine:
             self.gpu = Gpu(0, "RTX", "GPU-a", self.gib * GIB, free, busy, exclusive=self.exclusive)
             for child in self.node.launcher.children[len(self.started) :]:
                 self.started.append(child)
-                child.say({"event": "device", "device": (self.has_cuda and child.order.gpu) or "cpu"})
-                child.say({"event": "progress", "games": 10})
+                child.set_status({"event": "device", "device": (self.has_cuda and child.order.gpu) or "cpu"})
+                child.set_status({"event": "progress", "games": 10})
             self.node.manager.reconcile(self.cluster.state, self.group)
             await asyncio.sleep(4)
 

@@ -20,10 +20,10 @@ class Job:
         monkeypatch.setattr(slurm_job, "monotonic", lambda: self.now)
         monkeypatch.setattr(slurm_job, "sleep", lambda seconds: setattr(self, "now", self.now + seconds))
 
-    def pass_on(self) -> int | None:
+    def forward_output(self) -> int | None:
         return self.exit_code if self.now >= self.visible_at else None
 
-    def renew(self) -> None:
+    def touch_keepalive(self) -> None:
         """Nobody looks."""
 
     def cancel(self) -> None:

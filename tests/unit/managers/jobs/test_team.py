@@ -10,16 +10,16 @@ from managers.jobs import job_manager
 from managers.runtime.gpu_probe import Gpu
 from managers.state.commands import Cancel
 from managers.state.ports import ExitCause, LaunchError, LaunchRequest
-from tests.commanded import A, Commanded, selfplay
-from tests.unit.managers.jobs.test_job_manager import FakeChild, Node, run, until
+from tests.commanded import A, StateBuilder, selfplay
+from tests.unit.managers.jobs.test_job_manager import FakeChild, JobManagerHarness, run, until
 
 
-def with_team(root: Path, model: str = "heuristic") -> tuple[Node, str]:
-    cluster = Commanded("a")
+def with_team(root: Path, model: str = "heuristic") -> tuple[JobManagerHarness, str]:
+    cluster = StateBuilder("a")
     cluster.join()
-    name = cluster.queued(selfplay(model=model), cores=3)
-    cluster.running(name)
-    return Node(root, cluster), name
+    name = cluster.enqueue(selfplay(model=model), cores=3)
+    cluster.start_job(name)
+    return JobManagerHarness(root, cluster), name
 
 
 def test_each_process_has_its_own_seed_folder_and_gpu_and_their_games_add_up(
@@ -36,7 +36,7 @@ def test_each_process_has_its_own_seed_folder_and_gpu_and_their_games_add_up(
         assert len({json.loads(it.spec)["seed"] for it in orders}) == len({it.folder for it in orders}) == 3
         assert len({it.link for it in node.manager.running[name].net_links}) == 3
         for number, games in ((0, 1), (1, 10), (2, 100), (0, 2)):
-            node.launcher.children[number].say({"event": "progress", "games": games})
+            node.launcher.children[number].set_status({"event": "progress", "games": games})
         await until(lambda: len(node.reports) == 4)
         assert node.manager.running[name].progress["games"] == 112
         assert node.manager.cleanup_completed_jobs(node.consensus.state) == ()

@@ -15,7 +15,7 @@ from managers.log.log_files import DiskFolder
 from managers.log.log_format import RECORD_BYTES_MAX
 from managers.state.ports import BusyError, Consensus
 from ringrift_core.errors import RulesError, StorageError
-from tests.sim.faulty_files import Disk, Faults, FaultyFiles
+from tests.sim.faulty_files import DiskFaults, FaultyDisk, FaultyFiles
 
 State = tuple[bytes, ...]
 WAIT_S = 20.0  # what cannot come is waited for so long
@@ -52,7 +52,7 @@ def bodies(count: int, start: int = 0) -> list[bytes]:
 @pytest.mark.parametrize("kept", [True, False])
 def test_bodies_are_applied_in_the_order_in_which_they_were_proposed(kept):
     async def run() -> None:
-        log = DurableLog(FaultyFiles(Disk())) if kept else None
+        log = DurableLog(FaultyFiles(FaultyDisk())) if kept else None
         async with LocalConsensus(History(), log) as served:
             assert (served.state, served.version) == ((), 0)
             assert await propose_all(served, bodies(100)) == list(range(100))
@@ -61,14 +61,14 @@ def test_bodies_are_applied_in_the_order_in_which_they_were_proposed(kept):
     asyncio.run(run())
 
 
-def made(disk: Disk, call: str) -> int:
+def made(disk: FaultyDisk, call: str) -> int:
     """How often a call was made on log files."""
     return sum(text.startswith(f"{call} ") and "log-" in text for text in disk.calls)
 
 
 def test_bodies_that_come_during_an_fsync_share_the_next():
     async def run() -> None:
-        disk = Disk()
+        disk = FaultyDisk()
         async with consensus(FaultyFiles(disk)) as served:
             start = made(disk, "write"), made(disk, "sync")
             assert start == (1, 1)  # the head
@@ -82,7 +82,7 @@ def test_bodies_that_come_during_an_fsync_share_the_next():
 
 def test_a_write_takes_no_more_bodies_or_bytes_than_fit():
     async def run() -> None:
-        disk = Disk()
+        disk = FaultyDisk()
         async with consensus(FaultyFiles(disk), batch_max=10) as served:
             await propose_all(served, bodies(100))
             assert made(disk, "write") == 1 + 10
@@ -105,7 +105,7 @@ def test_a_proposal_too_many_is_refused_and_forgotten():
 
 def test_a_body_that_is_too_large_is_refused_alone():
     async def run() -> None:
-        async with consensus(FaultyFiles(Disk())) as served:
+        async with consensus(FaultyFiles(FaultyDisk())) as served:
             found = await asyncio.gather(
                 served.propose(b"a", WAIT_S),
                 served.propose(bytes(RECORD_BYTES_MAX + 1), WAIT_S),
@@ -134,9 +134,9 @@ def test_a_restart_goes_on_where_the_log_ends(tmp_path):
 
 def test_a_batch_that_found_the_disk_full_is_never_applied_and_the_next_one_is():
     async def run() -> None:
-        disk = Disk()
+        disk = FaultyDisk()
         async with consensus(FaultyFiles(disk)) as served:
-            disk.faults = Faults(fail_at={len(disk.calls): errno.ENOSPC})
+            disk.faults = DiskFaults(fail_at={len(disk.calls): errno.ENOSPC})
             with pytest.raises(StorageError, match="free some space"):
                 await served.propose(b"lost", WAIT_S)
             assert (served.state, served.version) == ((), 0)
@@ -149,9 +149,9 @@ def test_a_batch_that_found_the_disk_full_is_never_applied_and_the_next_one_is()
 
 def test_after_a_failed_fsync_every_proposal_is_refused_and_a_restart_serves_again():
     async def run() -> None:
-        disk = Disk()
+        disk = FaultyDisk()
         async with consensus(FaultyFiles(disk)) as served:
-            disk.faults = Faults(fail_at={len(disk.calls) + 1: errno.EIO})
+            disk.faults = DiskFaults(fail_at={len(disk.calls) + 1: errno.EIO})
             for _ in range(2):
                 with pytest.raises(StorageError):
                     await served.propose(b"unknown", WAIT_S)
@@ -165,7 +165,7 @@ def test_after_a_failed_fsync_every_proposal_is_refused_and_a_restart_serves_aga
 
 def test_a_snapshot_that_fails_stops_no_proposal_and_is_tried_again(caplog):
     async def run() -> None:
-        disk = Disk()
+        disk = FaultyDisk()
         full = iter([True])
         files = FaultyFiles(disk)
         create = files.create
@@ -188,13 +188,13 @@ def test_a_snapshot_that_fails_stops_no_proposal_and_is_tried_again(caplog):
 
 
 def test_a_damaged_snapshot_is_logged_and_replaced_soon(caplog):
-    async def run(disk: Disk, start: int) -> None:
+    async def run(disk: FaultyDisk, start: int) -> None:
         async with consensus(FaultyFiles(disk), compact_records=5) as served:
             assert served.state == tuple(bodies(start))
             for body in bodies(12, start):
                 await served.propose(body, WAIT_S)
 
-    disk = Disk()
+    disk = FaultyDisk()
     asyncio.run(run(disk, 0))
     newest = max(name for name in disk.cached if name.startswith("snapshot"))
     disk.cached[newest].cached[-1] ^= 1
@@ -204,7 +204,7 @@ def test_a_damaged_snapshot_is_logged_and_replaced_soon(caplog):
 
 
 def test_listeners_hear_of_each_record_after_it_was_applied_and_of_none_at_a_restart():
-    async def run(disk: Disk, start: int) -> list[tuple[int, State, State, int]]:
+    async def run(disk: FaultyDisk, start: int) -> list[tuple[int, State, State, int]]:
         heard: list[tuple[int, State, State, int]] = []
         async with consensus(FaultyFiles(disk)) as served:
             served.on_applied(lambda before, after, result: heard.append((1, before, after, result)))
@@ -212,7 +212,7 @@ def test_listeners_hear_of_each_record_after_it_was_applied_and_of_none_at_a_res
             await propose_all(served, bodies(2, start))
         return heard
 
-    disk = Disk()
+    disk = FaultyDisk()
     a, b = bodies(2)
     assert asyncio.run(run(disk, 0)) == [(n, *step) for step in [((), (a,), 0), ((a,), (a, b), 1)] for n in (1, 2)]
     assert [result for _, _, _, result in asyncio.run(run(disk, 2))] == [2, 2, 3, 3]
@@ -227,7 +227,7 @@ def test_what_is_read_back_is_told_to_the_one_who_asked_the_last_records_only(mo
     told: list[tuple[State, State, int]] = []
 
     async def run() -> None:
-        disk = Disk()
+        disk = FaultyDisk()
         async with consensus(FaultyFiles(disk)) as served:
             await propose_all(served, bodies(5))
         log = DurableLog(FaultyFiles(disk))
@@ -285,7 +285,7 @@ def test_a_proposer_that_left_before_the_write_has_proposed_nothing():
 
 def test_closing_finishes_what_waits_and_takes_nothing_new():
     async def run() -> None:
-        disk = Disk()
+        disk = FaultyDisk()
         async with consensus(FaultyFiles(disk), batch_max=3) as served:
             waiting = [asyncio.create_task(served.propose(body, WAIT_S)) for body in bodies(20)]
             await asyncio.sleep(0)
@@ -298,7 +298,7 @@ def test_closing_finishes_what_waits_and_takes_nothing_new():
 
 def test_what_the_body_raises_comes_out_as_it_is():
     async def run() -> None:
-        async with consensus(FaultyFiles(Disk())) as served:
+        async with consensus(FaultyFiles(FaultyDisk())) as served:
             waiting = asyncio.create_task(served.propose(b"a", WAIT_S))
             await asyncio.sleep(0)
             raise KeyError
@@ -311,7 +311,7 @@ def test_what_the_body_raises_comes_out_as_it_is():
 class HungFiles(FaultyFiles):
     """A disk whose next write returns only when it is let go."""
 
-    def __init__(self, disk: Disk) -> None:
+    def __init__(self, disk: FaultyDisk) -> None:
         super().__init__(disk)
         self.hang, self.reached, self.released = False, threading.Event(), threading.Event()
 
@@ -331,7 +331,7 @@ class HungFiles(FaultyFiles):
 
 def test_a_hung_disk_delays_closing_only_as_agreed_and_its_proposals_are_refused():
     async def run() -> None:
-        files = HungFiles(Disk())
+        files = HungFiles(FaultyDisk())
         async with LocalConsensus(History(), DurableLog(files), LogSettings(close_timeout_s=0.01)) as served:
             files.hang = True
             waiting = asyncio.create_task(served.propose(b"a", WAIT_S))
@@ -390,7 +390,7 @@ def test_the_loop_thread_never_touches_the_disk(tmp_path, monkeypatch):
 def test_a_killed_service_has_kept_what_it_acknowledged():
     """The power goes at each call in turn; what was acknowledged before is there after it."""
 
-    async def run(disk: Disk, acknowledged: list[bytes]) -> None:
+    async def run(disk: FaultyDisk, acknowledged: list[bytes]) -> None:
         async with consensus(FaultyFiles(disk), compact_records=3) as served:
             assert list(served.state[: len(acknowledged)]) == acknowledged
             acknowledged[:] = served.state
@@ -400,13 +400,13 @@ def test_a_killed_service_has_kept_what_it_acknowledged():
 
     cut_at, finished = 0, False
     while not finished:
-        disk, acknowledged = Disk(), list[bytes]()
-        disk.faults = Faults(cut_at=cut_at)
+        disk, acknowledged = FaultyDisk(), list[bytes]()
+        disk.faults = DiskFaults(cut_at=cut_at)
         try:
             asyncio.run(run(disk, acknowledged))
             finished = True
         except (BaseExceptionGroup, Exception):  # noqa: BLE001 - whatever a dead disk leads to
-            disk.power_up(Faults())
+            disk.power_up(DiskFaults())
             asyncio.run(run(disk, acknowledged))
         cut_at += 1
     assert cut_at > 40

@@ -22,9 +22,9 @@ from ringrift_core.evaluation.gauntlet_result import read_gauntlet, write_gauntl
 from ringrift_core.evaluation.stored_match import list_rated_files
 from ringrift_core.storage import make_folder
 from tests.commanded import GAME, A
-from tests.game_settings import settings_of
+from tests.game_settings import build_settings
 from tests.unit.managers.jobs.test_job_manager import FakeLauncher
-from tests.unit.managers.splitting import Splitting
+from tests.unit.managers.splitting import SplitGauntletState
 from tests.unit.managers.verdicts import STRONG, WEAK, played, told
 from tests.waiting import until
 
@@ -36,7 +36,7 @@ class Desk:
     """A leader whose cluster has a verdict that `judge` has handed in."""
 
     def __init__(self, root: Path, judge: str = "a", helper: str = "", blocks: tuple[int, ...] = STRONG) -> None:
-        self.cluster = cluster = Splitting("b", GUEST)
+        self.cluster = cluster = SplitGauntletState("b", GUEST)
         self.folder, self.launcher, self.quarantine = NodeFolder(root), FakeLauncher(), Quarantine()
         job = cluster.gauntlet()
         if judge != "a":
@@ -45,7 +45,7 @@ class Desk:
         if helper:
             part = cluster.part()
             outcome = GauntletPartOutcome(sha256="d" * 64, games=64)
-            cluster.do(Complete(job=part, fence=cluster.running(part, helper), outcome=outcome))
+            cluster.do(Complete(job=part, fence=cluster.start_job(part, helper), outcome=outcome))
         result = played(cluster.task, blocks)
         self.path = write_gauntlet(self.folder.results(GAME), result)
         self.outcome: GauntletOutcome = told(result, self.path.stem)
@@ -55,7 +55,7 @@ class Desk:
             self.folder, self.launcher, cluster, self.quarantine, lambda: cluster.now, lambda: self.withdrawn
         )
         self.controller = PromotionController(
-            LiveSettings(settings_of()), self.evidence.read_result, self.evidence.find_blocker
+            LiveSettings(build_settings()), self.evidence.read_result, self.evidence.find_blocker
         )
 
     def bring_files(self) -> None:
@@ -71,7 +71,7 @@ class Desk:
         return len(list_rated_files(self.folder.results(GAME)))
 
     @property
-    def decided(self) -> str:
+    def decide_promotion(self) -> str:
         """What is promoted, or why nothing is."""
         decision = self.controller.decide(self.cluster.state, self.cluster.now)
         return decision.waits[0].message if decision.waits else decision.commands[0].kind
@@ -93,7 +93,7 @@ def quick_looks(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_what_ones_own_machines_have_played_is_believed_without_a_process(tmp_path: Path):
     desk = Desk(tmp_path, helper="b")
-    assert desk.decided == "promote"
+    assert desk.decide_promotion == "promote"
 
 
 @pytest.mark.parametrize(("judge", "helper"), [(GUEST, ""), ("a", GUEST)])
@@ -101,7 +101,7 @@ def test_what_others_have_played_promotes_only_after_a_check(tmp_path: Path, jud
     desk = Desk(tmp_path, judge, helper)
 
     async def story() -> None:
-        assert "verifying the gauntlet games" in desk.decided
+        assert "verifying the gauntlet games" in desk.decide_promotion
         await asyncio.sleep(0.1)
         assert not desk.launcher.children, "its files are not here yet"
         desk.bring_files()
@@ -109,10 +109,10 @@ def test_what_others_have_played_promotes_only_after_a_check(tmp_path: Path, jud
         (child,) = desk.launcher.children
         blocks = json.loads(child.order.spec)["blocks"]
         assert blocks == ([[row, 0, 1 << 30] for row in range(3)] if judge == GUEST else [[0, 25, 57]])
-        assert "verifying the gauntlet games" in desk.decided
-        child.say({"event": "done", "fault": "", "decisions": 100})
+        assert "verifying the gauntlet games" in desk.decide_promotion
+        child.set_status({"event": "done", "fault": "", "decisions": 100})
         child.end()
-        await until(lambda: desk.decided == "promote")
+        await until(lambda: desk.decide_promotion == "promote")
         assert not desk.quarantine.active_entries(desk.cluster.now)
 
     desk.run(story)
@@ -121,19 +121,19 @@ def test_what_others_have_played_promotes_only_after_a_check(tmp_path: Path, jud
 @pytest.mark.parametrize(("judge", "helper"), [(GUEST, ""), ("a", GUEST)])
 def test_who_lies_is_named_and_the_net_is_judged_again(tmp_path: Path, judge: str, helper: str):
     desk = Desk(tmp_path, judge, helper)
-    again = FeedbackLoopController(settings_of(evaluation={"time_share": 1}), desk.evidence.is_refuted)
+    again = FeedbackLoopController(build_settings(evaluation={"time_share": 1}), desk.evidence.is_refuted)
 
     async def story() -> None:
         desk.bring_files()
-        assert "verifying the gauntlet games" in desk.decided
+        assert "verifying the gauntlet games" in desk.decide_promotion
         assert not again.decide(desk.cluster.state, desk.cluster.now).commands
         await until(lambda: bool(desk.launcher.children))
         faults = [FAULT, "" if judge == GUEST else FAULT]  # the second check finds out who it was
         for number, fault in enumerate(faults):
             await until(lambda number=number: len(desk.launcher.children) > number)
-            desk.launcher.children[number].say({"event": "done", "fault": fault})
+            desk.launcher.children[number].set_status({"event": "done", "fault": fault})
             desk.launcher.children[number].end()
-        await until(lambda: FAULT in desk.decided)
+        await until(lambda: FAULT in desk.decide_promotion)
         assert list(desk.quarantine.active_entries(desk.cluster.now)) == [GUEST]
         (body,) = again.decide(desk.cluster.state, desk.cluster.now).commands
         assert isinstance(body, QueueGauntlet)
@@ -144,7 +144,7 @@ def test_who_lies_is_named_and_the_net_is_judged_again(tmp_path: Path, judge: st
 
 def test_a_net_that_others_let_fail_falsely_is_judged_again(tmp_path: Path):
     desk = Desk(tmp_path, GUEST, blocks=WEAK)
-    again = FeedbackLoopController(settings_of(evaluation={"time_share": 1}), desk.evidence.is_refuted)
+    again = FeedbackLoopController(build_settings(evaluation={"time_share": 1}), desk.evidence.is_refuted)
 
     async def story() -> None:
         desk.bring_files()
@@ -152,7 +152,7 @@ def test_a_net_that_others_let_fail_falsely_is_judged_again(tmp_path: Path):
         for number in range(2):
             await until(lambda number=number: len(desk.launcher.children) > number)
             assert json.loads(desk.launcher.children[number].order.spec)["verdict"] == "failed"
-            desk.launcher.children[number].say({"event": "done", "fault": FAULT})
+            desk.launcher.children[number].set_status({"event": "done", "fault": FAULT})
             desk.launcher.children[number].end()
         await until(lambda: bool(again.decide(desk.cluster.state, desk.cluster.now).commands))
         assert list(desk.quarantine.active_entries(desk.cluster.now)) == [GUEST]
@@ -166,11 +166,11 @@ def test_a_check_that_cannot_be_made_is_tried_again_and_blames_nobody(tmp_path: 
 
     async def story() -> None:
         desk.bring_files()
-        assert "verifying the gauntlet games" in desk.decided
+        assert "verifying the gauntlet games" in desk.decide_promotion
         await until(lambda: desk.cluster.now + RETRY_S in desk.evidence._requested_at.values())
         desk.launcher.full = False
-        assert "verifying the gauntlet games" in desk.decided
-        desk.cluster.later(RETRY_S)
+        assert "verifying the gauntlet games" in desk.decide_promotion
+        desk.cluster.advance(RETRY_S)
         await until(lambda: bool(desk.launcher.children))
         assert not desk.quarantine.active_entries(desk.cluster.now)
 
@@ -181,10 +181,10 @@ def test_games_that_no_node_has_count_as_never_played(tmp_path: Path):
     desk = Desk(tmp_path, GUEST)
 
     async def story() -> None:
-        assert "verifying the gauntlet games" in desk.decided
+        assert "verifying the gauntlet games" in desk.decide_promotion
         await until(lambda: bool(desk.evidence._requested_at))
-        desk.cluster.later(MISSING_S + 1)
-        await until(lambda: "its games are only on nodes that are not responding" in desk.decided)
+        desk.cluster.advance(MISSING_S + 1)
+        await until(lambda: "its games are only on nodes that are not responding" in desk.decide_promotion)
 
     desk.run(story)
 
@@ -208,10 +208,10 @@ def test_matches_of_a_refuted_gauntlet_leave_the_ratings_for_good(tmp_path: Path
     desk.bring_files()
 
     async def story() -> None:
-        assert "verifying the gauntlet games" in desk.decided
+        assert "verifying the gauntlet games" in desk.decide_promotion
         for number in range(2):  # the check, and who is to blame
             await until(lambda number=number: len(desk.launcher.children) > number)
-            desk.launcher.children[number].say({"event": "done", "fault": FAULT, "decisions": 100})
+            desk.launcher.children[number].set_status({"event": "done", "fault": FAULT, "decisions": 100})
             desk.launcher.children[number].end()
         await until(lambda: desk.rated == 0)
 
@@ -226,11 +226,11 @@ def test_a_net_that_downloads_slowly_is_awaited_and_blames_nobody(tmp_path: Path
     desk.folder.net(A).unlink()
 
     async def story() -> None:
-        assert "verifying" in desk.decided
+        assert "verifying" in desk.decide_promotion
         await until(lambda: bool(desk.evidence._requested_at))
-        desk.cluster.later(MISSING_S + 1)
+        desk.cluster.advance(MISSING_S + 1)
         await asyncio.sleep(0.1)
-        assert "verifying" in desk.decided
+        assert "verifying" in desk.decide_promotion
         assert not desk.quarantine.active_entries(desk.cluster.now)
 
     desk.run(story)
@@ -239,14 +239,14 @@ def test_a_net_that_downloads_slowly_is_awaited_and_blames_nobody(tmp_path: Path
 def pass_newer_net(desk: Desk, net: str) -> str:
     """The guest reports that another net has passed; returns the stem of the result."""
     cluster = desk.cluster
-    cluster.later(1)
-    job = cluster.job(cluster.candidate(net))
+    cluster.advance(1)
+    job = cluster.job(cluster.add_candidate(net))
     result = played(job.task, STRONG)
     desk.path = write_gauntlet(desk.folder.results(GAME), result)
-    cluster.do(Complete(job=job.id, fence=cluster.running(job.id, GUEST), outcome=told(result, desk.path.stem)))
+    cluster.do(Complete(job=job.id, fence=cluster.start_job(job.id, GUEST), outcome=told(result, desk.path.stem)))
     desk.bring_files()
     desk.folder.net(net).write_bytes(b"")
-    assert "verifying" in desk.decided
+    assert "verifying" in desk.decide_promotion
     return desk.path.stem
 
 
@@ -256,16 +256,16 @@ def test_a_slow_check_promotes_although_newer_nets_have_passed_and_then_waits_fo
     children = desk.launcher.children
 
     async def story() -> None:
-        assert "verifying" in desk.decided
+        assert "verifying" in desk.decide_promotion
         await until(lambda: bool(children))
         *_, newest = (pass_newer_net(desk, letter * 64) for letter in "ef")
-        desk.cluster.later(3 * BURST_S)
-        children[0].say({"event": "done", "fault": ""})
+        desk.cluster.advance(3 * BURST_S)
+        children[0].set_status({"event": "done", "fault": ""})
         children[0].end()
-        await until(lambda: desk.decided == "promote")
+        await until(lambda: desk.decide_promotion == "promote")
         await asyncio.sleep(0.1)
         assert len(children) == 1
-        desk.cluster.later(3 * BURST_S / DUTY)
+        desk.cluster.advance(3 * BURST_S / DUTY)
         await until(lambda: len(children) == 2)
         assert json.loads(children[1].order.spec)["result"] == newest
 

@@ -16,8 +16,8 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import file_sha256
-from tests.commanded import START, Commanded
-from tests.game_settings import settings_of
+from tests.commanded import START, StateBuilder
+from tests.game_settings import build_settings
 from tests.unit.managers.deciders.test_related_nets import crowned
 
 HEX, MORE = "hex8_2p", "hex8_3p"
@@ -39,7 +39,7 @@ class Desk:
 
 @pytest.fixture
 def cluster(tmp_path):
-    cluster, champion = Commanded("a"), expert_net_path(ConfigKey.parse(HEX))
+    cluster, champion = StateBuilder("a"), expert_net_path(ConfigKey.parse(HEX))
     folder = NodeFolder(tmp_path)
     folder.net(file_sha256(champion)).parent.mkdir(parents=True)
     shutil.copy(champion, folder.net(file_sha256(champion)))
@@ -47,11 +47,11 @@ def cluster(tmp_path):
     return cluster
 
 
-def looked(cluster: Commanded, folder: NodeFolder, *games: str, leads: bool = True, **sections: dict) -> list:
+def looked(cluster: StateBuilder, folder: NodeFolder, *games: str, leads: bool = True, **sections: dict) -> list:
     desk = Desk()
     intake = NetImporter(folder, lambda: START)
     nets = WarmStarter(
-        LiveSettings(settings_of(*games, **sections)), intake, desk, cluster, SimpleNamespace(is_leader=leads)
+        LiveSettings(build_settings(*games, **sections)), intake, desk, cluster, SimpleNamespace(is_leader=leads)
     )
 
     async def twice() -> None:

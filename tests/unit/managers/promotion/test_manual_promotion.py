@@ -34,7 +34,7 @@ from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.admission import AdmittedNet
 from tests.commanded import GAME, NETS, START
-from tests.unit.managers.verdicts import STRONG, WEAK, Consensus, Gated, umpire
+from tests.unit.managers.verdicts import STRONG, WEAK, Consensus, GauntletState, umpire
 
 A, B, C, *_ = NETS
 WHERE = ("hex8", 2)
@@ -49,16 +49,16 @@ class Intake:
     async def require_readable(self, _net, _state) -> None:
         pass
 
-    async def recheck(self, sha256: str, _key: ConfigKey) -> None:
+    async def revalidate(self, sha256: str, _key: ConfigKey) -> None:
         if sha256 == self.broken:
             raise StorageError("its outputs overflow")
 
-    async def find(self, model_path: str, _key: ConfigKey) -> tuple[Path, str]:
+    async def locate_and_convert(self, model_path: str, _key: ConfigKey) -> tuple[Path, str]:
         if model_path not in NETS:
             raise StorageError(f"{model_path}: this file does not exist")
         return Path(model_path), model_path
 
-    async def admit(self, model_path: str, _key: ConfigKey) -> AdmittedNet:
+    async def register(self, model_path: str, _key: ConfigKey) -> AdmittedNet:
         return AdmittedNet(
             sha256=model_path, size_bytes=1, arch="nano", version=1, parent=None, evaluations=0, samples_total=0,
             rules_digest=self.rules,
@@ -69,10 +69,10 @@ class Intake:
 class Installer:
     """Installs every champion at once, unless it is told not to."""
 
-    works: bool = True
+    is_computing: bool = True
 
-    def path_of(self, game: str, _sha256: str) -> str | None:
-        return f"models/canonical_{game}.pth" if self.works else None
+    def path_if_installed(self, game: str, _sha256: str) -> str | None:
+        return f"models/canonical_{game}.pth" if self.is_computing else None
 
 
 @dataclass
@@ -81,7 +81,7 @@ class Desk:
 
     settings: Settings
     consensus: Consensus
-    world: Gated = field(default_factory=Gated)
+    world: GauntletState = field(default_factory=GauntletState)
     intake: Intake = field(default_factory=Intake)
     installer: Installer = field(default_factory=Installer)
     now: float = START
@@ -257,7 +257,7 @@ def test_when_the_champion_changes_meanwhile_the_net_is_not_promoted():
 
 def test_a_stored_gauntlet_that_cannot_be_read_for_a_minute_promotes_nobody():
     async def ask(desk: Desk) -> PromotionResult:
-        desk.controller._read = Gated().read
+        desk.controller._read = GauntletState().read
         asking = asyncio.create_task(desk.evaluate(A))
         while not desk.controller._wanted:
             await desk.consensus.changed(desk.consensus.version, 0.05)
@@ -355,8 +355,8 @@ def test_last_evaluation_is_the_latest_verdict_whoever_asked_for_it():
 def test_a_plan_is_the_gauntlet_that_would_be_queued():
     desk, _ = asked(lambda desk: desk.evaluate(C, 60), champions=(A, B))
     (job,) = desk.consensus.state.jobs.finished.values()
-    world = Gated()
-    world.sealed(A, B)
+    world = GauntletState()
+    world.force_promote(A, B)
     plan = plan_gauntlet(world.learner(), desk.settings, 60, desk.consensus.state.search_version)
     assert plan.to_job(C, 1).task.model_copy(update={"seed": 0}) == job.task.model_copy(update={"seed": 0})
 
@@ -403,14 +403,14 @@ def test_a_request_that_is_submitted_again_is_joined():
 
 async def held_up(desk: Desk, net: str) -> tuple[asyncio.Event, "asyncio.Task[PromotionTicket]"]:
     """Submit a net whose file is not read before the event is set."""
-    read, goes_on = desk.intake.admit, asyncio.Event()
+    read, goes_on = desk.intake.register, asyncio.Event()
 
     async def admit(model_path: str, key: ConfigKey) -> AdmittedNet:
         if model_path == net:
             await goes_on.wait()
         return await read(model_path, key)
 
-    desk.intake.admit = admit  # type: ignore[method-assign]
+    desk.intake.register = admit  # type: ignore[method-assign]
     asking = asyncio.create_task(desk.promotion.submit(request(net)))
     while desk.promotion.find_ticket(ticket_number(net)) is None:  # noqa: ASYNC110 - nobody tells
         await asyncio.sleep(0)
@@ -458,7 +458,7 @@ def test_a_net_that_cannot_be_read_is_the_error_of_its_request_until_another_nod
         async def admit(*_: object) -> AdmittedNet:
             raise StorageError("it is damaged")
 
-        desk.intake.admit = admit  # type: ignore[method-assign]
+        desk.intake.register = admit  # type: ignore[method-assign]
         ticket = await desk.promotion.submit(request(A))
         desk.proposer._leadership = SimpleNamespace(epoch=2)
         return ticket, desk.promotion.find_ticket(ticket.number)
@@ -480,7 +480,7 @@ def test_a_broken_net_that_an_earlier_release_admitted_cannot_be_forced():
 def test_too_many_requests_are_refused():
     async def ask(desk: Desk) -> None:
         nets = [f"{number:x}" * 64 for number in range(REQUESTS_MAX + 1)]
-        desk.intake.find = lambda path, _key: asyncio.sleep(0, (Path(path), path))  # type: ignore[method-assign]
+        desk.intake.locate_and_convert = lambda path, _key: asyncio.sleep(0, (Path(path), path))  # type: ignore[method-assign]
         for net in nets[:-1]:
             await desk.promotion.submit(request(net))
         with pytest.raises(BusyError, match="already waiting"):
@@ -491,7 +491,7 @@ def test_too_many_requests_are_refused():
 
 def test_a_promotion_is_done_when_its_file_is_installed_or_does_not_come_in_time():
     async def ask(desk: Desk) -> object:
-        desk.installer.works = False
+        desk.installer.is_computing = False
         early = await desk.promotion.submit(request(B, force=True, reason="now"))
         desk.now += 7.0
         return early, desk.promotion.find_ticket(early.number)

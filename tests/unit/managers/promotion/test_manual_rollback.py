@@ -26,7 +26,7 @@ from managers.state.tasks import AgentRating
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.registry import ModelRegistry, RollbackThresholds, Trigger
 from ringrift_core.registry.model_files import file_sha256
-from tests.commanded import GAME, KEY, START, added
+from tests.commanded import GAME, KEY, START, add_net_command
 from tests.unit.registry.nets import NOW, SavedNet, family
 
 
@@ -56,7 +56,7 @@ def asked(
             consensus.on_applied(applied)
             champion = None
             for net, version in zip(nets, versions, strict=False):
-                await proposer.propose(added(net.sha256, version))
+                await proposer.propose(add_net_command(net.sha256, version))
                 body = Promote(game=GAME, candidate=net.sha256, expected=champion, how="manual", reason="test")
                 assert (await proposer.propose(body)).accepted
                 champion = net.sha256

@@ -16,7 +16,7 @@ from ringrift_core.registry.model_files import file_sha256
 from tests.commanded import GAME, START
 from tests.full_disk import full_disk_at
 from tests.io_errors import unreadable
-from tests.unit.managers.verdicts import Gated
+from tests.unit.managers.verdicts import GauntletState
 from tests.unit.registry.nets import NOW, SavedNet, family
 
 KEY = ConfigKey.parse(GAME)
@@ -28,9 +28,9 @@ def nets(tmp_path_factory: pytest.TempPathFactory) -> list[SavedNet]:
 
 
 @pytest.fixture
-def world(nets: list[SavedNet]) -> Gated:
-    world = Gated()
-    world.sealed(nets[0].sha256)
+def world(nets: list[SavedNet]) -> GauntletState:
+    world = GauntletState()
+    world.force_promote(nets[0].sha256)
     return world
 
 
@@ -111,7 +111,7 @@ def test_a_new_champion_replaces_a_strange_file_without_waiting(installer, world
     installer.install_champions(world.state, START)
     canonical(installer).write_bytes(b"strange")
     installer.verify_installed(world.state, START)
-    world.sealed(nets[1].sha256)
+    world.force_promote(nets[1].sha256)
     installer.install_champions(world.state, START)
     assert file_sha256(canonical(installer)) == nets[1].sha256
     assert installer.verify_installed(world.state, START + REINSTALL_AFTER_S) == ()
@@ -120,7 +120,7 @@ def test_a_new_champion_replaces_a_strange_file_without_waiting(installer, world
 def test_what_is_blocked_in_the_state_is_blocked_in_the_registry_and_the_champion_before_is_back(
     installer, world, nets
 ):
-    world.sealed(nets[1].sha256)
+    world.force_promote(nets[1].sha256)
     installer.install_champions(world.state, START)
     world.do(RollBack(game=GAME, expected=nets[1].sha256, to=nets[0].sha256, trigger="manual", reason="weak"))
     installer.install_champions(world.state, START)
@@ -134,7 +134,7 @@ def test_the_history_is_a_file_newest_first_that_is_written_only_when_it_changes
     assert not path.exists()
     for reason in ("first", "second"):
         world.now += 60
-        world.sealed(nets[1].sha256)
+        world.force_promote(nets[1].sha256)
         world.do(RollBack(game=GAME, expected=nets[1].sha256, to=nets[0].sha256, trigger="manual", reason=reason))
     installer.install_champions(world.state, world.now)
     rows = json.loads(path.read_text())
@@ -153,7 +153,7 @@ def test_the_history_is_a_file_newest_first_that_is_written_only_when_it_changes
 
 
 def test_a_champion_that_nobody_has_here_is_a_finding(installer, world):
-    world.sealed("f" * 64)
+    world.force_promote("f" * 64)
     (finding,) = installer.install_champions(world.state, START)
     assert (finding.reason, finding.subject) == ("Missing", "f" * 64)
     assert "does not have the champion's net" in finding.message
@@ -162,7 +162,7 @@ def test_a_champion_that_nobody_has_here_is_a_finding(installer, world):
 def test_in_a_cluster_the_net_of_a_new_champion_is_awaited_and_missing_when_it_does_not_come(installer, world):
     world.join("a")
     world.join("b")
-    world.sealed("f" * 64)
+    world.force_promote("f" * 64)
     patience_s = Settings().promotion.distribution_timeout_seconds
     found = [
         finding
@@ -188,7 +188,7 @@ def test_a_history_that_cannot_be_written_is_a_finding_and_the_next_look_succeed
     tmp_path, installer, world, nets, monkeypatch
 ):
     installer.install_champions(world.state, START)
-    world.sealed(nets[1].sha256)
+    world.force_promote(nets[1].sha256)
     world.do(RollBack(game=GAME, expected=nets[1].sha256, to=nets[0].sha256, trigger="manual", reason="weak"))
     installer.registry.block(nets[1].sha256, "weak", NOW)
     with monkeypatch.context() as disk:

@@ -13,7 +13,7 @@ WISH = MachineRequest(provider="vast")
 PLAN = RentalPlan(machines=(WISH,), max_nodes=4, max_dollars_per_hour=2.0, budget_dollars=10.0)
 
 
-class Renting:
+class LedgerHarness:
     """One cluster with a plan; time passes by `later`."""
 
     def __init__(self, **settings) -> None:

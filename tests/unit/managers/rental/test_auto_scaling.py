@@ -7,17 +7,17 @@ from managers.rental.auto_scaling import AutoScaler, MatchedOffer, rank_offers
 from managers.rental.cluster_view import ClusterView
 from managers.rental.ledger import BadHost, MachineTypeStats, RentalPhase
 from managers.rental.life_cycle import machine_type, record_order_refused
-from tests.unit.managers.rental.renting import HOUR, PLAN, WISH, Renting
+from tests.unit.managers.rental.renting import HOUR, PLAN, WISH, LedgerHarness
 
 WORK, NONE = ClusterView(work="games"), ClusterView()
 
 
-def scaling(it: Renting) -> AutoScaler:
+def scaling(it: LedgerHarness) -> AutoScaler:
     return AutoScaler(it.settings)
 
 
 def test_the_first_machines_come_at_once_and_others_when_there_was_work_twice():
-    it = Renting()
+    it = LedgerHarness()
     decider = scaling(it)
     assert decider.decide_scale_up(it.ledger, NONE, it.now) == (0, "additional machines would be idle")
     assert decider.decide_scale_up(it.ledger, WORK, it.now) == (4, "")
@@ -28,7 +28,7 @@ def test_the_first_machines_come_at_once_and_others_when_there_was_work_twice():
 
 
 def test_machines_count_in_every_phase():
-    it = Renting()
+    it = LedgerHarness()
     for token in ("aa", "bb", "cc", "dd"):
         it.rent(token)
     decider = scaling(it)
@@ -55,12 +55,12 @@ def test_machines_count_in_every_phase():
     ],
 )
 def test_nothing_is_rented_while(changes, why):
-    it = Renting()
+    it = LedgerHarness()
     assert scaling(it).decide_scale_up(it.ledger.model_copy(update=changes), WORK, it.now) == (0, why)
 
 
 def test_an_offer_is_not_taken_unless_the_machines_there_are_known():
-    it = Renting()
+    it = LedgerHarness()
     decider = scaling(it)
     assert "not listed yet" in decider.rejection_reason(it.ledger, WISH, it.offer(), it.now)
     it.list()
@@ -70,7 +70,7 @@ def test_an_offer_is_not_taken_unless_the_machines_there_are_known():
 
 
 def test_an_offer_is_not_taken_against_the_plan():
-    it = Renting()
+    it = LedgerHarness()
     it.rent("aa", price=1.0)
     it.rent("bb", price=0.8)
     it.list()
@@ -86,7 +86,7 @@ def test_an_offer_is_not_taken_against_the_plan():
     ("failures", "hours", "is_taken"), [(1, 0, False), (1, 1, True), (2, 23, False), (2, 24, True), (3, 23, False)]
 )
 def test_a_host_where_a_machine_did_not_start_is_left_out_for_an_hour_then_for_a_day(failures, hours, is_taken):
-    it = Renting()
+    it = LedgerHarness()
     it.list()
     bad = {"vast/h1": BadHost(failures=failures, at=it.now - hours * HOUR)}
     why = scaling(it).rejection_reason(it.ledger.model_copy(update={"bad_hosts": bad}), WISH, it.offer(), it.now)
@@ -94,7 +94,7 @@ def test_a_host_where_a_machine_did_not_start_is_left_out_for_an_hour_then_for_a
 
 
 def test_a_provider_that_wants_a_person_is_left_alone_for_a_while():
-    it = Renting()
+    it = LedgerHarness()
     name = it.order("aa")
     it.list()
     it.ledger = record_order_refused(it.ledger, name, it.now, closed="no money")
@@ -104,7 +104,7 @@ def test_a_provider_that_wants_a_person_is_left_alone_for_a_while():
 
 
 def test_offers_with_most_games_for_their_money_come_first():
-    it = Renting()
+    it = LedgerHarness()
     fast, slow, new = it.offer(0.8, "fast"), it.offer(0.4, "slow", gpu="GTX 1080"), it.offer(0.6, "new", gpu="L40")
     kinds = {
         machine_type(fast): MachineTypeStats(hours=1, games=4000),
@@ -128,7 +128,7 @@ def test_offers_with_most_games_for_their_money_come_first():
 
 
 def test_a_dry_run_names_what_the_plan_would_allow():
-    it = Renting()
+    it = LedgerHarness()
     it.list()
     dry = it.ledger.model_copy(update={"plan": PLAN.model_copy(update={"budget_dollars": 0.0})})
     choices = [MatchedOffer(WISH, it.offer(price, f"h{price}")) for price in (0.9, 0.8, 0.7, 1.2)]
@@ -138,7 +138,7 @@ def test_a_dry_run_names_what_the_plan_would_allow():
 
 @pytest.mark.parametrize(("work", "returns"), [("", True), ("games", False)])
 def test_a_machine_that_drains_for_want_of_work_is_called_back_and_a_useless_one_is_not(work, returns):
-    it = Renting()
+    it = LedgerHarness()
     name = it.join("aa")
     it.later(15 * 60)
     it.look(work=work, aa=0)

@@ -6,11 +6,11 @@ from pydantic import ValidationError
 from config.rental import MachineRequest
 from managers.rental.auto_scaling import MatchedOffer
 from managers.rental.costs import BudgetRequest, apply_budget_request, build_cost_report, is_all_destroyed
-from tests.unit.managers.rental.renting import HOUR, PLAN, WISH, Renting
+from tests.unit.managers.rental.renting import HOUR, PLAN, WISH, LedgerHarness
 
 
 def test_an_order_changes_what_it_names_and_ends_an_earlier_end():
-    ledger = apply_budget_request(Renting().ledger, BudgetRequest(end_all=True), now=5.0)
+    ledger = apply_budget_request(LedgerHarness().ledger, BudgetRequest(end_all=True), now=5.0)
     assert (ledger.end_all_at, ledger.plan) == (5.0, PLAN)
     wish = MachineRequest(provider="runpod")
     ledger = apply_budget_request(ledger, BudgetRequest(budget_dollars=50.0, machines=(wish,)), now=6.0)
@@ -21,7 +21,7 @@ def test_an_order_changes_what_it_names_and_ends_an_earlier_end():
 
 
 def test_games_and_elo_are_divided_by_the_money_that_their_kind_has_cost():
-    it = Renting()
+    it = LedgerHarness()
     it.join("aa")
     it.later(HOUR)
     it.list("aa")
@@ -37,7 +37,7 @@ def test_games_and_elo_are_divided_by_the_money_that_their_kind_has_cost():
 
 
 def test_nothing_is_left_when_lists_since_the_latest_ledger_prove_it():
-    it = Renting()
+    it = LedgerHarness()
     it.ledger = it.ledger.model_copy(update={"trusted_from": it.now + 100})
     found = []
     for _ in range(4):
@@ -49,6 +49,6 @@ def test_nothing_is_left_when_lists_since_the_latest_ledger_prove_it():
 
 
 def test_a_dry_run_says_what_it_would_rent():
-    it = Renting()
+    it = LedgerHarness()
     costs = build_cost_report(it.ledger, "no budget", [MatchedOffer(WISH, it.offer(0.25))], it.now, nothing_left=False)
     assert costs.would_rent == ("RTX 4090 at vast: 0.250 dollars per hour",)

@@ -6,11 +6,11 @@ from managers.rental.auto_scaling import AutoScaler
 from managers.rental.cluster_view import ClusterView, RentedNode
 from managers.rental.ledger import RentalPhase
 from managers.rental.provider import MachineStatus
-from tests.unit.managers.rental.renting import HOUR, WISH, Renting
+from tests.unit.managers.rental.renting import HOUR, WISH, LedgerHarness
 
 
 def test_a_machine_has_a_limited_time_to_start_and_its_host_is_blamed():
-    it = Renting()
+    it = LedgerHarness()
     name = it.rent("aa")
     it.later(20 * 60 - 1)
     it.look()
@@ -23,7 +23,7 @@ def test_a_machine_has_a_limited_time_to_start_and_its_host_is_blamed():
 
 @pytest.mark.parametrize("status", [MachineStatus.FAILED, MachineStatus.STOPPED])
 def test_a_machine_that_stops_before_its_node_has_joined_ends(status):
-    it = Renting()
+    it = LedgerHarness()
     name = it.rent("aa")
     it.list(it.machine("aa", status))
     it.look()
@@ -31,7 +31,7 @@ def test_a_machine_that_stops_before_its_node_has_joined_ends(status):
 
 
 def test_finished_games_and_long_jobs_are_work():
-    it = Renting()
+    it = LedgerHarness()
     names = {token: it.join(token) for token in ("aa", "bb", "cc")}
     for minute in range(1, 31):
         it.later(60)
@@ -41,7 +41,7 @@ def test_finished_games_and_long_jobs_are_work():
 
 
 def test_machines_that_do_nothing_although_there_is_work_are_counted_until_one_works():
-    it = Renting()
+    it = LedgerHarness()
     for token in ("aa", "bb", "cc"):
         it.join(token)
     it.later(15 * 60)
@@ -56,7 +56,7 @@ def test_machines_that_do_nothing_although_there_is_work_are_counted_until_one_w
 
 
 def test_a_silent_node_may_come_back_unless_its_machine_has_failed():
-    it = Renting()
+    it = LedgerHarness()
     outbid, failed = it.join("aa"), it.join("bb")
     it.list(it.machine("aa", MachineStatus.STOPPED), it.machine("bb", MachineStatus.FAILED))
     it.later(90)
@@ -72,7 +72,7 @@ def test_a_silent_node_may_come_back_unless_its_machine_has_failed():
 
 
 def test_a_node_that_is_heard_is_not_given_up_because_a_list_is_without_it():
-    it = Renting()
+    it = LedgerHarness()
     name = it.join("aa")
     for games in range(1, 10):
         it.later(60)
@@ -92,7 +92,7 @@ def test_a_node_that_is_heard_is_not_given_up_because_a_list_is_without_it():
     ],
 )
 def test_a_machine_that_plays_without_its_gpu_is_released(gpus, samples, stays):
-    it = Renting()
+    it = LedgerHarness()
     name = it.join("aa")
     it.ledger = it.ledger.with_rentals(it.rental(name).model_copy(update={"gpus": gpus}))
     for minute in range(35):
@@ -102,7 +102,7 @@ def test_a_machine_that_plays_without_its_gpu_is_released(gpus, samples, stays):
 
 
 def test_a_machine_that_fails_verification_ends_at_once_and_its_host_is_avoided():
-    it = Renting()
+    it = LedgerHarness()
     name = it.join("aa")
     it.watch({"guest.aa": RentedNode(True, is_withdrawn=True)})
     assert it.phase(name) is RentalPhase.ENDING

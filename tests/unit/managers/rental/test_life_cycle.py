@@ -12,11 +12,11 @@ from managers.rental.life_cycle import (
     take_over_ledger,
 )
 from managers.rental.provider import MachineStatus
-from tests.unit.managers.rental.renting import HOUR, PLAN, Renting
+from tests.unit.managers.rental.renting import HOUR, PLAN, LedgerHarness
 
 
 def test_a_machine_is_planned_starts_joins_drains_and_ends():
-    it = Renting()
+    it = LedgerHarness()
     name = it.order("aa")
     assert it.phase(name) is RentalPhase.PLANNED
     name = it.join("aa")
@@ -31,7 +31,7 @@ def test_a_machine_is_planned_starts_joins_drains_and_ends():
 
 
 def test_a_machine_is_gone_when_two_lists_in_a_row_are_without_it():
-    it = Renting()
+    it = LedgerHarness()
     name = it.join("aa")
     it.ledger = it.ledger.model_copy(update={"end_all_at": it.now})
     it.look()
@@ -44,7 +44,7 @@ def test_a_machine_is_gone_when_two_lists_in_a_row_are_without_it():
 
 
 def test_an_unreadable_list_says_nothing():
-    it = Renting()
+    it = LedgerHarness()
     name = it.join("aa")
     it.ledger = it.ledger.model_copy(update={"end_all_at": it.now})
     for _ in range(9):
@@ -56,7 +56,7 @@ def test_an_unreadable_list_says_nothing():
 
 
 def test_a_refused_order_leaves_nothing_and_costs_nothing():
-    it = Renting()
+    it = LedgerHarness()
     name = it.order("aa")
     it.later(60)
     it.ledger = record_order_refused(it.ledger, name, it.now, closed="no money")
@@ -66,7 +66,7 @@ def test_a_refused_order_leaves_nothing_and_costs_nothing():
 
 
 def test_a_machine_whose_order_got_no_answer_is_found_by_its_name():
-    it = Renting()
+    it = LedgerHarness()
     name = it.order("aa")
     it.ledger = record_order_unconfirmed(it.ledger, name, it.now)
     it.later(200)
@@ -78,7 +78,7 @@ def test_a_machine_whose_order_got_no_answer_is_found_by_its_name():
 
 
 def test_an_order_without_an_answer_is_forgotten_when_lists_would_have_its_machine():
-    it = Renting()
+    it = LedgerHarness()
     name = it.order("aa")
     it.ledger = record_order_unconfirmed(it.ledger, name, it.now)
     phases = []
@@ -91,7 +91,7 @@ def test_an_order_without_an_answer_is_forgotten_when_lists_would_have_its_machi
 
 
 def test_unknown_machines_with_our_name_are_adopted_with_what_they_have_cost():
-    it = Renting()
+    it = LedgerHarness()
     it.list(it.machine("bb", started_at=it.now - HOUR))
     [rental] = it.ledger.rentals.values()
     assert (rental.phase, rental.machine_id) == (RentalPhase.STARTING, "bb")
@@ -99,7 +99,7 @@ def test_unknown_machines_with_our_name_are_adopted_with_what_they_have_cost():
 
 
 def test_a_second_machine_with_the_same_name_ends():
-    it = Renting()
+    it = LedgerHarness()
     name = it.join("aa")
     it.list("aa", it.machine("aa", machine_id="77"))
     assert [(rental.machine_id, rental.phase) for rental in it.ledger.rentals.values()] == [
@@ -111,13 +111,13 @@ def test_a_second_machine_with_the_same_name_ends():
 
 @pytest.mark.parametrize("name", ["", "other", "rr-ffffffff-aa", "xrr-0123abcd-aa"])
 def test_machines_of_others_are_not_ours(name):
-    it = Renting()
+    it = LedgerHarness()
     it.list(it.machine("aa", name=name))
     assert it.ledger.rentals == {}
 
 
 def test_orders_of_a_process_that_has_ended_may_have_taken_effect():
-    it = Renting()
+    it = LedgerHarness()
     name, other = it.order("aa"), it.rent("bb")
     it.ledger = take_over_ledger(it.ledger, RenterRoleGrant("a", 7, 0), RentalPlan(), it.now, 300.0)
     assert (it.phase(name), it.phase(other)) == (RentalPhase.REQUESTED, RentalPhase.STARTING)
@@ -139,7 +139,7 @@ def test_a_changed_plan_of_the_settings_replaces_the_one_that_a_person_gave():
 
 
 def test_a_machine_costs_its_listed_price_and_the_full_one_while_that_is_old():
-    it = Renting()
+    it = LedgerHarness()
     name = it.rent("aa", price=1.0)
     it.later(180)
     it.list(it.machine("aa", MachineStatus.STOPPED, price=0.1))
@@ -153,13 +153,13 @@ def test_a_machine_costs_its_listed_price_and_the_full_one_while_that_is_old():
 
 
 def test_a_ledger_survives_its_file():
-    it = Renting()
+    it = LedgerHarness()
     it.join("aa")
     assert Ledger.model_validate_json(it.ledger.model_dump_json()) == it.ledger
 
 
 def test_a_machine_that_ends_costs_nothing_while_lists_are_without_it_unless_it_comes_back():
-    it = Renting()
+    it = LedgerHarness()
     name = it.join("aa")
     it.ledger = it.ledger.model_copy(update={"end_all_at": it.now})
     it.look()

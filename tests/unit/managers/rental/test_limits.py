@@ -2,15 +2,15 @@
 
 from managers.rental.ledger import RentalPhase
 from managers.rental.provider import MachineStatus
-from tests.unit.managers.rental.renting import HOUR, PLAN, Renting
+from tests.unit.managers.rental.renting import HOUR, PLAN, LedgerHarness
 
 
-def with_plan(it: Renting, **changes) -> None:
+def with_plan(it: LedgerHarness, **changes) -> None:
     it.ledger = it.ledger.model_copy(update={"plan": PLAN.model_copy(update=changes)})
 
 
 def test_machines_drain_while_there_is_money_for_it_and_end_before_it_is_gone():
-    it = Renting()
+    it = LedgerHarness()
     names = [it.join("aa"), it.join("bb")]  # together one dollar per hour: 10 minutes to drain, 10 to end
     for budget, phase in ((0.34, RentalPhase.JOINED), (0.32, RentalPhase.DRAINING), (0.16, RentalPhase.ENDING)):
         with_plan(it, budget_dollars=budget)
@@ -19,7 +19,7 @@ def test_machines_drain_while_there_is_money_for_it_and_end_before_it_is_gone():
 
 
 def test_what_machines_have_cost_counts_for_good():
-    it = Renting()
+    it = LedgerHarness()
     name = it.join("aa")
     it.later(HOUR)
     it.list("aa")
@@ -29,7 +29,7 @@ def test_what_machines_have_cost_counts_for_good():
 
 
 def test_the_latest_machines_go_when_there_are_too_many():
-    it = Renting()
+    it = LedgerHarness()
     names = [it.join("aa"), it.join("bb"), it.rent("cc")]
     with_plan(it, max_nodes=1)
     it.look(aa=0, bb=0)
@@ -37,7 +37,7 @@ def test_the_latest_machines_go_when_there_are_too_many():
 
 
 def test_a_machine_that_became_too_dear_goes():
-    it = Renting()
+    it = LedgerHarness()
     names = [it.join("aa"), it.join("bb")]
     it.list(it.machine("aa", price=1.1), "bb")  # the wish allows one dollar
     it.look(aa=0, bb=0)
@@ -47,7 +47,7 @@ def test_a_machine_that_became_too_dear_goes():
 
 
 def test_all_together_may_become_too_dear():
-    it = Renting()
+    it = LedgerHarness()
     names = [it.join("aa"), it.join("bb"), it.join("cc")]
     it.list(*(it.machine(token, price=0.9) for token in ("aa", "bb", "cc")))
     it.look(aa=0, bb=0, cc=0)
@@ -55,7 +55,7 @@ def test_all_together_may_become_too_dear():
 
 
 def test_a_stopped_machine_counts_with_its_full_price():
-    it = Renting()
+    it = LedgerHarness()
     it.join("aa")
     it.list(it.machine("aa", MachineStatus.STOPPED, price=0.01))
     assert it.ledger.running_rate == 0.5

@@ -9,7 +9,7 @@ from managers.rental.auto_scaling import AutoScaler, MatchedOffer
 from managers.rental.cluster_view import RentedNode
 from managers.rental.ledger import FORMAT, Ledger, RentalPhase
 from managers.rental.traffic import INSTALL_GB, UNMEASURED_GB_PER_HOUR, TrafficMeter, TrafficPrice, TrafficReading
-from tests.unit.managers.rental.renting import HOUR, WISH, Renting
+from tests.unit.managers.rental.renting import HOUR, WISH, LedgerHarness
 
 PRICE = TrafficPrice(download=0.01, upload=0.02)
 FIRST_HOUR = 0.01 * INSTALL_GB + 0.03 * UNMEASURED_GB_PER_HOUR
@@ -30,7 +30,7 @@ def test_a_measurement_replaces_the_estimate_unless_the_counters_restarted():
 
 @pytest.mark.parametrize(("gigabytes", "phase"), [(5, RentalPhase.JOINED), (10**9, RentalPhase.ENDING)])
 def test_absurd_counters_end_their_machine_but_not_the_budget(gigabytes, phase):
-    it = Renting()
+    it = LedgerHarness()
     names = [it.join("aa"), it.join("bb")]
     it.list(it.machine("aa", traffic_price=PRICE), "bb")
     for step in range(8):
@@ -41,7 +41,7 @@ def test_absurd_counters_end_their_machine_but_not_the_budget(gigabytes, phase):
 
 
 def test_offers_are_compared_with_their_traffic():
-    it = Renting()
+    it = LedgerHarness()
     it.list()
     offers = [
         it.offer(0.1, "trap", traffic_price=TrafficPrice(upload=0.2)),
@@ -53,7 +53,7 @@ def test_offers_are_compared_with_their_traffic():
 
 
 def test_a_ledger_of_version_1_opens_whole_and_its_machines_are_charged_for_past_traffic():
-    it, stored = Renting(), Path(__file__).with_name("ledger_v1.json").read_bytes()
+    it, stored = LedgerHarness(), Path(__file__).with_name("ledger_v1.json").read_bytes()
     it.ledger = Ledger.model_validate_json(stored)
     assert it.ledger.model_dump(mode="json", exclude_unset=True) == json.loads(stored) | {"form": FORMAT}
     it.later(HOUR)

@@ -5,18 +5,18 @@ import pytest
 from config.schema import Settings
 from managers.rental.auto_scaling import AutoScaler
 from managers.rental.view_builder import RenterObservations, build_cluster_view
-from tests.commanded import A, alone, selfplay
-from tests.rented_fleet import Fleet
-from tests.unit.managers.rental.renting import PLAN, Renting
+from tests.commanded import A, selfplay, single_node
+from tests.rented_fleet import MeteredFleet
+from tests.unit.managers.rental.renting import PLAN, LedgerHarness
 
 
-def view(fleet: Fleet):
-    observed = RenterObservations(reports=fleet.reports, efficiency=fleet.meter.efficiency)
+def view(fleet: MeteredFleet):
+    observed = RenterObservations(reports=fleet.reports, efficiency=fleet.estimator.efficiency)
     return build_cluster_view(fleet.cluster.state, Settings(), observed)
 
 
-def growth(fleet: Fleet) -> tuple[int, str]:
-    renting = Renting()
+def growth(fleet: MeteredFleet) -> tuple[int, str]:
+    renting = LedgerHarness()
     for node in fleet.nodes:
         renting.rent(node.removeprefix("guest."))
     ledger = renting.ledger.model_copy(update={"plan": PLAN.model_copy(update={"max_nodes": 1000})})
@@ -24,7 +24,7 @@ def growth(fleet: Fleet) -> tuple[int, str]:
 
 
 def test_games_that_wait_for_the_next_run_do_not_stop_renting():
-    fleet = Fleet().start_all()
+    fleet = MeteredFleet().start_all()
     fleet.run(minutes=24)
     assert fleet.cluster.learner().untrained_data.games > Settings().training.trigger_threshold_games
     assert growth(fleet) == (996, "")
@@ -39,7 +39,7 @@ def test_games_that_wait_for_the_next_run_do_not_stop_renting():
     ],
 )
 def test_renting_stops_while_games_do_not_reach_training(fault, reason):
-    fleet = Fleet().start_all()
+    fleet = MeteredFleet().start_all()
     vars(fleet).update(fault)
     fleet.run(minutes=40)
     count, why = growth(fleet)
@@ -49,30 +49,30 @@ def test_renting_stops_while_games_do_not_reach_training(fault, reason):
 
 @pytest.mark.parametrize(("sims", "useful"), [(128, None), (256, 100)])
 def test_renting_stops_when_searches_are_very_deep(sims, useful):
-    fleet = Fleet().start_all()
-    fleet.cluster.queued(selfplay(model=A).model_copy(update={"sims": sims}))
+    fleet = MeteredFleet().start_all()
+    fleet.cluster.enqueue(selfplay(model=A).model_copy(update={"sims": sims}))
     assert view(fleet).useful_machines == useful
 
 
 def test_a_renter_that_does_not_lead_sees_from_the_state_that_nothing_counts():
-    fleet = Fleet().start_all()
+    fleet = MeteredFleet().start_all()
     assert view(fleet).useful_machines is None
-    fleet.cluster.later(1000)
-    fleet.cluster.counted(1)
+    fleet.cluster.advance(1000)
+    fleet.cluster.count_games(1)
     assert view(fleet).useful_machines == 2
 
 
 @pytest.mark.parametrize(("trained_by", "useful"), [("rented", 100), ("own", 2)])
 def test_a_new_cluster_starts_with_a_limited_number(trained_by, useful):
     settings = Settings.model_validate({"jobs": {"trained_by": trained_by}})
-    assert build_cluster_view(alone().state, settings, RenterObservations()).useful_machines == useful
+    assert build_cluster_view(single_node().state, settings, RenterObservations()).useful_machines == useful
 
 
 def test_renting_stops_while_training_keeps_failing():
-    fleet = Fleet()
+    fleet = MeteredFleet()
     for _ in range(Settings().safety.max_consecutive_failures):
         assert view(fleet).useful_machines is None
-        fleet.cluster.failed(fleet.cluster.queued_training())
+        fleet.cluster.fail_job(fleet.cluster.enqueue_training())
     assert "training jobs are failing" in growth(fleet)[1]
 
 
@@ -87,5 +87,5 @@ def test_renting_stops_while_training_keeps_failing():
     ],
 )
 def test_a_gpu_is_expected_to_compute_only_with_a_job(start, computes):
-    [node] = view(Fleet(1).start_all(**start)).nodes.values()
+    [node] = view(MeteredFleet(1).start_all(**start)).nodes.values()
     assert node.gpu_computes is computes

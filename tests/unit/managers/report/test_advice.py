@@ -13,7 +13,7 @@ from managers.runtime.health import Health
 from managers.state.members import Halt
 from p2p.api.routes import find_route
 from tests.commanded import GAME
-from tests.prepared_status import NOW, board, machine, status
+from tests.prepared_status import NOW, game_status, node_row, status
 
 VIEWS = {"overview", "machines", "jobs", "models", "games", "events"}  # of the dashboard
 
@@ -36,13 +36,13 @@ def stalled(condition_type: ConditionType, game: str) -> Condition:
 def everything() -> NodeStatus:
     """A status with every trouble that there is."""
     troubled = status(
-        board(hours=1, games=40, stuck=CANDIDATES_STUCK, held="two rollbacks in a day", selfplay_share=0.3),
-        board("square8_2p", 1, regression=True, selfplay_share=0.2),
-        board("hex8_3p", 1, nets=3, freshness_h=9.0, selfplay_share=0.5),
+        game_status(hours=1, games=40, stuck=CANDIDATES_STUCK, held="two rollbacks in a day", selfplay_share=0.3),
+        game_status("square8_2p", 1, regression=True, selfplay_share=0.2),
+        game_status("hex8_3p", 1, nets=3, freshness_h=9.0, selfplay_share=0.5),
         halt=None,
         voters=("gpu-1", "b", "c"),
         missing_voters=("b", "c"),
-        peers=(machine("b", alive=False, unfit="silent for 40 s"), machine("d")),
+        peers=(node_row("b", alive=False, unfit="silent for 40 s"), node_row("d")),
         health=Health(status="ok", degraded=("SYNC is failed: boom", "only gpu-1 has the state: start a node")),
         daemons={"SYNC": daemon(), "A": daemon("running")},
         waits=(WaitRow(game=GAME, what="training", why="failed 3 times in a row (boom)", is_trouble=True),),
@@ -63,7 +63,7 @@ def everything() -> NodeStatus:
 
 def test_a_cluster_that_works_gets_no_advice():
     found = build_advice(
-        status(board(hours=1), peers=(machine("b"),), waits=(WaitRow(game=GAME, what="data", why="x"),))
+        status(game_status(hours=1), peers=(node_row("b"),), waits=(WaitRow(game=GAME, what="data", why="x"),))
     )
     assert (found.advice, found.more, found.at) == ((), 0, NOW)
 
@@ -102,27 +102,29 @@ def test_the_most_costly_comes_first_and_each_has_an_id_of_its_own():
 
 
 def test_alike_machines_are_one_line_with_a_number():
-    peers = tuple(machine(f"gpu-{number}", unfit="disk: full") for number in range(2, 9))
-    line = only(status(board(hours=1), peers=(*peers, machine("b"))))
+    peers = tuple(node_row(f"gpu-{number}", unfit="disk: full") for number in range(2, 9))
+    line = only(status(game_status(hours=1), peers=(*peers, node_row("b"))))
     assert line.text == "Seven machines are not accepting jobs."
     assert line.why == f"gpu-2: disk: full; gpu-3: disk: full; gpu-4: disk: full; and 4 more. {SEE_MACHINES}"
     assert (line.cost, line.level, line.node) == ("7 of 9 machines", "warn", None)
 
 
 def test_one_machine_is_named_with_its_reason():
-    line = only(status(board(hours=1), peers=(machine("b", alive=False, unfit="silent for 40 s"), machine("c"))))
+    line = only(
+        status(game_status(hours=1), peers=(node_row("b", alive=False, unfit="silent for 40 s"), node_row("c")))
+    )
     assert (line.text, line.why) == ("b is not accepting jobs.", f"Silent for 40 s. {SEE_MACHINES}")
     assert (line.cost, line.node) == ("1 of 3 machines", "b")
 
 
 def test_what_an_owner_wants_is_no_trouble():
-    peers = machine("b", unfit="paused for its owner until 18:00"), machine("c", alive=False, draining=True)
-    assert build_advice_rows(status(board(hours=1), peers=peers)) == ()
+    peers = node_row("b", unfit="paused for its owner until 18:00"), node_row("c", alive=False, draining=True)
+    assert build_advice_rows(status(game_status(hours=1), peers=peers)) == ()
 
 
 def test_this_machine_counts_too_and_without_any_machine_all_stands_still():
     own = status().self.model_copy(update={"unfit": "disk: 1.0 GB free"})
-    line = only(status(board(hours=1), self=own))
+    line = only(status(game_status(hours=1), self=own))
     assert (line.text, line.why, line.level) == (
         "No machine is accepting jobs.",
         f"gpu-1: disk: 1.0 GB free. {SEE_MACHINES}",
@@ -132,34 +134,36 @@ def test_this_machine_counts_too_and_without_any_machine_all_stands_still():
 
 def test_a_machine_without_cores_for_jobs_keeps_nothing_going():
     own = status().self.model_copy(update={"cores": 0})
-    full = machine("gpu-2", unfit="disk: 1.0 GB free")
-    line = only(status(board(hours=1), self=own, peers=(full, machine("c", cores=0))))
+    full = node_row("gpu-2", unfit="disk: 1.0 GB free")
+    line = only(status(game_status(hours=1), self=own, peers=(full, node_row("c", cores=0))))
     assert (line.text, line.why, line.level) == (
         "No machine is accepting jobs.",
         f"gpu-2: disk: 1.0 GB free. {SEE_MACHINES}",
         "bad",
     )
-    more = status(board(hours=1), self=own, peers=(full,)).model_copy(update={"alive_peer_count": 60})
+    more = status(game_status(hours=1), self=own, peers=(full,)).model_copy(update={"alive_peer_count": 60})
     assert only(more).level == "warn", "of 60 machines a status shows those in trouble"
 
 
 def test_where_memory_is_missing_machines_without_jobs_are_named_too():
     why = "training-1 needs 8.00 GB of memory; b has the most for jobs, 4.00: start a node with more"
     waits = (WaitRow(game=GAME, what="training", why=why, is_trouble=True, lacks_memory=True),)
-    peers = machine("b"), machine("trainer", unfit="disk: 0.1 GB free")
-    line = next(it for it in build_advice_rows(status(board(hours=1), waits=waits, peers=peers)) if it.game == GAME)
+    peers = node_row("b"), node_row("trainer", unfit="disk: 0.1 GB free")
+    line = next(
+        it for it in build_advice_rows(status(game_status(hours=1), waits=waits, peers=peers)) if it.game == GAME
+    )
     assert line.why == f"{why}. Machines without jobs: trainer: disk: 0.1 GB free."
 
 
 def test_candidates_that_do_not_pass_cost_the_selfplay_of_their_board():
-    line = only(status(board(hours=1, stuck=5, selfplay_share=0.31), board("hex8_3p", 1)))
+    line = only(status(game_status(hours=1, stuck=5, selfplay_share=0.31), game_status("hex8_3p", 1)))
     assert (line.text, line.why) == (
         "hex8_2p is not improving.",
         f"Five candidates in a row did not pass. {PLATEAU_REMEDY}",
     )
     assert (line.cost, line.game, line.level) == ("31 % of selfplay", GAME, "bad")
-    assert build_advice_rows(status(board(hours=1, stuck=4))) == (), "that is chance"
-    both = only(status(board(hours=1, stuck=5), board("hex8_3p", 1, stuck=12)))
+    assert build_advice_rows(status(game_status(hours=1, stuck=4))) == (), "that is chance"
+    both = only(status(game_status(hours=1, stuck=5), game_status("hex8_3p", 1, stuck=12)))
     assert both.text == "Two boards are not improving."
     assert (
         both.why == "hex8_2p: five candidates in a row did not pass; "
@@ -174,12 +178,12 @@ def test_a_wait_is_trouble_only_when_it_does_not_end_by_itself():
         WaitRow(game=GAME, what="training", why=why, is_trouble=True),
         WaitRow(game=GAME, what="data", why="x"),
     )
-    line = only(status(board(hours=1), waits=waits))
+    line = only(status(game_status(hours=1), waits=waits))
     assert (line.text, line.why) == ("Training of hex8_2p is stuck.", f"{why}. {SEE_JOBS}")
 
 
 def test_a_stalled_duty_is_the_headline_and_shares_its_row_with_the_cause():
-    overdue = status(board(hours=1), conditions=(stalled(ConditionType.TRAINING_STALLED, GAME),))
+    overdue = status(game_status(hours=1), conditions=(stalled(ConditionType.TRAINING_STALLED, GAME),))
     assert build_advice(overdue).headline.id == "stopped waits training"
     waits = (WaitRow(game=GAME, what="training", why="no machine has enough memory", is_trouble=True),)
     line = only(overdue.model_copy(update={"waits": waits}))
@@ -188,7 +192,7 @@ def test_a_stalled_duty_is_the_headline_and_shares_its_row_with_the_cause():
 
 def test_lost_games_are_counted_against_all():
     lost = MissingShards(game=GAME, nodes=("b", "c"), shards=2, games=250, rows=40)
-    line = only(status(board(hours=1, games=1000), missing=(lost,)))
+    line = only(status(game_status(hours=1, games=1000), missing=(lost,)))
     assert line.text == "250 games of hex8_2p (2 shards) are only on machines that are offline."
     assert (line.why, line.cost) == ("They were last seen on b and c: restart them.", "250 of 1,000 games")
 
@@ -196,12 +200,12 @@ def test_lost_games_are_counted_against_all():
 def test_a_trouble_keeps_its_id_while_its_words_change():
     def ids(text: str) -> list[str]:
         found = FindingRow(game=GAME, what="damaged", text=f"it will be reinstalled in {text}")
-        return [it.id for it in build_advice_rows(status(board(hours=1), findings=(found,)))]
+        return [it.id for it in build_advice_rows(status(game_status(hours=1), findings=(found,)))]
 
     assert ids("800 s") == ids("799 s") == [f"canonical {GAME} gpu-1"]
 
 
 def test_more_than_fits_is_counted():
     names = [f"hex8_{number}p" for number in range(ADVICE_MAX + 3)]
-    found = build_advice(status(*(board(name, 1, held="x") for name in names)))
+    found = build_advice(status(*(game_status(name, 1, held="x") for name in names)))
     assert (len(found.advice), found.more) == (ADVICE_MAX, 3)

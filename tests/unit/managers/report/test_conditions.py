@@ -18,8 +18,8 @@ from managers.state.commands import ChangeSettings, Join
 from managers.state.members import Halt
 from managers.state.settings import ChangeSource
 from p2p.api.advice_api import merge_advice
-from tests.commanded import GAME, Commanded, alone
-from tests.prepared_status import HOUR_S, NOW, board, status
+from tests.commanded import GAME, StateBuilder, single_node
+from tests.prepared_status import HOUR_S, NOW, game_status, status
 from tests.unit.managers.report.test_advice import everything
 
 BACKUP = Condition(
@@ -33,7 +33,7 @@ def on(node, condition=BACKUP, **changes):
 
 def forwarded(*conditions, silent=(), session=1):
     report = NodeReport(session=session, versions=OWN_VERSIONS, conditions=conditions)
-    cluster = Commanded()
+    cluster = StateBuilder()
     cluster.do(Join(node="b", session=1, cores=1))
     return tuple(collect_member_conditions(cluster.state, {"b": report}, silent))
 
@@ -63,7 +63,7 @@ def test_conditions_of_a_silent_member_or_an_earlier_session_are_dropped():
 def test_a_member_chooses_no_headline_no_request_and_no_other_node(condition_type):
     conditions = forwarded(on("a", type=condition_type, game=GAME, subject="../halt", reason="Missing"))
     assert bool(conditions) is (condition_type not in LEADER_TYPES)
-    shown = build_advice(status(board(hours=1), conditions=conditions))
+    shown = build_advice(status(game_status(hours=1), conditions=conditions))
     assert (shown.headline.id, shown.hints) == ("training", ())
     assert all((row.node, row.text[:2], row.remedy.path) == ("b", "b:", None) for row in shown.advice)
 
@@ -71,7 +71,7 @@ def test_a_member_chooses_no_headline_no_request_and_no_other_node(condition_typ
 def test_a_thousand_members_with_one_problem_are_one_row_and_hide_no_other():
     many = tuple(on(f"w{number}", forwarded=True) for number in range(1000))
     rare = on("x", type=ConditionType.DISK_FILLING, severity=Severity.WARNING, forwarded=True)
-    shown = build_node_status(StatusInputs(alone().state, Settings(), NOW, (GAME,), conditions=(*many, rare)))
+    shown = build_node_status(StatusInputs(single_node().state, Settings(), NOW, (GAME,), conditions=(*many, rare)))
     assert len(shown.conditions) == CONDITIONS_MAX
     assert [row.id for row in build_advice(shown).advice] == ["member BackupStalled", "member DiskFilling"]
 
@@ -84,20 +84,20 @@ def test_a_member_shows_its_own_condition_once():
 @pytest.mark.parametrize("conditions", [(), (on("", type=ConditionType.NO_COMPUTE),)])
 def test_no_training_time_is_promised_while_no_machine_accepts_jobs(conditions):
     sight = StatusInputs(
-        alone().state, Settings(), NOW, (GAME,), running=True, games_per_h={GAME: 900}, conditions=conditions
+        single_node().state, Settings(), NOW, (GAME,), running=True, games_per_h={GAME: 900}, conditions=conditions
     )
     assert any(milestone.in_s for milestone in build_node_status(sight).games[0].milestones) is not bool(conditions)
 
 
 @pytest.mark.parametrize(("resumed_h", "headline"), [(1, "training"), (7, "standstill")])
 def test_the_time_before_a_game_was_resumed_is_no_standstill(resumed_h, headline):
-    shown = build_advice(status(board(hours=50, nets=2, freshness_h=49.0, resumed_at=NOW - resumed_h * HOUR_S)))
+    shown = build_advice(status(game_status(hours=50, nets=2, freshness_h=49.0, resumed_at=NOW - resumed_h * HOUR_S)))
     assert shown.headline.id == headline
     assert resumed_h > 1 or not shown.advice
 
 
 def test_a_game_resumes_after_a_pause_a_halt_and_a_sleep():
-    times, state = GameResumeTracker(), alone().state
+    times, state = GameResumeTracker(), single_node().state
     assert times.update(state, [GAME], 10) == times.update(state, [], 20) == {}
     assert times.update(state, [GAME], 30) == times.update(state, [GAME], 40) == {GAME: 30}
     times.update(state.model_copy(update={"halt": Halt(by="a", reason="x", at=45)}), [GAME], 50)
@@ -106,7 +106,7 @@ def test_a_game_resumes_after_a_pause_a_halt_and_a_sleep():
 
 
 def test_a_restarted_node_finds_the_resume_in_the_history_of_settings():
-    cluster = alone()
+    cluster = single_node()
     cluster.do(ChangeSettings(expected=0, values={"paused_games": []}, by="a", source=ChangeSource.SET))
     assert GameResumeTracker().update(cluster.state, [GAME], cluster.now + HOUR_S) == {GAME: cluster.state.now}
 
@@ -115,7 +115,9 @@ def test_a_restarted_node_finds_the_resume_in_the_history_of_settings():
 def test_a_start_or_an_election_raises_no_alarm_about_a_failing_node(uptime_s, for_s, severity):
     settings, health = Settings(), Health(status="failing", reasons=("no leader",))
     since = {(ConditionType.NODE_FAILING, settings.node.node_id, "", ""): NOW - for_s}
-    sight = StatusInputs(alone().state, settings, NOW, (GAME,), uptime_s=uptime_s, health=health, condition_since=since)
+    sight = StatusInputs(
+        single_node().state, settings, NOW, (GAME,), uptime_s=uptime_s, health=health, condition_since=since
+    )
     assert [condition.severity for condition in build_node_status(sight).conditions] == [severity]
 
 

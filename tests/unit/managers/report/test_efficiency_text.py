@@ -8,7 +8,7 @@ from managers.report.efficiency_text import BOTTLENECKS
 from managers.state.line import LINE_MAX
 from p2p.api.metrics import render_metrics
 from p2p.cli.loop_view import render_status
-from tests.rented_fleet import Fleet
+from tests.rented_fleet import MeteredFleet
 from tests.tidy import ROOT
 
 
@@ -20,7 +20,7 @@ def render(status) -> str:
 
 
 def test_a_bottleneck_is_named_with_its_cost_and_remedy():
-    fleet = Fleet().start_all()
+    fleet = MeteredFleet().start_all()
     fleet.silent = set(fleet.nodes[:3])
     status = fleet.status_after(31)
     (line,) = build_advice_rows(status)
@@ -34,7 +34,7 @@ def test_a_bottleneck_is_named_with_its_cost_and_remedy():
 
 
 def test_a_normal_start_is_shown_without_advice():
-    status = Fleet().status_after(5)
+    status = MeteredFleet().status_after(5)
     assert not build_advice_rows(status)
     assert "in the last 5 minutes. 100 % went to machines that were still starting." in render(status)
 

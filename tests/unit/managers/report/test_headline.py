@@ -11,11 +11,11 @@ from managers.report.status_records import CandidateStage, CandidateStatus, Mile
 from managers.runtime.health import Health
 from managers.state.members import Halt
 from tests.commanded import GAME, digest
-from tests.prepared_status import HOUR_S, NOW, board, champion, machine, status
+from tests.prepared_status import HOUR_S, NOW, champion_status, game_status, node_row, status
 
 VOTERS = ("a", "b", "c", "d", "e")
 HALT = Halt(by="admin", reason="the fan is loud", at=NOW - 2 * HOUR_S)
-BACK = board(champion=champion(0.5, kind="rollback", version=13, reason="v14 lost 60 Elo"))
+BACK = game_status(champion=champion_status(0.5, kind="rollback", version=13, reason="v14 lost 60 Elo"))
 OWN = status().self
 FULL = "disk: 0.1 GB free, but node.disk_floor_gb requires 2: free some space"
 CRASHES = "failed 3 times in a row (the process was killed by signal 11); next attempt in 3,400 s"
@@ -33,7 +33,7 @@ def words(found: NodeStatus) -> str:
 
 
 def test_without_a_majority_it_says_how_many_voters_answer():
-    found = status(board(hours=1), voters=VOTERS, missing_voters=("a", "b", "c"))
+    found = status(game_status(hours=1), voters=VOTERS, missing_voters=("a", "b", "c"))
     assert words(found) == (
         "No majority: 2 of 5 voters responding. Selfplay continues, but no net can be promoted. Restart a, b "
         "and c, or fix the connection to this node."
@@ -48,7 +48,7 @@ def test_half_of_the_voters_are_no_majority():
 
 
 def test_a_node_that_fails_says_why():
-    found = status(board(hours=1), health=FAILING)
+    found = status(game_status(hours=1), health=FAILING)
     assert (
         words(found) == "gpu-1 is failing. The cluster's state cannot be saved: disk full. "
         "Run `ringrift-p2p doctor` on that machine."
@@ -56,7 +56,7 @@ def test_a_node_that_fails_says_why():
 
 
 def test_a_halt_is_named_with_who_why_and_since_when():
-    found = status(board(hours=1), halt=HALT)
+    found = status(game_status(hours=1), halt=HALT)
     assert words(found) == (
         "admin halted everything 2 hours ago: the fan is loud. No jobs will run until someone resumes them."
     )
@@ -69,7 +69,7 @@ def test_a_champion_that_was_taken_back():
 
 
 def test_a_champion_that_is_rated_below_the_one_before():
-    found = status(board("hex8_3p", 1), board(hours=1, regression=True))
+    found = status(game_status("hex8_3p", 1), game_status(hours=1, regression=True))
     assert headline(found).text == "The champion of hex8_2p, v4, is weaker than the one before it."
 
 
@@ -77,27 +77,30 @@ def test_a_champion_that_is_rated_below_the_one_before():
 def test_what_stops_all_learning_is_named_at_once_with_its_cause(age_h: float | None):
     """Before the first champion, after a new one, and when nothing has got stronger for long."""
     own = OWN.model_copy(update={"unfit": FULL})
-    assert words(status(board(hours=age_h), self=own)) == f"No machine is accepting jobs. gpu-1: {FULL}. {SEE_MACHINES}"
+    assert (
+        words(status(game_status(hours=age_h), self=own))
+        == f"No machine is accepting jobs. gpu-1: {FULL}. {SEE_MACHINES}"
+    )
     for why in (CRASHES, MEMORY):
         waits = (WaitRow(game=GAME, what="training", why=why, is_trouble=True),)
-        found = status(board(hours=age_h), waits=waits)
+        found = status(game_status(hours=age_h), waits=waits)
         assert words(found).lower() == f"training of hex8_2p is stuck. {why}. {SEE_JOBS}".lower()
         assert headline(found).id == "stopped waits training"
 
 
 def test_what_stops_one_board_of_several_is_advice_and_not_the_headline():
     waits = (WaitRow(game=GAME, what="training", why=CRASHES, is_trouble=True),)
-    found = build_advice(status(board(hours=1), board("hex8_3p", 2), waits=waits))
+    found = build_advice(status(game_status(hours=1), game_status("hex8_3p", 2), waits=waits))
     assert (found.headline.id, found.advice[0].text) == ("stronger", "Training of hex8_2p is stuck.")
 
 
 def test_nothing_got_stronger_for_six_hours_and_the_likeliest_cause():
-    one = status(board(hours=9, stuck=5))
+    one = status(game_status(hours=9, stuck=5))
     assert words(one) == (
         "hex8_2p has not improved for 9 hours. hex8_2p is not improving. Five candidates in a row did not pass. "
         f"{PLATEAU_REMEDY}"
     )
-    two = status(board(hours=9), board("square8_2p", 50), peers=(machine("b", alive=False),))
+    two = status(game_status(hours=9), game_status("square8_2p", 50), peers=(node_row("b", alive=False),))
     assert words(two) == (
         f"No net has improved for 9 hours: hex8_2p and square8_2p. b is not accepting jobs. Silent. {SEE_MACHINES}"
     )
@@ -107,45 +110,46 @@ def test_nothing_got_stronger_for_six_hours_and_the_likeliest_cause():
 def test_without_any_trouble_the_latest_verdict_is_the_cause():
     latest = CandidateStatus(sha256=digest(5), version=5, status="not passed", at=NOW, elo=None, reason="48 % of 300")
     assert (
-        headline(status(board(hours=9, candidates=(latest,)))).second == "The latest candidate of hex8_2p: 48 % of 300."
+        headline(status(game_status(hours=9, candidates=(latest,)))).second
+        == "The latest candidate of hex8_2p: 48 % of 300."
     )
-    assert headline(status(board(hours=9))).second == "No cause was found."
+    assert headline(status(game_status(hours=9))).second == "No cause was found."
 
 
 @pytest.mark.parametrize(("hours", "expected"), [(5.9, "training"), (6.1, "standstill")])
 def test_a_cluster_that_was_off_is_not_blamed_for_that_time(hours: float, expected: str):
     since = int(1000 * (NOW - hours * HOUR_S))
-    found = status(board(hours=200), uptime_s=60.0, peers=(machine("b", session=since),))
+    found = status(game_status(hours=200), uptime_s=60.0, peers=(node_row("b", session=since),))
     assert headline(found).id == expected
 
 
 def test_a_silent_machine_does_not_show_since_when_the_others_work():
-    found = status(board(hours=200), uptime_s=60.0, peers=(machine("b", alive=False),))
+    found = status(game_status(hours=200), uptime_s=60.0, peers=(node_row("b", alive=False),))
     assert headline(found).id == "training"
 
 
 def test_who_got_stronger_and_who_did_not():
-    games = board(hours=1), board("square8_2p", 2), board("square19_2p", 9)
+    games = game_status(hours=1), game_status("square8_2p", 2), game_status("square19_2p", 9)
     assert words(status(*games)) == (
         "hex8_2p and square8_2p improved in the last 6 hours. square19_2p has not for 9 hours."
     )
     assert headline(status(*games)).level == "news"
-    more = status(*games, board("hex8_3p", 30), board("hex8_4p"))
+    more = status(*games, game_status("hex8_3p", 30), game_status("hex8_4p"))
     assert headline(more).second == "square19_2p and hex8_3p have not. hex8_4p has no champion yet."
 
 
 def test_one_board_is_told_with_its_champion():
     spread = {digest(4): NetDistribution(nodes=("a", "b"), missing=("c",))}
-    found = status(board(hours=1 / 3), model_distribution=spread)
+    found = status(game_status(hours=1 / 3), model_distribution=spread)
     assert words(found) == "Training hex8_2p: champion v4, Elo 1312 ± 24, 20 minutes old, on 2 of 3 machines."
     assert headline(found).level == "news"
-    old = status(board(hours=50), uptime_s=60.0)
+    old = status(game_status(hours=50), uptime_s=60.0)
     assert words(old) == "Training hex8_2p: champion v4, Elo 1312 ± 24, since 18 December."
     assert headline(old).level == "quiet"
 
 
 def test_several_boards_after_a_start_name_the_latest_champion():
-    found = status(board(hours=50), board("square8_2p", 20), uptime_s=60.0)
+    found = status(game_status(hours=50), game_status("square8_2p", 20), uptime_s=60.0)
     assert words(found) == (
         "Training hex8_2p and square8_2p. Latest champion: square8_2p v4, Elo 1312 ± 24, 20 hours old."
     )
@@ -154,32 +158,32 @@ def test_several_boards_after_a_start_name_the_latest_champion():
 def test_before_the_first_champion_it_says_what_happens_and_when_one_can_be_there():
     step = CandidateStage(number=0, share=0.39, text="3,120 of 8,000 new games")
     verdict = Milestone(what="verdict", in_s=5000, in_s_low=3700, in_s_high=7300, text="its verdict")
-    found = status(board(step=step, milestones=(verdict,)))
+    found = status(game_status(step=step, milestones=(verdict,)))
     assert (
         words(found)
         == "No champion yet for hex8_2p. 3,120 of 8,000 new games. The first champion is expected in 1 to 2 hours."
     )
     begins = Milestone(what="training", in_s=600, text="first candidate begins to train: in about 10 min")
-    assert headline(status(board(step=step, milestones=(begins,)))).second == (
+    assert headline(status(game_status(step=step, milestones=(begins,)))).second == (
         "First candidate begins to train: in about 10 min."
     )
-    unknown = status(board(step=step, milestones=()))
+    unknown = status(game_status(step=step, milestones=()))
     assert headline(unknown).second == "It is too early to say when the first champion will be ready."
-    ahead = board("square8_2p", step=CandidateStage(number=1, share=None, text="Training a candidate"))
-    assert "square8_2p. Training a candidate." in words(status(board(step=step), ahead))
+    ahead = game_status("square8_2p", step=CandidateStage(number=1, share=None, text="Training a candidate"))
+    assert "square8_2p. Training a candidate." in words(status(game_status(step=step), ahead))
 
 
 def test_of_several_sentences_the_first_of_the_list_wins():
     """All are true here; each is taken away in turn."""
     found = status(
-        BACK, board("hex8_3p", 9, regression=True), voters=("a", "b"), missing_voters=("b",), health=FAILING, halt=HALT,
+        BACK, game_status("hex8_3p", 9, regression=True), voters=("a", "b"), missing_voters=("b",), health=FAILING, halt=HALT,
         self=OWN.model_copy(update={"unfit": FULL}),
     )  # fmt: skip
     without: list[dict[str, object]] = [
         {"missing_voters": ()}, {"health": Health(status="ok")}, {"halt": None},
-        {"games": (board(hours=9), found.games[1])}, {"games": (board(hours=9, paused=True),)},
-        {"games": (board(hours=9), board("hex8_3p", 9))}, {"self": OWN},
-        {"games": (board(hours=1), board("hex8_3p", 9))}, {"games": (board(hours=1),)}, {"games": (board(),)},
+        {"games": (game_status(hours=9), found.games[1])}, {"games": (game_status(hours=9, paused=True),)},
+        {"games": (game_status(hours=9), game_status("hex8_3p", 9))}, {"self": OWN},
+        {"games": (game_status(hours=1), game_status("hex8_3p", 9))}, {"games": (game_status(hours=1),)}, {"games": (game_status(),)},
     ]  # fmt: skip
     shown = [headline(found)]
     for change in without:
@@ -190,9 +194,9 @@ def test_of_several_sentences_the_first_of_the_list_wins():
 
 
 def test_a_paused_game_is_not_expected_to_improve():
-    stale = board("hex8_3p", 30, stuck=9, nets=10, freshness_h=30.0)
+    stale = game_status("hex8_3p", 30, stuck=9, nets=10, freshness_h=30.0)
     paused = stale.model_copy(update={"paused": True})
     assert {line.id for line in build_advice(status(stale)).advice} == {"stuck"}
     assert build_advice(status(paused)).advice == ()
     assert headline(status(paused)).text == "Training is paused for hex8_3p."
-    assert "hex8_3p" not in words(status(board(hours=1), paused))
+    assert "hex8_3p" not in words(status(game_status(hours=1), paused))

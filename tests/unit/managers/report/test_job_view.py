@@ -10,24 +10,24 @@ from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.report.job_view import DispatchContext, explain_job_status
 from managers.state.commands import Assign, Cancel, Complete, Drain, Fail
 from managers.state.jobs import Job
-from tests.commanded import GAME, NODE, OTHER_GAME, A, Commanded, alone, digest, selfplay, training
-from tests.game_settings import settings_of
-from tests.unit.managers.splitting import PLAYED, Splitting
+from tests.commanded import GAME, NODE, OTHER_GAME, A, StateBuilder, digest, selfplay, single_node, training
+from tests.game_settings import build_settings
+from tests.unit.managers.splitting import PLAYED, SplitGauntletState
 
 
-def why(loop: Commanded, job: str, unfit: dict[str, str] | None = None) -> str:
+def why(loop: StateBuilder, job: str, unfit: dict[str, str] | None = None) -> str:
     found = loop.state.jobs.get(job)
     assert isinstance(found, Job)
     return explain_job_status(found, DispatchContext(loop.state, loop.now, unfit or {}))
 
 
 def test_a_job_that_waits_for_memory_says_how_much_each_node_has_left():
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join("a", 4, memory_bytes=2 * NET_BYTES)
     cluster.join("b", 4, memory_bytes=NET_BYTES)
     cluster.join("c", 4, memory_bytes=64 * GB)
-    cluster.running(cluster.queued(selfplay(model=A)), "b")
-    player, other = cluster.queued(selfplay(model=A)), cluster.queued(training())
+    cluster.start_job(cluster.enqueue(selfplay(model=A)), "b")
+    player, other = cluster.enqueue(selfplay(model=A)), cluster.enqueue(training())
     machines = {"a": ReportedCapacity(GB // 10, 0, frozenset(), frozenset())}
     around = DispatchContext(cluster.state, cluster.now, machines=machines)
     room = "has capacity; the job will start within a second"
@@ -41,10 +41,10 @@ def test_a_job_that_waits_for_memory_says_how_much_each_node_has_left():
 
 
 def test_a_job_before_which_selfplay_gives_way_waits_for_the_dispatcher_alone():
-    loop = alone()
-    loop.running_selfplay()
-    loop.running_selfplay()
-    assert why(loop, loop.queued_training()) == (
+    loop = single_node()
+    loop.start_selfplay()
+    loop.start_selfplay()
+    assert why(loop, loop.enqueue_training()) == (
         f"waiting for a node ({NODE}: has capacity; the job will start within a second)"
     )
 
@@ -58,11 +58,11 @@ def test_a_job_before_which_selfplay_gives_way_waits_for_the_dispatcher_alone():
 )
 def test_the_status_and_the_job_give_the_same_reason(cores: int, reason: str):
     """Memory is short as well, but no more of it would let the job begin."""
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join("a", cores, memory_bytes=NET_BYTES + GB // 10)
-    cluster.running(cluster.queued(training(OTHER_GAME)), "a")
-    job = cluster.queued(training())
-    settings = settings_of(GAME, OTHER_GAME, training={"max_concurrent_jobs": 2})
+    cluster.start_job(cluster.enqueue(training(OTHER_GAME)), "a")
+    job = cluster.enqueue(training())
+    settings = build_settings(GAME, OTHER_GAME, training={"max_concurrent_jobs": 2})
     told = {
         wait.message
         for decider in (Dispatcher(settings, SelfplayScheduler(settings)), TrainingCoordinator(settings))
@@ -77,11 +77,11 @@ def test_the_status_and_the_job_give_the_same_reason(cores: int, reason: str):
 
 
 def test_a_job_that_is_tried_again_later_says_so_in_both_places():
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join("a", 4)
-    job = cluster.queued(training())
-    cluster.do(Fail(job=job, fence=cluster.running(job), reason="it broke", retry_after_s=10))
-    settings = settings_of()
+    job = cluster.enqueue(training())
+    cluster.do(Fail(job=job, fence=cluster.start_job(job), reason="it broke", retry_after_s=10))
+    settings = build_settings()
     (wait,) = Dispatcher(settings, SelfplayScheduler(settings)).decide(cluster.state, cluster.now).waits
     why = explain_job_status(cluster.state.jobs.active[job], DispatchContext(cluster.state, cluster.now))
     assert why == "next attempt in 10 s; attempt 1 failed: it broke"
@@ -89,8 +89,8 @@ def test_a_job_that_is_tried_again_later_says_so_in_both_places():
 
 
 def test_a_job_waits_for_a_node_that_is_fit():
-    loop = alone()
-    job = loop.queued_training()
+    loop = single_node()
+    job = loop.enqueue_training()
     assert why(loop, job, {NODE: "disk: 1 GB is free"}) == f"waiting for a node ({NODE}: disk: 1 GB is free)"
     assert "has capacity; the job will start" in why(loop, job)
     loop.do(Drain(node=NODE, draining=True))
@@ -98,33 +98,33 @@ def test_a_job_waits_for_a_node_that_is_fit():
 
 
 def test_a_job_that_is_assigned_runs_or_has_ended_says_where_and_how():
-    loop = alone()
-    job = loop.queued_training()
+    loop = single_node()
+    job = loop.enqueue_training()
     loop.do(Assign(job=job, node=NODE, session=1))
     assert why(loop, job) == f"assigned to {NODE}, not confirmed yet"
-    played = loop.running_selfplay()
+    played = loop.start_selfplay()
     assert why(loop, played) == f"running on {NODE}: games of hex8_2p with heuristic"
     loop.do(Cancel(job=played, reason="makes room"))
     assert why(loop, played) == "cancelled: makes room"
 
 
 def test_a_gauntlet_that_has_ended_says_its_verdict():
-    loop = alone()
-    gauntlet = loop.candidate(digest(1))
-    loop.decided(gauntlet, "failed", elo=1400)
+    loop = single_node()
+    gauntlet = loop.add_candidate(digest(1))
+    loop.finish_gauntlet(gauntlet, "failed", elo=1400)
     assert why(loop, gauntlet) == "failed: as it went"
     training = next(name for name, job in loop.state.jobs.finished.items() if job.kind == "training")
     assert why(loop, training) == "finished successfully"
 
 
 def test_a_part_says_what_it_plays_and_its_gauntlet_who_has_played():
-    cluster = Splitting("b")
+    cluster = SplitGauntletState("b")
     gauntlet, part = cluster.gauntlet(), cluster.part()
     around = DispatchContext(cluster.state, cluster.now)
     assert explain_job_status(cluster.job(part), around) == (
         "waiting for a node (a: is running that gauntlet itself; b: has capacity; the job will start within a second)"
     )
-    fence = cluster.running(part, "b")
+    fence = cluster.start_job(part, "b")
     around = DispatchContext(cluster.state, cluster.now)
     assert (
         explain_job_status(cluster.job(part), around)

@@ -16,13 +16,13 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import FinalizeUpgrade
 from managers.state.run_history import RUNS_MAX, SAMPLES_MAX
 from p2p.rental.spending_sync import SpendingSync
-from tests.commanded import GAME, Commanded
-from tests.lone_node import StandIn
+from tests.commanded import GAME, StateBuilder
+from tests.lone_node import StubNode
 from tests.run_history import BATCH, STEPS, build_example_curves, compute_losses, train_with_curve
 
 
 def test_a_long_history_is_bounded_and_still_covers_its_whole_length():
-    cluster = Commanded()
+    cluster = StateBuilder()
     for number in range(1, 601):
         train_with_curve(cluster, number, is_rated=number % 50 == 7, learning_rate=0.002 if number < 122 else 0.001)
     history = cluster.learner().history
@@ -37,7 +37,7 @@ def test_a_long_history_is_bounded_and_still_covers_its_whole_length():
 
 
 def test_runs_from_before_finalization_are_shown_and_taken_over():
-    cluster = Commanded(schema=1)
+    cluster = StateBuilder(schema=1)
     train_with_curve(cluster, 1, is_rated=True)
     (before,) = build_learning_curves(cluster.state, GAME, SpendingHistory()).runs
     assert (before.elo, before.dollars, cluster.learner().history) == (1200, None, ())
@@ -48,7 +48,7 @@ def test_runs_from_before_finalization_are_shown_and_taken_over():
 
 
 def test_a_trainer_cannot_stretch_the_axis():
-    train_with_curve(cluster := Commanded(), 1, steps=10**9)
+    train_with_curve(cluster := StateBuilder(), 1, steps=10**9)
     assert [(run.samples, run.curve) for run in cluster.learner().history] == [(STEPS * BATCH, ())]
 
 
@@ -81,7 +81,7 @@ def test_spending_is_bounded_keeps_its_shape_and_continues_with_a_new_ledger():
 
 
 def test_a_node_that_takes_over_the_renting_continues_the_spending(tmp_path):
-    cluster = Commanded()
+    cluster = StateBuilder()
 
     async def serve(node, *_, **__):
         return NodeFolder(tmp_path / node).spending.read_bytes()
@@ -89,8 +89,8 @@ def test_a_node_that_takes_over_the_renting_continues_the_spending(tmp_path):
     def sync(name, renter, dollars):
         ledger = Ledger(cluster="0" * 8, node=name, past_dollars=dollars)
         renting = SimpleNamespace(remote_renter=renter, can_rent=True, ledger=ledger)
-        node = StandIn(cluster, name, folder=NodeFolder(tmp_path / name))
-        cluster.later(60)
+        node = StubNode(cluster, name, folder=NodeFolder(tmp_path / name))
+        cluster.advance(60)
         asyncio.run(SpendingSync(node, renting, SimpleNamespace(request=serve)).sync())
         return [dollars for _, dollars in read_spending(node.folder).points]
 

@@ -16,55 +16,55 @@ from managers.report.milestones import (
     predict_milestones,
 )
 from managers.state.commands import HaltAll, Join
-from tests.commanded import GAME, Commanded, alone, digest
+from tests.commanded import GAME, StateBuilder, digest, single_node
 
 
 def expected(
-    loop: Commanded, missing: int, per_h: float | None, **gauges: ProgressMetrics
+    loop: StateBuilder, missing: int, per_h: float | None, **gauges: ProgressMetrics
 ) -> list[tuple[str, float | None]]:
     outlook = EtaEstimator(loop.state, loop.now, gauges)
     return [(it.what, it.in_s) for it in predict_milestones(outlook, GAME, missing, SelfplayRate(per_h))]
 
 
 def test_without_a_measurement_everything_is_unknown():
-    milestones = predict_milestones(EtaEstimator(alone().state, 0.0), GAME, 300, SelfplayRate())
+    milestones = predict_milestones(EtaEstimator(single_node().state, 0.0), GAME, 300, SelfplayRate())
     assert [(it.what, it.in_s) for it in milestones] == [("training", None), ("candidate", None), ("verdict", None)]
     assert milestones[0].text == "first training starts: not known yet"
 
 
 def test_games_that_lack_come_at_the_measured_rate():
-    assert expected(alone(), 300, 3600.0)[0] == ("training", 300.0)
-    assert expected(alone(), 0, None)[0] == ("training", 0.0)
+    assert expected(single_node(), 300, 3600.0)[0] == ("training", 300.0)
+    assert expected(single_node(), 0, None)[0] == ("training", 0.0)
 
 
 def test_what_else_stands_in_the_way_of_a_training_lasts_nobody_knows_how_long():
     """After failures, or for rows: "any moment" would be said for an hour."""
-    (begins, *_) = predict_milestones(EtaEstimator(alone().state, 0.0), GAME, 0, SelfplayRate(), held=True)
+    (begins, *_) = predict_milestones(EtaEstimator(single_node().state, 0.0), GAME, 0, SelfplayRate(), held=True)
     assert begins.text == "first training starts: not known yet"
 
 
 def test_past_jobs_of_the_kind_say_how_long_the_next_ones_take():
-    loop = alone()
-    loop.decided(loop.candidate(digest(1), took_s=50.0), "failed", elo=1400, took_s=100.0)
+    loop = single_node()
+    loop.finish_gauntlet(loop.add_candidate(digest(1), took_s=50.0), "failed", elo=1400, took_s=100.0)
     assert expected(loop, 10, 3600.0) == [("training", 10.0), ("candidate", 60.0), ("verdict", 160.0)]
 
 
 def test_the_duration_is_a_median_so_one_odd_job_changes_little():
-    loop = alone()
+    loop = single_node()
     for number, took_s in enumerate([50.0, 5000.0, 60.0], start=1):
-        loop.decided(loop.candidate(digest(number), took_s=took_s), "failed", elo=1400)
+        loop.finish_gauntlet(loop.add_candidate(digest(number), took_s=took_s), "failed", elo=1400)
     assert EtaEstimator(loop.state, loop.now).job_duration(GAME, "training").likely_s == 60.0
 
 
-def taught(*seconds: float) -> Commanded:
+def taught(*seconds: float) -> StateBuilder:
     """Candidates whose trainings, and gauntlets of twice that time, took so long."""
-    loop = alone()
+    loop = single_node()
     for number, took_s in enumerate(seconds, start=1):
-        loop.decided(loop.candidate(digest(number), took_s=took_s), "failed", elo=1400, took_s=2 * took_s)
+        loop.finish_gauntlet(loop.add_candidate(digest(number), took_s=took_s), "failed", elo=1400, took_s=2 * took_s)
     return loop
 
 
-def ranges(loop: Commanded, missing: int, rate: SelfplayRate) -> dict[str, tuple[float | None, float | None]]:
+def ranges(loop: StateBuilder, missing: int, rate: SelfplayRate) -> dict[str, tuple[float | None, float | None]]:
     outlook = EtaEstimator(loop.state, loop.now)
     return {it.what: (it.in_s_low, it.in_s_high) for it in predict_milestones(outlook, GAME, missing, rate)}
 
@@ -84,7 +84,7 @@ def test_a_range_is_wider_while_little_was_measured():
     assert ranges(taught(50, 80, 60), 90, SelfplayRate(3600.0))["training"] == (60.0, 135.0)
 
 
-def guessed(loop: Commanded, game: str = GAME) -> list[TimeEstimate]:
+def guessed(loop: StateBuilder, game: str = GAME) -> list[TimeEstimate]:
     outlook = EtaEstimator(loop.state, loop.now, guess=DefaultTimeModel(loop.state, Settings(games=(game,))))
     return [
         TimeEstimate(it.in_s, it.in_s_low, it.in_s_high)
@@ -93,7 +93,7 @@ def guessed(loop: Commanded, game: str = GAME) -> list[TimeEstimate]:
 
 
 def test_before_any_measurement_the_cores_and_the_board_give_a_range():
-    loop = alone()
+    loop = single_node()
     first = guessed(loop)
     assert len(first) == 3
     assert all(0 < it.low_s < it.likely_s < it.high_s for it in first)
@@ -111,8 +111,8 @@ def test_a_measurement_replaces_the_guess():
 
 def test_a_job_that_runs_is_compared_with_those_that_took_longer_than_it_has():
     loop = taught(50, 80, 60)
-    job = loop.candidate(digest(4), took_s=50)
-    loop.running(job)
+    job = loop.add_candidate(digest(4), took_s=50)
+    loop.start_job(job)
     loop.now += 130
     left = EtaEstimator(loop.state, loop.now).time_left(loop.state.jobs.active[job])
     assert (left.likely_s, left.low_s) == (30.0, 0.0), "one of three took longer than this: the range is wide"
@@ -141,9 +141,9 @@ def test_the_spread_of_a_rate_is_that_of_the_parts_of_its_time():
 
 
 def test_a_training_that_runs_says_itself_when_it_is_done():
-    loop = alone()
-    job = loop.queued_training()
-    loop.running(job)
+    loop = single_node()
+    job = loop.enqueue_training()
+    loop.start_job(job)
     assert expected(loop, 100, 1.0) == [("candidate", None), ("verdict", None)]
     gauge = ProgressMetrics(run=RunTimeEstimate(low_s=50.0, likely_s=60.0, high_s=90.0))
     assert expected(loop, 100, 1.0, **{job: gauge}) == [("candidate", 60.0), ("verdict", None)]
@@ -152,17 +152,17 @@ def test_a_training_that_runs_says_itself_when_it_is_done():
 
 
 def test_the_next_training_waits_for_the_verdict_and_for_its_games():
-    loop = alone()
-    loop.decided(loop.candidate(digest(1), took_s=50.0), "failed", elo=1400, took_s=100.0)
-    gauntlet = loop.candidate(digest(2), took_s=50.0)
-    loop.running(gauntlet)
+    loop = single_node()
+    loop.finish_gauntlet(loop.add_candidate(digest(1), took_s=50.0), "failed", elo=1400, took_s=100.0)
+    gauntlet = loop.add_candidate(digest(2), took_s=50.0)
+    loop.start_job(gauntlet)
     loop.now += 40
     assert expected(loop, 10, 3600.0)[:2] == [("verdict", 60.0), ("training", 60.0)]
     assert expected(loop, 600, 3600.0)[:2] == [("verdict", 60.0), ("training", 600.0)]
 
 
 def test_a_halted_loop_expects_nothing():
-    loop = alone()
+    loop = single_node()
     loop.do(HaltAll(by="admin", reason="a test"))
     assert expected(loop, 10, 3600.0) == []
 

@@ -13,7 +13,7 @@ from managers.report.node_causes import SlowdownInputs, add_slowdown_causes, sum
 from managers.report.status_records import NodeRow
 from managers.runtime.condition import Condition
 from managers.state.commands import Assign, Drain, Enqueue, HaltAll, Join, Start
-from tests.commanded import GAME, alone, selfplay, training
+from tests.commanded import GAME, selfplay, single_node, training
 from tests.prepared_status import status
 
 LATER_S = 1000.0
@@ -23,7 +23,7 @@ class Fleet:
     """Machines that play, each a selfplay job on all cores, and what is known of them."""
 
     def __init__(self, **cores: int) -> None:
-        self.loop = alone()
+        self.loop = single_node()
         self.seen: dict[str, dict[str, object]] = {}
         self.silent: dict[str, str] = {}
         self.waits: tuple[Condition, ...] = ()
@@ -34,9 +34,9 @@ class Fleet:
             self.loop.do(Join(node=node, session=1, cores=count))
             self.machines[node] = MachineReport(processor="EPYC", cores=64, boot_id=node)
             self.rates[node] = 100.0 * count
-            self.give(node, count)
+            self.send_to_peers(node, count)
 
-    def give(self, node: str, cores: int, *, trains: bool = False) -> None:
+    def send_to_peers(self, node: str, cores: int, *, trains: bool = False) -> None:
         """A job on some cores of a machine."""
         task = training() if trains else selfplay()
         job = self.loop.do(Enqueue(task=task, priority=50, cores=cores)).job
@@ -112,8 +112,8 @@ def test_cores_that_train_play_nothing_and_that_is_no_fault():
     fleet = Fleet(a=8, b=8, c=8)
     fleet.loop.state = fleet.loop.state.model_copy(update={"jobs": type(fleet.loop.state.jobs)()})
     for node, trains in (("a", 4), ("b", 0), ("c", 0)):
-        fleet.give(node, 8 - trains)
-    fleet.give("a", 4, trains=True)
+        fleet.send_to_peers(node, 8 - trains)
+    fleet.send_to_peers("a", 4, trains=True)
     fleet.rates["a"] = 400.0
     rows = fleet.rows()
     assert (rows["a"].expected_per_h, rows["b"].expected_per_h) == (400, 800)

@@ -18,23 +18,23 @@ from managers.report.milestones import EtaEstimator
 from managers.report.status import JobActivity, StatusInputs, build_node_status
 from managers.state.commands import Assign, Complete, Join, Release, Start
 from managers.state.tasks import GateOptions, TrainingTask
-from tests.commanded import GAME, NODE, Commanded, alone, digest, selfplay, training, training_outcome
+from tests.commanded import GAME, NODE, StateBuilder, digest, selfplay, single_node, training, training_outcome
 from tests.unit.managers.cluster.test_membership import led_by
 from tests.unit.managers.test_pipeline import pipeline_of
 
 HALF = ProgressMetrics(share=0.5, per_s=2.0, run=RunTimeEstimate(low_s=90.0, likely_s=100.0, high_s=150.0), loss=2.5)
 
 
-def sight(loop: Commanded, **gauges: ProgressMetrics) -> StatusInputs:
+def sight(loop: StateBuilder, **gauges: ProgressMetrics) -> StatusInputs:
     """As on a node that has none of the jobs."""
     work = {job: JobActivity(job_progress=JobProgress(gauge=it)) for job, it in gauges.items()}
     return StatusInputs(loop.state, Settings(games=(GAME,)), loop.now, (GAME,), running=True, work=work)
 
 
 def test_a_job_of_another_node_has_its_bar_its_speed_and_its_end():
-    loop = alone()
-    job = loop.queued_training()
-    loop.running(job)
+    loop = single_node()
+    job = loop.enqueue_training()
+    loop.start_job(job)
     loop.now += 40
     status = build_node_status(sight(loop, **{job: HALF}))
     (row,), (game,) = status.jobs, status.games
@@ -47,8 +47,8 @@ def test_the_leader_passes_on_a_training_however_many_jobs_play(tmp_path: Path):
     cluster = led_by("a")
     cluster.do(Join(node="large", session=1, cores=2 * JOBS_MAX))
     training = TrainingTask(game=GAME, seed=1, steps=9, rows_made=0, games_made=0)
-    names = [cluster.queued(it) for it in (*[selfplay()] * JOBS_MAX, training)]
-    jobs = (RunningJob(job=it, fence=cluster.leased(it, "large"), word=JobProgress(gauge=HALF)) for it in names)
+    names = [cluster.enqueue(it) for it in (*[selfplay()] * JOBS_MAX, training)]
+    jobs = (RunningJob(job=it, fence=cluster.lease(it, "large"), word=JobProgress(gauge=HALF)) for it in names)
     membership = pipeline_of(cluster, tmp_path).node.membership
     membership._leadership = SimpleNamespace(is_leader=True)
     membership.record_heartbeat("large", NodeReport(session=1, versions=OWN_VERSIONS, jobs=tuple(jobs)), 1.0)
@@ -57,23 +57,23 @@ def test_the_leader_passes_on_a_training_however_many_jobs_play(tmp_path: Path):
 
 
 def test_games_count_before_their_shard_does_and_the_count_never_falls():
-    loop = alone()
-    job = loop.running_selfplay()
-    loop.counted(1, 100)
+    loop = single_node()
+    job = loop.start_selfplay()
+    loop.count_games(1, 100)
     (early,) = build_node_status(sight(loop, **{job: ProgressMetrics(per_s=10.0, unsaved_games=332)})).games
     assert (early.step.text, early.games_per_h) == ("333 of 8,000 new games", 36_000.0)
     saved = {job: ProgressMetrics(per_s=10.0, unsaved_games=5)}
     (between,) = build_node_status(replace(sight(loop, **saved), before=(early,))).games
     assert between.step == early.step, "its shard is saved, but not counted yet"
-    loop.counted(340, 34_000)
+    loop.count_games(340, 34_000)
     (late,) = build_node_status(replace(sight(loop, **saved), before=(between,))).games
     assert late.step.text == "345 of 8,000 new games"
 
 
 def test_a_finished_job_has_its_end_and_is_found_by_its_net_and_its_node():
-    loop = alone()
-    loop.crowned(digest(1), elo=1400)
-    loop.running_selfplay()
+    loop = single_node()
+    loop.add_champion(digest(1), elo=1400)
+    loop.start_selfplay()
 
     def found(**asked: str) -> list[tuple[str, float | None]]:
         rows, _ = list_job_rows(EtaEstimator(loop.state, loop.now), {}, JobFilter(**asked), 10)
@@ -84,9 +84,9 @@ def test_a_finished_job_has_its_end_and_is_found_by_its_net_and_its_node():
 
 
 def test_a_training_that_is_taken_up_after_a_restart_does_not_claim_to_begin_anew():
-    loop = alone()
-    job = loop.queued_training()
-    fence = loop.running(job)
+    loop = single_node()
+    job = loop.enqueue_training()
+    fence = loop.start_job(job)
     (first,) = describe_transitions(loop.state, loop.results[-1])
     loop.do(Release(job=job, fence=fence, reason="the node is stopping"))
     loop.do(Join(node=NODE, session=2, cores=2))
@@ -104,9 +104,9 @@ def test_a_training_that_is_taken_up_after_a_restart_does_not_claim_to_begin_ane
     ],
 )
 def test_the_output_says_that_two_sizes_compete_and_which_one_won(winner, wanted):
-    loop = alone()
-    job = loop.queued(training().model_copy(update={"size": "nano", "rival_size": "micro"}))
-    fence = loop.running(job)
+    loop = single_node()
+    job = loop.enqueue(training().model_copy(update={"size": "nano", "rival_size": "micro"}))
+    fence = loop.start_job(job)
     (began,) = describe_transitions(loop.state, loop.results[-1])
     made = training_outcome(digest(1)).model_copy(update={"arch": winner})
     ended = loop.do(Complete(job=job, fence=fence, outcome=made))
@@ -115,9 +115,9 @@ def test_the_output_says_that_two_sizes_compete_and_which_one_won(winner, wanted
 
 
 def test_curves_begin_with_the_first_status_and_stay_short():
-    loop, sampler = alone(), CurveSampler()
-    job = loop.queued_training()
-    loop.running(job)
+    loop, sampler = single_node(), CurveSampler()
+    job = loop.enqueue_training()
+    loop.start_job(job)
     status = build_node_status(sight(loop, **{job: HALF}))
     for number in range(20 * POINTS_MAX):
         sampler.record(number * EVERY_S, status.games[0], status.jobs)
@@ -128,18 +128,18 @@ def test_curves_begin_with_the_first_status_and_stay_short():
 
 
 def test_curves_have_the_finished_trainings_from_the_state():
-    loop = alone()
-    loop.crowned(digest(1), elo=1400)
-    loop.crowned(digest(2), elo=1400)
+    loop = single_node()
+    loop.add_champion(digest(1), elo=1400)
+    loop.add_champion(digest(2), elo=1400)
     found = build_live_curves(loop.state, GAME, (), GateOptions())
     assert [(it.version, it.loss) for it in found.trainings] == [(1, 2.5), (2, 2.5)]
     assert found.heuristic_needed == 0.6
 
 
 def test_the_wait_for_the_compiler_shortens_no_forecast_and_lowers_no_speed():
-    loop = alone()
-    playing, training = loop.running_selfplay(), loop.queued_training()
-    loop.running(training)
+    loop = single_node()
+    playing, training = loop.start_selfplay(), loop.enqueue_training()
+    loop.start_job(training)
     gauges = {playing: ProgressMetrics(per_s=10.0), training: ProgressMetrics(compiled=0.5)}
     (early,) = build_node_status(replace(sight(loop, **gauges), games_per_h={GAME: 40.0})).games
     loop.now += 100

@@ -3,16 +3,16 @@
 from managers.deciders.learning_pace import LearningPace
 from managers.report.pace_text import describe_learning_pace
 from tests.commanded import GAME
-from tests.game_settings import settings_of
-from tests.unit.managers.deciders.test_learning_pace import Learning, busy
+from tests.game_settings import build_settings
+from tests.unit.managers.deciders.test_learning_pace import LearningState, busy
 
 
-def said(cluster: Learning, **sections: object) -> str:
-    return describe_learning_pace(cluster.state, LearningPace(settings_of(**sections)), GAME)
+def said(cluster: LearningState, **sections: object) -> str:
+    return describe_learning_pace(cluster.state, LearningPace(build_settings(**sections)), GAME)
 
 
 def test_it_says_what_was_chosen_and_why():
-    cluster = Learning()
+    cluster = LearningState()
     assert said(cluster) == ""
     cluster.join()
     busy(cluster, 16, 100_000)
@@ -27,7 +27,7 @@ def test_it_says_what_was_chosen_and_why():
 
 
 def test_it_says_what_a_person_has_set():
-    cluster = Learning()
+    cluster = LearningState()
     cluster.join()
     busy(cluster, 16, 100_000)
     assert said(cluster, selfplay={"sims": 40}, training={"steps": 7}) == (

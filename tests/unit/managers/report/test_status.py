@@ -38,12 +38,12 @@ from managers.state.line import LINE_MAX, one_line
 from managers.state.members import LEADER
 from managers.state.ports import JobUsage
 from ringrift_core.registry import ModelRegistry
-from tests.commanded import GAME, Commanded, alone, digest, rollback
+from tests.commanded import GAME, StateBuilder, digest, rollback, single_node
 
 SETTINGS = Settings(node=NodeSettings(node_id="here"))
 
 
-def sight(loop: Commanded, **more: object) -> StatusInputs:
+def sight(loop: StateBuilder, **more: object) -> StatusInputs:
     return StatusInputs(loop.state, SETTINGS, loop.now, (GAME,), **more)  # type: ignore[arg-type]
 
 
@@ -53,8 +53,8 @@ def service(name: str, state: ServiceState = ServiceState.RUNNING, **more: objec
 
 
 def test_before_the_first_net_it_is_the_bootstrap():
-    loop = alone()
-    loop.counted(40, 400)
+    loop = single_node()
+    loop.count_games(40, 400)
     loop.now += 3600
     (game,) = build_node_status(sight(loop)).games
     assert (game.phase, game.champion, game.current, game.selfplay_with) == ("bootstrap", None, None, "heuristic")
@@ -65,9 +65,9 @@ def test_before_the_first_net_it_is_the_bootstrap():
 
 
 def test_a_champion_is_shown_with_its_bounds_and_what_it_won():
-    loop = alone()
-    loop.counted(1000, 12_800)
-    loop.crowned(digest(1), elo=1410.0)
+    loop = single_node()
+    loop.count_games(1000, 12_800)
+    loop.add_champion(digest(1), elo=1410.0)
     loop.train_and_gate(digest(2), "failed", elo=1350.0)
     (game,) = build_node_status(sight(loop)).games
     assert game.phase == "learning"
@@ -83,8 +83,8 @@ def test_a_champion_is_shown_with_its_bounds_and_what_it_won():
 
 def test_a_champion_keeps_the_elo_of_its_promotion_until_it_is_rated_anew(tmp_path: Path):
     """The latest gauntlet may be judged by a node that has no matches of it."""
-    loop = alone()
-    loop.crowned(digest(1), elo=1410.0)
+    loop = single_node()
+    loop.add_champion(digest(1), elo=1410.0)
     loop.train_and_gate(digest(2), "failed", elo=1350.0)
     found = build_node_status(sight(loop))
     (game,) = found.games
@@ -96,7 +96,7 @@ def test_a_champion_keeps_the_elo_of_its_promotion_until_it_is_rated_anew(tmp_pa
 
 
 def test_the_latest_candidates_come_first_with_their_verdicts():
-    loop = alone()
+    loop = single_node()
     for number in range(1, 8):
         loop.train_and_gate(digest(number), "failed", elo=1400)
     (game,) = build_node_status(sight(loop)).games
@@ -106,9 +106,9 @@ def test_the_latest_candidates_come_first_with_their_verdicts():
 
 
 def test_jobs_are_shown_with_what_they_take_those_that_run_first():
-    loop = alone()
-    loop.queued_training()
-    job = loop.running_selfplay()
+    loop = single_node()
+    loop.enqueue_training()
+    job = loop.start_selfplay()
     work = {
         job: JobActivity(
             {"games": 7},
@@ -122,8 +122,8 @@ def test_jobs_are_shown_with_what_they_take_those_that_run_first():
 
 
 def test_it_reads_back_as_it_was_written():
-    loop = alone()
-    loop.crowned(digest(1), elo=1400)
+    loop = single_node()
+    loop.add_champion(digest(1), elo=1400)
     loop.do(HaltAll(by="admin", reason="a test"))
     status = build_node_status(
         sight(loop, waits=(build_wait(GAME, "training", "why"),), services=(service("A"),), running=True)
@@ -133,8 +133,8 @@ def test_it_reads_back_as_it_was_written():
 
 
 def test_the_documents_keys_say_who_leads_what_is_where_and_what_waits():
-    loop = alone()
-    loop.crowned(digest(1), elo=1400)
+    loop = single_node()
+    loop.add_champion(digest(1), elo=1400)
     loop.train_and_gate(digest(2), "passed", elo=1400)
     loop.do(TakeRole(role=LEADER, node="here", session=1, lease_s=10.0))
     services = (
@@ -167,18 +167,18 @@ def test_the_documents_keys_say_who_leads_what_is_where_and_what_waits():
 
 
 def test_a_champion_that_is_not_installed_is_missing():
-    loop = alone()
-    loop.crowned(digest(1), elo=1400)
+    loop = single_node()
+    loop.add_champion(digest(1), elo=1400)
     found = build_node_status(sight(loop, nets=NetReports({"here": {GAME: digest(7)}})))
     assert found.model_distribution[digest(1)].missing == ("here",)
     assert (found.role, found.leader_id) == ("none", None), "it does not run"
 
 
 def test_of_nodes_without_the_champion_it_is_known_how_far_it_is_there_or_why_it_does_not_come():
-    loop = alone()
+    loop = single_node()
     for name in ("b", "c", "d", "e"):
         loop.do(Join(node=name, session=1, cores=1))
-    loop.crowned(digest(1), elo=1400)
+    loop.add_champion(digest(1), elo=1400)
     half, full = PendingNetDownload(share=0.5), PendingNetDownload(share=0.2, problem="the disk is full")
     nets = NetReports(
         installed={"here": {GAME: digest(1)}, "e": {GAME: digest(7)}},
@@ -193,23 +193,23 @@ def test_of_nodes_without_the_champion_it_is_known_how_far_it_is_there_or_why_it
 
 
 def test_jobs_are_counted_by_where_they_stand_and_by_kind():
-    loop = alone()
-    loop.running_selfplay()
-    loop.queued_training()
+    loop = single_node()
+    loop.start_selfplay()
+    loop.enqueue_training()
     queue = build_node_status(sight(loop)).work_queue
     assert (queue.queued, queue.assigned, queue.running) == (1, 0, 1)
     assert queue.by_kind == {"selfplay": 1, "training": 1}
 
 
 def test_the_cluster_has_an_id_once_it_is_founded():
-    loop = alone()
+    loop = single_node()
     assert build_node_status(sight(loop)).cluster_id is None
     loop.do(FoundCluster(cluster_id="a" * 32))
     assert build_node_status(sight(loop)).cluster_id == "a" * 32
 
 
 def test_other_nodes_are_peers_alive_while_they_are_heard():
-    loop = alone()
+    loop = single_node()
     for name in ("b", "c"):
         loop.do(Join(node=name, session=1, cores=1))
     found = build_node_status(sight(loop, silent={"c": "silent for 100 s"}))
@@ -218,7 +218,7 @@ def test_other_nodes_are_peers_alive_while_they_are_heard():
 
 
 def test_nodes_in_trouble_are_shown_before_others_when_there_is_no_room_for_all():
-    loop = alone()
+    loop = single_node()
     for number in range(PEERS_MAX + 5):
         loop.do(Join(node=f"n{number}", session=1, cores=1))
     late = f"n{PEERS_MAX + 3}"
@@ -227,7 +227,7 @@ def test_nodes_in_trouble_are_shown_before_others_when_there_is_no_room_for_all(
 
 
 def test_hosts_are_addresses_with_the_port_of_each_node():
-    loop = alone()
+    loop = single_node()
     for name, addresses in (("b", ("b.example:8790", "10.0.0.2:8790")), ("c", ("10.0.0.3:8770",)), ("d", ())):
         loop.do(Join(node=name, session=1, cores=1, addresses=addresses))
     found = build_node_status(sight(loop, silent={"c": "silent for 100 s"}))
@@ -235,8 +235,8 @@ def test_hosts_are_addresses_with_the_port_of_each_node():
 
 
 def test_it_never_is_larger_than_it_may_be():
-    loop = alone()
-    name = loop.running_selfplay()
+    loop = single_node()
+    name = loop.start_selfplay()
     job = loop.state.jobs.active[name]
     many = {f"job-{number}": job.model_copy(update={"id": f"job-{number}"}) for number in range(1000)}
     loop.state = loop.state.model_copy(update={"jobs": JobTable(active=many)})
@@ -294,14 +294,14 @@ def test_health_names_nodes_in_trouble_with_the_reason_and_this_node_is_well_all
     assert found.nodes[2] == "c: its clock is wrong: set it"
 
 
-def told(loop: Commanded, since: int = 0) -> list[tuple[str, str, str]]:
+def told(loop: StateBuilder, since: int = 0) -> list[tuple[str, str, str]]:
     found = [outcome for result in loop.results[since:] for outcome in describe_transitions(loop.state, result)]
     return [(it.event, it.weight, it.text) for it in found]
 
 
 def test_what_the_loop_is_for_is_told_as_an_outcome():
-    loop = alone()
-    loop.crowned(digest(1), elo=1400)
+    loop = single_node()
+    loop.add_champion(digest(1), elo=1400)
     outcomes = [(event, text) for event, weight, text in told(loop) if weight == "outcome"]
     assert ("champion_promoted", "new champion v1 (0000000000), Elo 1400 +- 30: it won") in outcomes
     assert ("candidate_added", "candidate v1 (0000000000) is ready") in outcomes
@@ -309,8 +309,8 @@ def test_what_the_loop_is_for_is_told_as_an_outcome():
 
 
 def test_selfplay_jobs_are_steps_and_failures_are_trouble():
-    loop = alone()
-    job = loop.running_selfplay()
+    loop = single_node()
+    job = loop.start_selfplay()
     assert {weight for _, weight, _ in told(loop)} == {"step"}
     since = len(loop.results)
     loop.do(Fail(job=job, fence=loop.state.jobs.active[job].fence, reason="killed"))
@@ -318,9 +318,9 @@ def test_selfplay_jobs_are_steps_and_failures_are_trouble():
 
 
 def test_a_rollback_is_trouble_and_a_halt_is_told_with_its_reason():
-    loop = alone()
-    loop.crowned(digest(1), elo=1400)
-    loop.crowned(digest(2), elo=1400)
+    loop = single_node()
+    loop.add_champion(digest(1), elo=1400)
+    loop.add_champion(digest(2), elo=1400)
     loop.do(rollback(expected=digest(2), to=digest(1)))
     assert told(loop, -1)[-1][:2] == ("champion_rolled_back", "trouble")
     loop.do(HaltAll(by="admin", reason="a test"))
@@ -330,7 +330,7 @@ def test_a_rollback_is_trouble_and_a_halt_is_told_with_its_reason():
 
 
 def test_a_gpu_names_its_jobs_and_its_troubles_are_findings_that_people_are_told_of():
-    loop = alone()
+    loop = single_node()
     found = ResourceSnapshot(1, 2, 3, 4, 0.0, 0, 0, gpus=GpuSnapshot((Gpu(0), Gpu(3))))
     told = build_node_status(sight(loop, resources=found, work={"x": JobActivity(gpus=(3,), device="cpu")})).self
     assert [it.jobs for it in told.gpus] == [(), ("x",)]
@@ -345,15 +345,15 @@ def test_a_gpu_names_its_jobs_and_its_troubles_are_findings_that_people_are_told
 def test_gpus_are_told_as_they_are_up_to_a_bound():
     cards = tuple(Gpu(index, "H100\n", f"GPU-{index}", 80, 79, 37.0) for index in range(GPUS_MAX + 3))
     found = ResourceSnapshot(1, 2, 3, 4, 0.0, 0, 0, gpus=GpuSnapshot((Gpu(0, trouble="lost"), *cards), "it hangs"))
-    told = build_node_status(sight(alone(), resources=found)).self
+    told = build_node_status(sight(single_node(), resources=found)).self
     assert (len(told.gpus), told.gpus_total, told.gpu_trouble) == (GPUS_MAX, GPUS_MAX + 4, "it hangs")
     assert (told.gpus[0].trouble, told.gpus[0].memory_bytes) == ("lost", None)
     assert (told.gpus[1].name, told.gpus[1].memory_free_bytes, told.gpus[1].busy_percent) == ("H100", 79, 37.0)
 
 
 def test_games_of_a_withdrawn_guest_leave_the_totals():
-    loop, guest = alone(), "guest.00123456"
-    loop.counted(40, 400)
+    loop, guest = single_node(), "guest.00123456"
+    loop.count_games(40, 400)
     loop.do(Join(node=guest, origin="invited", session=1, cores=1))
     loop.do(ReportDataCount(game=GAME, node=guest, count=DataCount(games=7, rows=70)))
     (before,), (after,) = (build_node_status(sight(loop, withdrawn=frozenset(it))).games for it in ((), (guest,)))

@@ -9,7 +9,7 @@ from managers.runtime.gpu_driver import running_version
 from managers.runtime.gpu_monitor import PERIOD_S, GpuMonitor, GpuUse, describe_idle_gpus
 from managers.runtime.gpu_probe import RETRY_S, Gpu, GpuProbe, GpuSnapshot
 from managers.runtime.known_gpus import FORGET_S, GpuInventory
-from tests.driver_files import OPEN, driver, library, pci, write
+from tests.driver_files import OPEN, write_driver, write_files, write_nvml_library, write_pci_devices
 from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
 
 NO_DRIVER = pynvml.NVML_ERROR_DRIVER_NOT_LOADED
@@ -28,7 +28,7 @@ def trouble(root: Path, error: int | None, visible: str | None = None) -> str:
 
 
 def test_an_upgrade_without_a_restart_is_named_with_both_versions(tmp_path: Path):
-    text = trouble(driver(tmp_path, 1), pynvml.NVML_ERROR_LIB_RM_VERSION_MISMATCH)
+    text = trouble(write_driver(tmp_path, 1), pynvml.NVML_ERROR_LIB_RM_VERSION_MISMATCH)
     assert text == (
         "the NVIDIA driver was upgraded (550.54.15 is running, 550.107.02 is installed), and the new version "
         "works only after a restart; restart the machine: until then, nets run on CPU cores"
@@ -37,9 +37,9 @@ def test_an_upgrade_without_a_restart_is_named_with_both_versions(tmp_path: Path
 
 def test_an_upgrade_is_found_by_a_node_that_still_uses_the_old_library(tmp_path: Path):
     clock = Clock()
-    probe = GpuProbe(clock, nvml=FakeNvml(FakeGpu()), root=driver(tmp_path, 1))
+    probe = GpuProbe(clock, nvml=FakeNvml(FakeGpu()), root=write_driver(tmp_path, 1))
     assert probe.look().trouble == ""
-    library(tmp_path, "550.107.02")
+    write_nvml_library(tmp_path, "550.107.02")
     clock.now += RETRY_S
     found = probe.look()
     assert "(550.54.15 is running, 550.107.02 is installed)" in found.trouble
@@ -48,23 +48,23 @@ def test_an_upgrade_is_found_by_a_node_that_still_uses_the_old_library(tmp_path:
 
 @pytest.mark.parametrize(("text", "version"), [(OPEN, "580.65.06"), ("", ""), ("NVRM version: x\n", "")])
 def test_the_version_of_the_running_driver_is_read(tmp_path: Path, text: str, version: str):
-    assert running_version(driver(tmp_path, 1, version=text)) == version
+    assert running_version(write_driver(tmp_path, 1, version=text)) == version
 
 
 def test_missing_device_files_come_with_the_command_that_makes_them(tmp_path: Path):
-    text = trouble(driver(tmp_path, 2, devices=False, restricted=True), NO_DRIVER)
+    text = trouble(write_driver(tmp_path, 2, devices=False, restricted=True), NO_DRIVER)
     assert text.startswith("2 GPUs cannot be used, because device files in /dev are missing; create them: ")
     assert "sudo nvidia-modprobe -c 255 -c 0 -c 1 && sudo nvidia-modprobe -u -c 0." in text
 
 
 @pytest.mark.parametrize(("restricted", "found"), [(True, True), (False, False)])
 def test_only_a_service_needs_the_device_file_of_cuda_beforehand(tmp_path: Path, restricted: bool, found: bool):
-    (driver(tmp_path, 1, restricted=restricted) / "dev/nvidia-uvm").unlink()
+    (write_driver(tmp_path, 1, restricted=restricted) / "dev/nvidia-uvm").unlink()
     assert ("device files in /dev are missing" in trouble(tmp_path, None)) is found
 
 
 def test_a_driver_without_its_libraries_is_named(tmp_path: Path):
-    text = trouble(driver(tmp_path, 1), pynvml.NVML_ERROR_LIBRARY_NOT_FOUND)
+    text = trouble(write_driver(tmp_path, 1), pynvml.NVML_ERROR_LIBRARY_NOT_FOUND)
     assert text.startswith("the NVIDIA driver is running, but its libraries are not installed; ")
 
 
@@ -79,15 +79,18 @@ def test_a_driver_without_its_libraries_is_named(tmp_path: Path):
     ],
 )
 def test_a_card_without_a_driver_is_named(tmp_path: Path, cards: list[tuple[str, str, str]], words: str):
-    text = trouble(pci(tmp_path, *cards), NO_DRIVER)
+    text = trouble(write_pci_devices(tmp_path, *cards), NO_DRIVER)
     assert (text[: len(words)], bool(text)) == (words, bool(words))
     assert trouble(tmp_path, NO_DRIVER, visible="") == "", "the user wants no GPU"
 
 
 @pytest.mark.parametrize("loaded", [True, False])
 def test_a_container_without_gpus_is_told_how_to_get_them(tmp_path: Path, loaded: bool):
-    write(tmp_path, {"run/.containerenv": ""})
-    text = trouble(driver(tmp_path, 1, devices=False) if loaded else pci(tmp_path, ("0x10de", GRAPHICS, "")), NO_DRIVER)
+    write_files(tmp_path, {"run/.containerenv": ""})
+    text = trouble(
+        write_driver(tmp_path, 1, devices=False) if loaded else write_pci_devices(tmp_path, ("0x10de", GRAPHICS, "")),
+        NO_DRIVER,
+    )
     assert text.startswith("this container has no access to the host's GPU; start it with --gpus all (docker)")
 
 

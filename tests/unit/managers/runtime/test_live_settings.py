@@ -11,12 +11,12 @@ from managers.report.status import StatusInputs, build_node_status
 from managers.runtime.live_settings import LiveSettings, list_cluster_games
 from managers.state.commands import Cancel, TakeRole
 from managers.state.members import LEADER
-from tests.commanded import GAME, OTHER_GAME, A, Commanded, selfplay
+from tests.commanded import GAME, OTHER_GAME, A, StateBuilder, selfplay
 
 
 @pytest.fixture
 def cluster():
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     cluster.join()
     return cluster
 
@@ -37,7 +37,7 @@ def run_deciders(cluster):
     for decider in (deciders.populator, deciders.training, deciders.feedback, deciders.shadow):
         decision = decider.decide(cluster.state, cluster.now)
         reasons |= {body.reason for body in decision.commands if isinstance(body, Cancel)}
-        cluster.follow(decision)
+        cluster.apply_decision(decision)
     return reasons
 
 
@@ -56,7 +56,7 @@ def test_derived_objects_are_rebuilt_only_when_settings_change(cluster):
     cluster.configure({})
     live = follow(cluster)
     deciders = live.derive(build_deciders)
-    cluster.counted(5)
+    cluster.count_games(5)
     assert live.derive(build_deciders) is deciders
     cluster.configure({"seed": 2})
     assert live.derive(build_deciders) is not deciders
@@ -89,9 +89,9 @@ def test_unusable_values_are_reported_and_the_others_apply(cluster):
 def test_without_cluster_settings_a_follower_goes_by_the_games_that_are_played(cluster):
     cluster.do(TakeRole(role=LEADER, node="a", session=1, lease_s=60, term=1))
     live = follow(cluster)
-    cluster.counted(5, game="hex8_4p", newest_at=cluster.now - 86_400)
-    cluster.counted(5, game="hex8_3p", newest_at=cluster.now)
-    cluster.queued(selfplay("square8_2p"))
+    cluster.count_games(5, game="hex8_4p", newest_at=cluster.now - 86_400)
+    cluster.count_games(5, game="hex8_3p", newest_at=cluster.now)
+    cluster.enqueue(selfplay("square8_2p"))
     assert list_cluster_games(cluster.state, live.current) == ("hex8_3p", "square8_2p")
     cluster.configure({"games": ("hex8_4p",)})
     assert list_cluster_games(cluster.state, live.current) == ("hex8_4p",)
@@ -103,7 +103,7 @@ def test_without_cluster_settings_a_follower_goes_by_the_games_that_are_played(c
      ("heuristic_share", 0.2)],
 )  # fmt: skip
 def test_endless_selfplay_restarts_once_when_its_settings_change(cluster, name, value):
-    cluster.crowned(A)
+    cluster.add_champion(A)
     cluster.configure({})
     run_deciders(cluster)
     cluster.configure({"training.passes": 3})
@@ -115,9 +115,9 @@ def test_endless_selfplay_restarts_once_when_its_settings_change(cluster, name, 
 
 
 def test_a_paused_game_gets_no_jobs_until_it_is_resumed(cluster):
-    cluster.crowned(A)
-    cluster.counted(100_000, newest_at=cluster.later(3600))
-    cluster.queued(selfplay(model=A))
+    cluster.add_champion(A)
+    cluster.count_games(100_000, newest_at=cluster.advance(3600))
+    cluster.enqueue(selfplay(model=A))
     cluster.configure({"games": (GAME, OTHER_GAME), "paused_games": (GAME,)})
     assert run_deciders(cluster) == {f"{GAME} is paused"}
     assert list_jobs(cluster) == {("selfplay", OTHER_GAME)}
@@ -127,8 +127,8 @@ def test_a_paused_game_gets_no_jobs_until_it_is_resumed(cluster):
 
 
 def test_with_all_games_paused_nothing_is_rented_and_queued_work_finishes(cluster):
-    cluster.crowned(A)
-    cluster.queued_training()
+    cluster.add_champion(A)
+    cluster.enqueue_training()
     cluster.configure({"paused_games": (GAME,)})
     run_deciders(cluster)
     settings, state = follow(cluster).current, cluster.state

@@ -13,7 +13,7 @@ from managers.runtime.hardware import detect_hardware
 from managers.runtime.machine_conditions import ConditionStartTimes, find_throttling
 from managers.runtime.unschedulable import DISK_PRESSURE, unschedulable_condition
 from ringrift_core.slowdown import HEAT_FILE, MEASURE_S, CpuThrottling, ThrottlingMeter
-from tests.cgroup_files import machine
+from tests.cgroup_files import write_cgroups
 from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
 
 POWER, HOT = pynvml.nvmlClocksEventReasonSwPowerCap, pynvml.nvmlClocksEventReasonHwThermalSlowdown
@@ -63,10 +63,10 @@ def test_a_quota_is_measured_by_the_time_that_it_stopped_jobs(
 ):
     def files(stat: str) -> None:
         if mounts is None:
-            machine(tmp_path, {"cpu.max": "400000 100000", "cpu.stat": stat})
+            write_cgroups(tmp_path, {"cpu.max": "400000 100000", "cpu.stat": stat})
         else:
             quota = {"cpu,cpuacct/cpu.cfs_quota_us": "400000", "cpu,cpuacct/cpu.cfs_period_us": "100000"}
-            machine(tmp_path, {**quota, "cpu,cpuacct/cpu.stat": stat}, "3:cpu,cpuacct:/", mounts)
+            write_cgroups(tmp_path, {**quota, "cpu,cpuacct/cpu.stat": stat}, "3:cpu,cpuacct:/", mounts)
 
     clock = Clock()
     meter = ThrottlingMeter(clock, tmp_path)

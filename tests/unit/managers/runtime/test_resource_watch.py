@@ -9,7 +9,7 @@ import pytest
 from managers.cluster.own_record import OwnMemberFields, build_join_command
 from managers.runtime.resource_watch import ResourceMonitor, check_min_memory
 from ringrift_core.capacity import UsableMemory
-from tests.game_settings import settings_of
+from tests.game_settings import build_settings
 
 Disk = namedtuple("Disk", "total used free")
 
@@ -21,7 +21,7 @@ def machine(monkeypatch: pytest.MonkeyPatch):
         monkeypatch.setattr(
             "managers.runtime.resource_watch.usable_memory", lambda: UsableMemory(64 * 10**9, int(memory_free))
         )
-        return ResourceMonitor(settings_of(node={"disk_floor_gb": 2.0}), Path())
+        return ResourceMonitor(build_settings(node={"disk_floor_gb": 2.0}), Path())
 
     return of
 
@@ -43,7 +43,7 @@ def test_a_machine_without_disk_or_memory_is_unfit_and_says_why(machine, disk_fr
 
 
 def test_it_looks_at_the_disk_of_the_data_folder(tmp_path: Path):
-    found = ResourceMonitor(settings_of(node={"disk_floor_gb": 0.0}), tmp_path).measure()
+    found = ResourceMonitor(build_settings(node={"disk_floor_gb": 0.0}), tmp_path).measure()
     assert 0 < found.disk_free_bytes <= found.disk_bytes
     assert not found.is_disk_low
 
@@ -53,7 +53,7 @@ def test_it_looks_at_the_disk_of_the_data_folder(tmp_path: Path):
     [(0, 1e9, False, False), (64, 64e9, False, False), (64, 63e9, False, True), (64, 63e9, True, False)],
 )
 def test_too_little_memory_is_refused_with_what_to_do(wanted, memory, disabled, refused):
-    settings = settings_of(safety={"min_memory_gb": wanted}, node={"disable_local_tasks": disabled})
+    settings = build_settings(safety={"min_memory_gb": wanted}, node={"disable_local_tasks": disabled})
     reason = check_min_memory(settings, int(memory))
     assert (reason is not None) is refused
     if reason:
@@ -70,6 +70,6 @@ def test_a_node_offers_the_cores_that_it_may_use_unless_its_user_chooses(monkeyp
     monkeypatch.setattr(
         "managers.runtime.resource_watch.usable_memory", lambda: UsableMemory(2 * 10**9, 10**9, limited=True)
     )
-    settings = settings_of(node=node)
+    settings = build_settings(node=node)
     said = build_join_command(settings, ResourceMonitor(settings, tmp_path), OwnMemberFields(session=1))
     assert (said.cores, said.memory_bytes) == (cores, 2 * 10**9)

@@ -14,15 +14,15 @@ from managers.state.cluster_state import ClusterState, CommandResult, StateTrans
 from managers.state.learners import DataCount
 from managers.state.refusal import CommandRefused, RefusalCode
 from managers.state.tasks import GateOptions
-from tests.commanded import GAME, START, Commanded, digest, promotion, selfplay, training, training_outcome
+from tests.commanded import GAME, START, StateBuilder, digest, promotion, selfplay, training, training_outcome
 
 HALT = asked.HaltAll(by="me", reason="smoke")
 RESUME = asked.ResumeAll(by="me")
 
 
 @pytest.fixture
-def cluster() -> Commanded:
-    return Commanded()
+def cluster() -> StateBuilder:
+    return StateBuilder()
 
 
 def test_every_kind_of_command_has_a_reducer():
@@ -30,16 +30,16 @@ def test_every_kind_of_command_has_a_reducer():
     assert set(get_args(union)) == set(reducer._REDUCERS)
 
 
-def test_every_accepted_command_has_the_next_seq(cluster: Commanded):
+def test_every_accepted_command_has_the_next_seq(cluster: StateBuilder):
     assert [cluster.do(body).seq for body in (HALT, RESUME, HALT)] == [1, 2, 3]
-    assert cluster.refused(HALT) == "already halted by me"
+    assert cluster.expect_refusal(HALT) == "already halted by me"
     assert cluster.do(RESUME).seq == 4
 
 
 # ---- duplicates ----
 
 
-def test_a_repeated_command_is_answered_alike_and_does_nothing(cluster: Commanded):
+def test_a_repeated_command_is_answered_alike_and_does_nothing(cluster: StateBuilder):
     command = cluster.command(asked.Enqueue(task=selfplay(), priority=5), "a", 1)
     first = cluster.send(command)
     before = cluster.state
@@ -50,7 +50,7 @@ def test_a_repeated_command_is_answered_alike_and_does_nothing(cluster: Commande
     assert again.job == "selfplay-hex8_2p-1"
 
 
-def test_a_repeated_command_is_answered_alike_however_the_state_went_on(cluster: Commanded):
+def test_a_repeated_command_is_answered_alike_however_the_state_went_on(cluster: StateBuilder):
     command = cluster.command(HALT, "a", 1)
     cluster.send(command)
     for body in (RESUME, HALT, RESUME):
@@ -59,7 +59,7 @@ def test_a_repeated_command_is_answered_alike_however_the_state_went_on(cluster:
     assert cluster.state.halt is None
 
 
-def test_a_refusal_is_remembered_too(cluster: Commanded):
+def test_a_refusal_is_remembered_too(cluster: StateBuilder):
     command = cluster.command(RESUME, "a", 1)
     refusal = cluster.send(command)
     assert not refusal.accepted
@@ -68,13 +68,13 @@ def test_a_refusal_is_remembered_too(cluster: Commanded):
     assert cluster.state.halt is not None
 
 
-def test_a_number_says_which_command_it_is_whatever_it_holds(cluster: Commanded):
+def test_a_number_says_which_command_it_is_whatever_it_holds(cluster: StateBuilder):
     first = cluster.send(cluster.command(HALT, "a", 1))
     assert cluster.send(cluster.command(RESUME, "a", 1)).seq == first.seq
     assert cluster.state.halt is not None
 
 
-def test_an_older_command_of_a_client_is_refused(cluster: Commanded):
+def test_an_older_command_of_a_client_is_refused(cluster: StateBuilder):
     cluster.send(cluster.command(HALT, "a", 7))
     before = cluster.state
     late = cluster.send(cluster.command(RESUME, "a", 6))
@@ -84,7 +84,7 @@ def test_an_older_command_of_a_client_is_refused(cluster: Commanded):
 
 
 def test_of_too_many_clients_the_one_that_was_silent_longest_is_forgotten(
-    cluster: Commanded, monkeypatch: pytest.MonkeyPatch
+    cluster: StateBuilder, monkeypatch: pytest.MonkeyPatch
 ):
     assert reducer.CLIENTS_MAX == 4096
     monkeypatch.setattr(reducer, "CLIENTS_MAX", 3)
@@ -99,7 +99,7 @@ def test_of_too_many_clients_the_one_that_was_silent_longest_is_forgotten(
 
 
 @pytest.mark.parametrize("version", [0, 99, -1, 10**9])
-def test_a_command_of_an_unknown_version_changes_nothing_at_all(cluster: Commanded, version):
+def test_a_command_of_an_unknown_version_changes_nothing_at_all(cluster: StateBuilder, version):
     command = cluster.command(HALT, "a", 1)
     result = cluster.send(command.model_copy(update={"version": version}))
     assert not result.accepted
@@ -111,7 +111,7 @@ def test_a_command_of_an_unknown_version_changes_nothing_at_all(cluster: Command
 # ---- time ----
 
 
-def test_time_never_goes_back(cluster: Commanded):
+def test_time_never_goes_back(cluster: StateBuilder):
     cluster.do(HALT)
     cluster.now = START - 500
     cluster.do(RESUME)
@@ -121,18 +121,18 @@ def test_time_never_goes_back(cluster: Commanded):
     assert cluster.state.halt.at == START, "what happens now happened not before"
 
 
-def test_a_refused_command_does_not_move_the_time(cluster: Commanded):
+def test_a_refused_command_does_not_move_the_time(cluster: StateBuilder):
     cluster.do(HALT)
     cluster.now += 1000
-    cluster.refused(HALT)
+    cluster.expect_refusal(HALT)
     assert cluster.state.now == START
 
 
-def test_the_latest_possible_time_and_the_longest_waits_still_make_a_state_that_loads(cluster: Commanded):
+def test_the_latest_possible_time_and_the_longest_waits_still_make_a_state_that_loads(cluster: StateBuilder):
     cluster.now = asked.AT_MAX - 1
     cluster.join()
-    job = cluster.queued(selfplay())
-    cluster.do(asked.Fail(job=job, fence=cluster.leased(job), reason="", retry_after_s=1e6))
+    job = cluster.enqueue(selfplay())
+    cluster.do(asked.Fail(job=job, fence=cluster.lease(job), reason="", retry_after_s=1e6))
     cluster.do(asked.TakeRole(role="LEADER", node="n1", session=1, lease_s=86_400))
     assert cluster.machine.load(cluster.machine.dump(cluster.state)) == cluster.state
 
@@ -141,7 +141,7 @@ def test_the_latest_possible_time_and_the_longest_waits_still_make_a_state_that_
 
 
 def test_a_fault_in_a_reducer_is_a_refusal_that_is_logged_and_changes_nothing(
-    cluster: Commanded, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    cluster: StateBuilder, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ):
     def broken(change: WorkingState, body: asked.HaltAll) -> None:
         reducer._halt(change, body)
@@ -149,7 +149,7 @@ def test_a_fault_in_a_reducer_is_a_refusal_that_is_logged_and_changes_nothing(
 
     monkeypatch.setitem(as_dict(reducer._REDUCERS), asked.HaltAll, broken)
     with caplog.at_level(logging.ERROR):
-        assert "internal error" in cluster.refused(HALT)
+        assert "internal error" in cluster.expect_refusal(HALT)
     (record,) = caplog.records
     assert record.exc_info is not None
     assert "halt of a" in record.getMessage()
@@ -157,16 +157,16 @@ def test_a_fault_in_a_reducer_is_a_refusal_that_is_logged_and_changes_nothing(
     cluster.do(asked.Enqueue(task=selfplay(), priority=1))
 
 
-def test_a_command_that_is_refused_half_way_changes_nothing(cluster: Commanded, monkeypatch: pytest.MonkeyPatch):
+def test_a_command_that_is_refused_half_way_changes_nothing(cluster: StateBuilder, monkeypatch: pytest.MonkeyPatch):
     """Completing a training ends the job before it adds the candidate; a refusal there takes the end back."""
 
     def refusing(*_args: object, **_named: object) -> None:
         raise CommandRefused(RefusalCode.NO_CHANGE)
 
-    job = cluster.queued(training(gate=GateOptions()))
-    fence = cluster.leased(job)
+    job = cluster.enqueue(training(gate=GateOptions()))
+    fence = cluster.lease(job)
     monkeypatch.setattr(learners, "build_gauntlet_task", refusing)
-    cluster.refused(asked.Complete(job=job, fence=fence, outcome=training_outcome(digest(1))))
+    cluster.expect_refusal(asked.Complete(job=job, fence=fence, outcome=training_outcome(digest(1))))
     assert cluster.job(job).status == "leased"
     assert cluster.learner().nets == {}
 
@@ -174,7 +174,7 @@ def test_a_command_that_is_refused_half_way_changes_nothing(cluster: Commanded, 
 # ---- purity ----
 
 
-def test_a_state_is_never_changed_in_place(cluster: Commanded):
+def test_a_state_is_never_changed_in_place(cluster: StateBuilder):
     cluster.train_and_gate(digest(1))
     before, kept = cluster.state, cluster.machine.dump(cluster.state)
     cluster.submit(promotion(digest(1), expected=None))
@@ -183,7 +183,7 @@ def test_a_state_is_never_changed_in_place(cluster: Commanded):
     assert cluster.machine.dump(before) == kept
 
 
-def test_what_changed_is_told_in_the_answer(cluster: Commanded):
+def test_what_changed_is_told_in_the_answer(cluster: StateBuilder):
     cluster.join()
     count = DataCount(games=1)
     result = cluster.do(asked.ReportDataCount(game=GAME, node="n1", count=count))
@@ -196,7 +196,7 @@ def test_seeds_belong_to_a_name_and_a_seq():
     assert 0 <= derive_seed("a", 1) < 1 << reducer.SEED_BITS
 
 
-def test_the_door_and_the_function_agree(cluster: Commanded):
+def test_the_door_and_the_function_agree(cluster: StateBuilder):
     command = cluster.command(HALT, "a", 1)
     result = cluster.send(command)
     assert apply(ClusterState(), command) == (cluster.state, result)

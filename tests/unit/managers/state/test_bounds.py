@@ -13,7 +13,7 @@ from managers.state.tasks import GauntletOutcome
 from managers.state.untrue import find_implausible_outcomes, find_implausible_records
 from p2p.membership.heartbeat import HeartbeatResponse
 from p2p.net.command_rights import RIGHTS
-from tests.commanded import GAME, Commanded, digest, gauntlet_outcome, training_outcome
+from tests.commanded import GAME, StateBuilder, digest, gauntlet_outcome, training_outcome
 
 REAL = Join(node="w", session=1_790_000_000_000, cores=4096, gpus=16, memory_bytes=1 << 42)
 
@@ -93,7 +93,7 @@ def test_the_sum_of_the_most_that_members_may_count_is_a_count():
 
 
 def test_the_member_and_the_field_are_named_for_what_an_older_voter_let_in():
-    cluster = Commanded()
+    cluster = StateBuilder()
     for node in ("v", "w", "x"):
         cluster.join(node)
     cluster.do(Join(node="u", session=1, cores=COUNT_MAX))

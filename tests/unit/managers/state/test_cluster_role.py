@@ -6,10 +6,10 @@ from managers.state.cluster_role import LEASE_S, RENEW_BEFORE_S, ExclusiveRole
 from managers.state.commands import TakeRole
 from managers.state.members import DISTILLATION_LEADER
 from ringrift_core.errors import StorageError
-from tests.commanded import Commanded
+from tests.commanded import StateBuilder
 
 
-class Nodes(Commanded):
+class Nodes(StateBuilder):
     """A cluster whose nodes want the same role."""
 
     def __init__(self) -> None:

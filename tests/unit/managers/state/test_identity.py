@@ -29,7 +29,7 @@ from p2p.backup.restore import build_new_cluster_state
 from p2p.net.command_rights import authorize_command
 from p2p.net.member_keys import MemberKeys
 from p2p.net.view_token import is_valid_view_token, make_view_token
-from tests.commanded import GAME, Commanded
+from tests.commanded import GAME, StateBuilder
 
 SESSION = 1_800_000_000_000
 RENTED, INVITED, INVITED_BY_0_2 = "guest.1000000a", "guest.0000000b", "guest.6154e44b"
@@ -62,7 +62,7 @@ def version_1_log(seed=1, length=1500):
 
 
 def start_cluster(schema, *, rents=True):
-    cluster = Commanded("owner", schema=schema)
+    cluster = StateBuilder("owner", schema=schema)
     cluster.do(FoundCluster(cluster_id="c" * 32))
     cluster.join()
     if rents:
@@ -105,7 +105,7 @@ def test_tokens_survive_finalization_without_their_old_encodings():
         assert MemberKeys(lambda state=state: state, "owner").known(RENTED).is_guest
         restored = decode_state(encode_state(build_new_cluster_state(state, "e" * 32)))
         assert (restored.used_name_count, restored.admin_token, restored.roles) == (0, None, {})
-    assert "another key" in cluster.refused(Join(node=RENTED, session=SESSION, cores=1))
+    assert "another key" in cluster.expect_refusal(Join(node=RENTED, session=SESSION, cores=1))
     cluster.join(RENTED, public_key=KEY, origin=NodeOrigin.INVITED)
     assert cluster.state.members[RENTED].is_rented
 

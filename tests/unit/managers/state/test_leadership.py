@@ -7,14 +7,14 @@ import pytest
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState
 from managers.state.leadership import LEASE_S, Leadership
-from tests.commanded import Commanded
+from tests.commanded import StateBuilder
 
 
 @dataclass
 class Led:
     """The consensus, as far as an office sees it."""
 
-    cluster: Commanded
+    cluster: StateBuilder
     leader_term: int | None = 0
 
     @property
@@ -24,7 +24,7 @@ class Led:
 
 @pytest.fixture
 def led() -> Led:
-    cluster = Commanded()
+    cluster = StateBuilder()
     cluster.join("n1")
     cluster.join("n2")
     return Led(cluster)
@@ -65,7 +65,7 @@ def test_a_second_election_needs_a_second_taking_and_what_was_decided_before_is_
     assert not office(led).is_leader
     take(led)
     assert office(led).epoch == led.state.epoch > before
-    assert "the current epoch is" in led.cluster.refused(asked.Drain(node="n2"), epoch=before)
+    assert "the current epoch is" in led.cluster.expect_refusal(asked.Drain(node="n2"), epoch=before)
 
 
 def test_another_node_or_another_life_does_not_hold_it(led: Led):

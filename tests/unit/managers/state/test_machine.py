@@ -31,7 +31,7 @@ from tests.commanded import (
     GAME,
     GAME_OF_THREE,
     OTHER_GAME,
-    Commanded,
+    StateBuilder,
     canary,
     canary_outcome,
     digest,
@@ -67,36 +67,36 @@ NEVER_OTHER = {
 @pytest.fixture(scope="module")
 def full() -> ClusterState:
     """A state in which every field of every record is something else than its default somewhere."""
-    cluster = Commanded()
+    cluster = StateBuilder()
     a, b, c, d = map(digest, range(4))
     cluster.do(asked.FoundCluster(cluster_id="a" * 32))
     _join_fully(cluster)
     cluster.do(asked.TakeRole(role="LEADER", node="n1", session=3, lease_s=30, term=2))
     cluster.do(asked.SetVoters(voters=("n1",)))
     _train_everything(cluster, a)
-    cluster.crowned(b)
-    cluster.crowned(c)
+    cluster.add_champion(b)
+    cluster.add_champion(c)
     cluster.do(rollback(expected=c, to=b))
     outcome = gauntlet_outcome(ratings=(rating(d),))
-    job = cluster.candidate(d)
-    cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=outcome))
-    job = cluster.queued(canary(b))
-    cluster.do(asked.Fail(job=job, fence=cluster.leased(job), reason="it broke", retry_after_s=None))
+    job = cluster.add_candidate(d)
+    cluster.do(asked.Complete(job=job, fence=cluster.lease(job), outcome=outcome))
+    job = cluster.enqueue(canary(b))
+    cluster.do(asked.Fail(job=job, fence=cluster.lease(job), reason="it broke", retry_after_s=None))
     for _ in range(2):
-        job = cluster.queued(canary(b, search=2))
-        cluster.do(asked.Complete(job=job, fence=cluster.leased(job), outcome=canary_outcome(ratings=(rating(b),))))
+        job = cluster.enqueue(canary(b, search=2))
+        cluster.do(asked.Complete(job=job, fence=cluster.lease(job), outcome=canary_outcome(ratings=(rating(b),))))
     cluster.do(
         asked.ReportDataCount(game=GAME, node="n1", count=DataCount(games=5, rows=6, evaluations=7, newest_at=8))
     )
-    cluster.counted(5, game=OTHER_GAME)
-    job = cluster.queued_training(OTHER_GAME)
-    cluster.do(asked.Fail(job=job, fence=cluster.leased(job), reason="", retry_after_s=None, available=DataCount()))
+    cluster.count_games(5, game=OTHER_GAME)
+    job = cluster.enqueue_training(OTHER_GAME)
+    cluster.do(asked.Fail(job=job, fence=cluster.lease(job), reason="", retry_after_s=None, available=DataCount()))
     cluster.do(asked.ChangeSettings(expected=0, values={"seed": 2, "games": (GAME,)}, by="me", source="set"))
     cluster.do(asked.HoldRollbacks(game=GAME, reason="two in a day"))
     _run_experiment(cluster, a)
     _queue_everything(cluster, a)
-    cluster.crowned(c, GAME_OF_THREE)
-    cluster.failed(cluster.candidate(d, GAME_OF_THREE))
+    cluster.add_champion(c, GAME_OF_THREE)
+    cluster.fail_job(cluster.add_candidate(d, GAME_OF_THREE))
     cluster.do(asked.AddNet(game=GAME_OF_THREE, sha256=a, size_bytes=1, version=0, parent=b, samples_total=5))
     cluster.do(asked.Drain(node="n1"))
     cluster.do(asked.HaltAll(by="me", reason="smöke"))
@@ -105,7 +105,7 @@ def full() -> ClusterState:
     return cluster.state
 
 
-def _join_fully(cluster: Commanded) -> None:
+def _join_fully(cluster: StateBuilder) -> None:
     body = asked.Join(
         node="n1",
         session=3,
@@ -132,7 +132,7 @@ def _join_fully(cluster: Commanded) -> None:
     cluster.do(asked.Leave(node="guest.10000004"))
 
 
-def _train_everything(cluster: Commanded, net: str) -> None:
+def _train_everything(cluster: StateBuilder, net: str) -> None:
     form = GateOptions(
         games=30,
         games_max=300,
@@ -154,39 +154,39 @@ def _train_everything(cluster: Commanded, net: str) -> None:
     made = TrainingOutcome(
         **{**training_outcome(net).model_dump(), "arch": "micro", "losses": {"policy": 1.25, "value": 1 / 3}}
     )
-    job = cluster.queued(task)
-    fence = cluster.leased(job)
+    job = cluster.enqueue(task)
+    fence = cluster.lease(job)
     cluster.do(asked.ReportTrainingPace(job=job, fence=fence, pace={"size": "nano", "alone_s": 9.5}))
     result = cluster.do(asked.Complete(job=job, fence=fence, outcome=made))
     assert result.job is not None
     outcome = gauntlet_outcome(ratings=(rating(net),))
-    cluster.do(asked.Complete(job=result.job, fence=cluster.leased(result.job), outcome=outcome))
+    cluster.do(asked.Complete(job=result.job, fence=cluster.lease(result.job), outcome=outcome))
     cluster.do(promotion(net, expected=None))
 
 
-def _run_experiment(cluster: Commanded, net: str) -> None:
+def _run_experiment(cluster: StateBuilder, net: str) -> None:
     players = (TrialPlayer(net=net, search=":8"), DESIGN.players[0])
     design = DESIGN.model_copy(update={"players": players, "runs": (training(),) * 2, "needs_gpu": True})
     arms = (ExperimentArm(label="a", settings={"seed": 3}),) * 2
     cluster.do(asked.StartExperiment(plan=PLAN.model_copy(update={"design": design, "arms": arms})))
     cluster.do(asked.ReportExperimentUsage(experiment=1, busy=1, slots=2))
-    job = cluster.queued(TrialTask(**dict(design), experiment=1, number=1))
-    cluster.done(job, TrialOutcome(counts=[(3, 0, 0)], diverged=[1]), took_s=5)
+    job = cluster.enqueue(TrialTask(**dict(design), experiment=1, number=1))
+    cluster.complete(job, TrialOutcome(counts=[(3, 0, 0)], diverged=[1]), took_s=5)
     cluster.do(asked.EndExperiment(experiment=1, status="failed", reason="it broke"))
     change = asked.ChangeSettings(expected=1, values={"seed": 3}, by="me", source="set")
     cluster.do(asked.AdoptVariant(experiment=1, variant=1, change=change))
 
 
-def _queue_everything(cluster: Commanded, net: str) -> None:
+def _queue_everything(cluster: StateBuilder, net: str) -> None:
     task = SelfplayTask(
         game=GAME, model=net, games=50, sims=8, cheap_sims=4, full_share=0.25, opening_max=2, drawn_decisions=3,
         opponents=(SelfplayOpponent(model="random", share=0.125),), search_version=2, target_weight=20,
     )  # fmt: skip
-    done = cluster.queued(task)
-    cluster.do(asked.Complete(job=done, fence=cluster.leased(done), outcome=selfplay_outcome()))
+    done = cluster.enqueue(task)
+    cluster.do(asked.Complete(job=done, fence=cluster.lease(done), outcome=selfplay_outcome()))
     train_with_curve(cluster, 99)
-    unlucky = cluster.queued(selfplay())
-    cluster.do(asked.Fail(job=unlucky, fence=cluster.leased(unlucky), reason="it broke", cause="out_of_memory"))
+    unlucky = cluster.enqueue(selfplay())
+    cluster.do(asked.Fail(job=unlucky, fence=cluster.lease(unlucky), reason="it broke", cause="out_of_memory"))
     cluster.do(
         asked.Enqueue(
             task=training(gate=GateOptions(dry_run=True)), priority=1, cores=2, attempts_max=7, pinned_node="n1"
@@ -194,10 +194,10 @@ def _queue_everything(cluster: Commanded, net: str) -> None:
     )
     cluster.do(asked.SetBaseline(game=GAME, sha256=net, baseline={"elo": 1850, "search": 2}))
     cluster.do(asked.LabelNet(game=GAME, sha256=net, name="baseline", note="the first"))
-    running = cluster.queued(selfplay())
-    cluster.leased(running)
+    running = cluster.enqueue(selfplay())
+    cluster.lease(running)
     cluster.do(asked.ExpireLeases(node="n1", session=3))
-    cluster.do(asked.Start(job=running, fence=cluster.leased(running)))
+    cluster.do(asked.Start(job=running, fence=cluster.lease(running)))
 
 
 def test_a_state_is_the_same_after_a_dump_and_a_load(full: ClusterState):

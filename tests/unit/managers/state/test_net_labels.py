@@ -10,17 +10,17 @@ from managers.state.net_labels import choose_free_name, normalize_name
 from managers.state.tasks import GateOptions
 from p2p.exchange.net_eviction import unneeded_nets
 from ringrift_core.errors import RulesError
-from tests.commanded import GAME, Commanded, added, digest, gauntlet_outcome
+from tests.commanded import GAME, StateBuilder, add_net_command, digest, gauntlet_outcome
 
 
 def add_named(cluster, number, name):
-    cluster.do(added(digest(number)))
+    cluster.do(add_net_command(digest(number)))
     return cluster.submit(LabelNet(game=GAME, sha256=digest(number), name=name))
 
 
 def test_names_are_unique_and_limited(monkeypatch):
     monkeypatch.setattr(net_labels, "LABELLED_MAX", 2)
-    cluster = Commanded()
+    cluster = StateBuilder()
     assert [add_named(cluster, *pair).accepted for pair in enumerate("aabc")] == [True, False, True, False]
     cluster.do(LabelNet(game=GAME, sha256=digest(0), name=""))
     assert add_named(cluster, 9, "a").accepted
@@ -28,7 +28,7 @@ def test_names_are_unique_and_limited(monkeypatch):
 
 def test_a_named_net_is_neither_forgotten_nor_deleted(monkeypatch):
     monkeypatch.setattr(learners, "NETS_MAX", 25)
-    cluster = Commanded()
+    cluster = StateBuilder()
     for number in range(30):
         add_named(cluster, number, "" if number else "baseline")
     assert digest(1) not in cluster.learner().nets
@@ -39,18 +39,18 @@ def test_a_named_net_is_neither_forgotten_nor_deleted(monkeypatch):
 def test_an_invalid_name_is_refused_but_such_a_file_gets_a_valid_one(text):
     with pytest.raises(RulesError):
         normalize_name(text)
-    cluster = Commanded()
+    cluster = StateBuilder()
     for number in range(3):
         assert add_named(cluster, number, normalize_name(choose_free_name(cluster.state.learners, text))).accepted
 
 
 def test_a_passed_dry_run_changes_nothing():
-    cluster = Commanded()
-    cluster.do(added(digest(1)))
+    cluster = StateBuilder()
+    cluster.do(add_net_command(digest(1)))
     before = cluster.learner()
     assert not before.has_started
     job = cluster.do(
         QueueGauntlet(game=GAME, candidate=digest(1), seed=1, form=GateOptions(asked=True, dry_run=True))
     ).job
-    cluster.done(job, gauntlet_outcome("passed"))
+    cluster.complete(job, gauntlet_outcome("passed"))
     assert (cluster.learner(), passed_nets(cluster.learner()), last_evaluation(cluster.state)) == (before, (), None)

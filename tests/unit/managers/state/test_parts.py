@@ -5,10 +5,10 @@ import pytest
 from managers.state.commands import Complete, Enqueue, Fail
 from managers.state.jobs import JobStatus
 from tests.commanded import gauntlet_outcome
-from tests.unit.managers.splitting import PLAYED, Splitting
+from tests.unit.managers.splitting import PLAYED, SplitGauntletState
 
 
-def refused(cluster: Splitting, **changes: object) -> str:
+def refused(cluster: SplitGauntletState, **changes: object) -> str:
     task = cluster.part_task().model_copy(update=changes)
     result = cluster.submit(Enqueue(task=task, priority=80, attempts_max=1))
     assert not result.accepted
@@ -16,7 +16,7 @@ def refused(cluster: Splitting, **changes: object) -> str:
 
 
 def test_a_part_belongs_to_a_gauntlet_that_a_node_has_as_that_one_is():
-    cluster = Splitting("b")
+    cluster = SplitGauntletState("b")
     assert "is not a gauntlet in progress" in refused(cluster, gauntlet="gauntlet-1")
     other = cluster.task.model_copy(update={"seed": 5})
     assert "is not a gauntlet in progress" in refused(cluster, of=other)
@@ -27,7 +27,7 @@ def test_a_part_belongs_to_a_gauntlet_that_a_node_has_as_that_one_is():
 
 
 def test_no_part_is_queued_once_its_gauntlet_has_ended():
-    cluster = Splitting("b")
+    cluster = SplitGauntletState("b")
     task = cluster.part_task()
     outcome = gauntlet_outcome("failed")
     cluster.do(Complete(job=cluster.gauntlet().id, fence=cluster.fence, outcome=outcome))
@@ -35,18 +35,18 @@ def test_no_part_is_queued_once_its_gauntlet_has_ended():
 
 
 def test_a_played_part_changes_nothing_of_what_is_learned():
-    cluster = Splitting("b")
+    cluster = SplitGauntletState("b")
     part, before = cluster.part(), cluster.learner()
-    cluster.do(Complete(job=part, fence=cluster.running(part, "b"), outcome=PLAYED))
+    cluster.do(Complete(job=part, fence=cluster.start_job(part, "b"), outcome=PLAYED))
     assert cluster.job(part).status is JobStatus.SUCCEEDED
     assert cluster.learner() == before
 
 
 @pytest.mark.parametrize("session", [1, 2])
 def test_a_part_is_not_tried_twice(session):
-    cluster = Splitting("b")
+    cluster = SplitGauntletState("b")
     part, before = cluster.part(), cluster.learner()
-    fence = cluster.running(part, "b")
+    fence = cluster.start_job(part, "b")
     if session == 1:
         cluster.do(Fail(job=part, fence=fence, reason="no"))
         assert cluster.job(part).status is JobStatus.FAILED

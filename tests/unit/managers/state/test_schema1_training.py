@@ -6,18 +6,18 @@ import pytest
 
 from managers.state.codec import decode_state, encode_state
 from managers.state.commands import Enqueue, FinalizeUpgrade, encode
-from tests.commanded import Commanded, training
+from tests.commanded import StateBuilder, training
 
 CONTEST = training().model_copy(update={"size": "nano", "rival_size": "micro"})
 JOINED = training().model_copy(update={"size": "nano or micro"})
 
 
 def test_sizes_are_joined_until_finalization():
-    cluster = Commanded(schema=1)
+    cluster = StateBuilder(schema=1)
     command = encode(cluster.command(Enqueue(task=CONTEST, priority=1), "a", 1))
     assert json.loads(command)["body"]["task"] == JOINED.model_dump(mode="json")
-    cluster.failed(cluster.queued(CONTEST))
-    job = cluster.queued(CONTEST)
+    cluster.fail_job(cluster.enqueue(CONTEST))
+    job = cluster.enqueue(CONTEST)
     snapshot = encode_state(cluster.state)
     assert (snapshot.count(b'"size":"nano or micro"'), snapshot.count(b"rival_size")) == (2, 0)
     assert decode_state(snapshot).jobs.active[job].task == cluster.job(job).task == CONTEST
@@ -28,13 +28,13 @@ def test_sizes_are_joined_until_finalization():
 
 @pytest.mark.parametrize("schema", [1, 2])
 def test_a_program_may_still_queue_joined_sizes(schema):
-    cluster = Commanded(schema=schema)
-    assert cluster.job(cluster.queued(JOINED)).task == CONTEST
+    cluster = StateBuilder(schema=schema)
+    assert cluster.job(cluster.enqueue(JOINED)).task == CONTEST
 
 
 @pytest.mark.parametrize("size", [None, "nano", " or ", "a or ", " or b", "a or b or c", "a or or b"])
 def test_any_size_of_schema_1_is_written_back_unchanged(size):
-    cluster = Commanded(schema=1)
-    job = cluster.queued(training().model_copy(update={"size": size}))
+    cluster = StateBuilder(schema=1)
+    job = cluster.enqueue(training().model_copy(update={"size": size}))
     snapshot = encode_state(decode_state(encode_state(cluster.state)))
     assert json.loads(snapshot)["jobs"]["active"][job]["task"]["size"] == size

@@ -8,14 +8,14 @@ from managers.state.codec import encode_state
 from managers.state.commands import FinalizeUpgrade
 from managers.state.ratings import search_adjusted_elo
 from managers.state.tasks import AgentRating
-from tests.commanded import GAME, A, B, C, Commanded, canary_outcome, gauntlet_outcome
+from tests.commanded import GAME, A, B, C, StateBuilder, canary_outcome, gauntlet_outcome
 
 
 @pytest.fixture
 def cluster():
-    cluster = Commanded(schema=1)
-    cluster.sealed(C)
-    cluster.crowned(A, elo=1500)
+    cluster = StateBuilder(schema=1)
+    cluster.force_promote(C)
+    cluster.add_champion(A, elo=1500)
     return cluster
 
 
@@ -24,30 +24,30 @@ def ratings(elos):
 
 
 def queue_canary(cluster):
-    (job,) = cluster.follow(ShadowTournament(Settings(games=(GAME,))).decide(cluster.state, cluster.now))
+    (job,) = cluster.apply_decision(ShadowTournament(Settings(games=(GAME,))).decide(cluster.state, cluster.now))
     return job
 
 
 def test_a_cluster_that_is_not_finalized_stays_on_version_1(cluster):
-    assert cluster.job(cluster.candidate(B)).task.search == queue_canary(cluster).task.search == 1
+    assert cluster.job(cluster.add_candidate(B)).task.search == queue_canary(cluster).task.search == 1
     assert b"search" not in encode_state(cluster.state)
 
 
 def test_canaries_keep_the_version_of_a_gauntlet_that_began_before_finalizing(cluster):
-    gauntlet = cluster.candidate(B)
+    gauntlet = cluster.add_candidate(B)
     cluster.do(FinalizeUpgrade(schema_version=2))
-    cluster.decided(gauntlet, elo=1550)
-    cluster.promoted(B)
+    cluster.finish_gauntlet(gauntlet, elo=1550)
+    cluster.promote(B)
     assert queue_canary(cluster).task.search == 1
 
 
 def test_the_step_in_the_ratings_is_neither_undone_nor_counted_as_learning(cluster):
     cluster.do(FinalizeUpgrade(schema_version=2))
-    cluster.done(cluster.candidate(B), gauntlet_outcome(ratings=ratings({A: 1700, B: 1740})))
-    cluster.done(queue_canary(cluster).id, canary_outcome().model_copy(update={"ratings": ratings({A: 1510})}))
+    cluster.complete(cluster.add_candidate(B), gauntlet_outcome(ratings=ratings({A: 1700, B: 1740})))
+    cluster.complete(queue_canary(cluster).id, canary_outcome().model_copy(update={"ratings": ratings({A: 1510})}))
     learner = cluster.learner()
     assert (learner.rating(A).elo, search_adjusted_elo(learner)) == (1700, 1500)
     assert not learner.is_elo_comparable(learner.reign.search)
-    cluster.promoted(B)
+    cluster.promote(B)
     assert (cluster.learner().reign.elo, search_adjusted_elo(cluster.learner())) == (1740, 1540)
     assert queue_canary(cluster).task.search == 2

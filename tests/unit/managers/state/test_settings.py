@@ -2,7 +2,7 @@
 
 from managers.state.commands import ChangeSettings
 from managers.state.settings import HISTORY_MAX, KEYS_MAX, VALUES_BYTES_MAX
-from tests.commanded import Commanded
+from tests.commanded import StateBuilder
 
 
 def change(expected, **values):
@@ -10,15 +10,18 @@ def change(expected, **values):
 
 
 def test_a_change_needs_the_current_revision_and_room():
-    cluster = Commanded()
+    cluster = StateBuilder()
     cluster.do(change(0, seed=2))
-    assert "at revision 1, not 0" in cluster.refused(change(0, seed=3))
-    assert "exceed" in cluster.refused(change(1, text="x" * VALUES_BYTES_MAX))
-    assert "exceed" in cluster.refused(change(1, **{f"k{number}": 1 for number in range(KEYS_MAX)}))
+    assert "at revision 1, not 0" in cluster.expect_refusal(change(0, seed=3))
+    assert "exceed" in cluster.expect_refusal(change(1, text="x" * VALUES_BYTES_MAX))
+    assert "exceed" in cluster.expect_refusal(change(1, **{f"k{number}": 1 for number in range(KEYS_MAX)}))
 
 
 def test_values_keep_their_types_and_origins_beyond_the_history_and_a_snapshot():
-    cluster, values = Commanded(), {"a": True, "b": 1, "c": 1.0, "d": "1", "e": None, "f": ("x",), "g": (1 << 63) - 1}
+    cluster, values = (
+        StateBuilder(),
+        {"a": True, "b": 1, "c": 1.0, "d": "1", "e": None, "f": ("x",), "g": (1 << 63) - 1},
+    )
     cluster.do(change(0, **values))
     for revision in range(1, HISTORY_MAX + 1):
         cluster.do(change(revision, seed=revision))

@@ -3,25 +3,25 @@
 from managers.state.commands import Cancel, ExpireLeases, Fail
 from managers.state.jobs import LOSSES_MAX
 from managers.state.learners import Learner
-from tests.commanded import GAME, NODE, Commanded, alone, digest, rollback
+from tests.commanded import GAME, NODE, StateBuilder, digest, rollback, single_node
 
 
-def tally(loop: Commanded) -> dict[str, int]:
+def tally(loop: StateBuilder) -> dict[str, int]:
     return dict(loop.state.learner(GAME).tally)
 
 
 def test_nothing_is_counted_where_nothing_happened():
     assert Learner(game=GAME).tally == {}
-    loop = alone()
-    loop.counted(10, 100)
-    loop.running_selfplay()
+    loop = single_node()
+    loop.count_games(10, 100)
+    loop.start_selfplay()
     assert tally(loop) == {}
 
 
 def test_trainings_verdicts_promotions_and_rollbacks_are_counted_once_each():
-    loop = alone()
-    loop.crowned(digest(1), elo=1400)
-    loop.crowned(digest(2), elo=1400)
+    loop = single_node()
+    loop.add_champion(digest(1), elo=1400)
+    loop.add_champion(digest(2), elo=1400)
     loop.train_and_gate(digest(3), "failed", elo=1400)
     loop.train_and_gate(digest(4), "undecided", elo=1400)
     loop.do(rollback(expected=digest(2), to=digest(1)))
@@ -36,38 +36,38 @@ def test_trainings_verdicts_promotions_and_rollbacks_are_counted_once_each():
 
 
 def test_a_training_that_is_tried_again_has_not_ended():
-    loop = alone()
-    job = loop.queued_training()
-    loop.do(Fail(job=job, fence=loop.running(job), reason="out of memory"))
+    loop = single_node()
+    job = loop.enqueue_training()
+    loop.do(Fail(job=job, fence=loop.start_job(job), reason="out of memory"))
     assert tally(loop) == {}
     for _ in range(2):
-        loop.later(100)
-        fence = loop.running(job)
+        loop.advance(100)
+        fence = loop.start_job(job)
         loop.do(Fail(job=job, fence=fence, reason="out of memory"))
     assert tally(loop) == {"training.failed": 1}
 
 
 def test_a_training_that_loses_its_node_is_lost_when_it_is_given_up():
-    loop = alone()
-    job = loop.queued_training()
+    loop = single_node()
+    job = loop.enqueue_training()
     for _ in range(LOSSES_MAX):
-        loop.running(job)
+        loop.start_job(job)
         loop.do(ExpireLeases(node=NODE, session=1))
     assert tally(loop) == {}
-    loop.running(job)
+    loop.start_job(job)
     loop.do(ExpireLeases(node=NODE, session=1))
     assert tally(loop) == {"training.lost": 1}
 
 
 def test_a_cancelled_training_is_counted_as_such():
-    loop = alone()
-    loop.do(Cancel(job=loop.queued_training(), reason="a person said so"))
+    loop = single_node()
+    loop.do(Cancel(job=loop.enqueue_training(), reason="a person said so"))
     assert tally(loop) == {"training.cancelled": 1}
 
 
 def test_a_reign_remembers_the_rating_it_began_with():
-    loop = alone()
-    loop.crowned(digest(1), elo=1410.0)
+    loop = single_node()
+    loop.add_champion(digest(1), elo=1410.0)
     loop.train_and_gate(digest(2), "failed", elo=1300.0)
     reign = loop.state.learner(GAME).reign
     assert reign is not None

@@ -20,19 +20,19 @@ class FakeLog:
 
     def __init__(self) -> None:
         self.full = False
-        self.go = threading.Event()
-        self.go.set()
+        self.train_to_end = threading.Event()
+        self.train_to_end.set()
         self.began = threading.Event()
 
     def recover(self) -> RecoveredLog:
         return RecoveredLog(0, None, (), ())
 
-    def raise_schema(self, schema: int) -> None:
+    def require_schema(self, schema: int) -> None:
         assert schema == 1
 
     def append(self, bodies: Sequence[bytes]) -> int:
         self.began.set()
-        self.go.wait(30)
+        self.train_to_end.wait(30)
         if self.full:
             raise StorageError("the disk is full")
         return len(bodies)
@@ -67,7 +67,7 @@ def test_a_full_disk_is_trouble_until_a_write_goes_well():
 def test_a_disk_that_does_not_answer_is_trouble(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(local_consensus, "SLOW_S", -1.0)
     log = FakeLog()
-    log.go.clear()
+    log.train_to_end.clear()
 
     async def run() -> None:
         async with LocalConsensus(StateMachine(), cast("DurableLog", log)) as consensus:
@@ -75,7 +75,7 @@ def test_a_disk_that_does_not_answer_is_trouble(monkeypatch: pytest.MonkeyPatch)
             proposal = asyncio.ensure_future(consensus.propose(command(1, halt=True), 30))
             await asyncio.to_thread(log.began.wait, 30)
             assert consensus.write_problem.startswith("the disk has not responded for")
-            log.go.set()
+            log.train_to_end.set()
             await proposal
             assert consensus.write_problem == ""
 

@@ -13,7 +13,7 @@ from managers.state.commands import Cancel, Drain
 from managers.state.jobs import JobEndCause
 from managers.state.refusal import CommandRefusal, RefusalCode
 from managers.state.wording import JOB_CAUSES, REFUSALS, job_reason
-from tests.commanded import Commanded
+from tests.commanded import StateBuilder
 
 
 def test_every_code_has_a_text():
@@ -35,10 +35,10 @@ def test_every_refusal_passes_the_parameters_of_its_text():
 
 @pytest.mark.parametrize("schema", [1, 2])
 def test_rewording_does_not_change_the_snapshot(monkeypatch, schema):
-    before, after = Commanded(schema=schema), Commanded(schema=schema)
-    assert before.refused(Drain(node="{x}")) == "{x} is not a member of the cluster"
+    before, after = StateBuilder(schema=schema), StateBuilder(schema=schema)
+    assert before.expect_refusal(Drain(node="{x}")) == "{x} is not a member of the cluster"
     monkeypatch.setitem(REFUSALS, RefusalCode.NOT_A_MEMBER, "unknown node {node}")
-    assert after.refused(Drain(node="{x}")) == "unknown node {x}"
+    assert after.expect_refusal(Drain(node="{x}")) == "unknown node {x}"
     assert before.machine.dump(before.state) == after.machine.dump(after.state)
 
 
@@ -50,8 +50,8 @@ def test_an_unexpected_refusal_from_a_voter_is_still_shown():
 
 @pytest.mark.parametrize("schema", [1, 2])
 def test_a_cause_is_worded_but_what_a_person_wrote_is_not(schema):
-    cluster = Commanded(schema=schema)
-    lost, cancelled = cluster.running_selfplay(), cluster.running_selfplay()
+    cluster = StateBuilder(schema=schema)
+    lost, cancelled = cluster.start_selfplay(), cluster.start_selfplay()
     cluster.join(session=2)
     cluster.do(Cancel(job=cancelled, reason="the node began anew"))
     cluster.state = cluster.machine.load(cluster.machine.dump(cluster.state))

@@ -14,8 +14,8 @@ from p2p.api import advice_api
 from p2p.api.advice_api import advice_handlers, merge_advice
 from p2p.net.errors import Handler, RequestError
 from p2p.net.json_answer import raw_json_response
-from tests.http_door import Client, FakeFacade, answering, run_with_client
-from tests.prepared_status import board, status
+from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client
+from tests.prepared_status import game_status, status
 from tests.unit.managers.deciders.test_child_jobs import SharedRun
 
 
@@ -39,7 +39,7 @@ async def other_leader(_request: web.Request) -> web.StreamResponse:
 def down(node: str) -> NodeStatus:
     """The status of a node one of whose services is down."""
     row = DaemonRow(state="failed", critical=False, stalled=False, restarts=3, last_error="boom")
-    return status(board(hours=1, regression=True), node_id=node, daemons={"SYNC": row})
+    return status(game_status(hours=1, regression=True), node_id=node, daemons={"SYNC": row})
 
 
 def asked(by_leader: Callable[[Handler], Handler]) -> object:
@@ -54,7 +54,7 @@ def asked(by_leader: Callable[[Handler], Handler]) -> object:
         assert answer.status == 200
         found.append(await answer.json())
 
-    run_with_client(answering(door, advice_handlers(door, by_leader, machines)), use)
+    run_with_client(build_server_parts(door, advice_handlers(door, by_leader, machines)), use)
     return found[0]
 
 

@@ -29,8 +29,8 @@ from p2p.net.errors import RequestError, error_middleware
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.admission import admit_net
 from tests.commanded import KEY, START
-from tests.lone_node import facade_of, lone_pipeline
-from tests.unit.managers.verdicts import WEAK, Consensus, Gated, umpire
+from tests.lone_node import build_facade, lone_pipeline
+from tests.unit.managers.verdicts import WEAK, Consensus, GauntletState, umpire
 from tests.unit.registry.nets import NOW, SavedNet, saved_net
 
 OTHER = ConfigKey.parse("hex8_3p")
@@ -56,14 +56,14 @@ class Node:
 
 
 @asynccontextmanager
-async def node(name: str, root: Path, shared: Consensus, world: Gated) -> AsyncIterator[Node]:
+async def node(name: str, root: Path, shared: Consensus, world: GauntletState) -> AsyncIterator[Node]:
     folder, seat = NodeFolder(root / name), Seat(shared)
     settings = Settings.model_validate({"node": {"node_id": name, "data_dir": folder.root}})
     run = NodeSession(OwnMemberFields(session=1), lambda: START, EventRouter(name, "1", lambda: START))
     pipeline = lone_pipeline(settings, folder, run, seat, LocalLauncher(folder.jobs, folder.logs), duty=EVALUATION)
     pipeline.promotions._read = world.read
     app = Application(middlewares=[error_middleware])
-    app.add_routes(build_route_defs(promotion_handlers(facade_of(pipeline))))
+    app.add_routes(build_route_defs(promotion_handlers(build_facade(pipeline))))
     services = [asyncio.create_task(it.run(lambda: None)) for it in pipeline._build_services() if it.name in AT_WORK]
     try:
         async with TestClient(TestServer(app)) as client:
@@ -102,7 +102,7 @@ def mine(tmp_path: Path) -> SavedNet:
 
 def promoted_after_an_election(root: Path, mine: SavedNet, blocks: tuple[int, ...]) -> tuple[PromotionResult, str]:
     """Ask for a promotion; the lead changes before its gauntlet is played, and the next leader has other requests."""
-    other, world = saved_net(root, 2, key=OTHER), Gated()
+    other, world = saved_net(root, 2, key=OTHER), GauntletState()
     for name in "ab":
         admit_net(NodeFolder(root / name).models, mine.path, KEY, NOW)
         admit_net(NodeFolder(root / name).models, other.path, OTHER, NOW)

@@ -11,15 +11,15 @@ from managers.events.event_source import derive_events
 from managers.state.commands import Drain, Fail, HaltAll, Join
 from p2p.api.cluster_api import ResultCache
 from ringrift_core.registry.admission import admit_net
-from tests.commanded import GAME, KEY, NODE, alone, digest, rollback
-from tests.http_door import SETTINGS, Client, FakeFacade, answering, run_with_client
+from tests.commanded import GAME, KEY, NODE, digest, rollback, single_node
+from tests.http_door import SETTINGS, Client, FakeFacade, build_server_parts, run_with_client
 from tests.unit.registry.nets import NOW, family
 
 
 def test_jobs_are_listed_those_that_run_first_and_chosen_by_what_they_are():
-    loop = alone()
+    loop = single_node()
     loop.train_and_gate(digest(1), "failed", elo=1400)
-    waiting, running = loop.queued_training(), loop.running_selfplay()
+    waiting, running = loop.enqueue_training(), loop.start_selfplay()
 
     async def use(client: Client) -> None:
         async def ids(query: str) -> tuple[list[str], int]:
@@ -35,7 +35,7 @@ def test_jobs_are_listed_those_that_run_first_and_chosen_by_what_they_are():
         assert await ids("kind=gauntlet") == ([ended[0]], 1)
         assert await ids("game=square8_2p") == ([], 0)
 
-    run_with_client(answering(FakeFacade(loop)), use)
+    run_with_client(build_server_parts(FakeFacade(loop)), use)
 
 
 @pytest.mark.parametrize("query", ["status=gone", "kind=chess", "game=hex9_2p", "limit=no", "limit=-1"])
@@ -45,12 +45,12 @@ def test_a_wrong_choice_of_jobs_says_what_to_write(query: str):
         assert answer.status == 400
         assert (await answer.json())["error"]["message"]
 
-    run_with_client(answering(FakeFacade()), use)
+    run_with_client(build_server_parts(FakeFacade()), use)
 
 
 def test_a_job_tells_its_spec_its_history_and_why_it_waits():
-    loop = alone()
-    job = loop.running_selfplay()
+    loop = single_node()
+    job = loop.start_selfplay()
     fence = loop.state.jobs.active[job].fence
     before = loop.state
     result = loop.do(Fail(job=job, fence=fence, reason="killed", retry_after_s=30))
@@ -68,15 +68,15 @@ def test_a_job_tells_its_spec_its_history_and_why_it_waits():
         missing = await client.get("/jobs/nothing")
         assert (missing.status, (await missing.json())["error"]["code"]) == (404, "not_found")
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
 
 
 def test_nodes_are_told_with_who_is_silent_or_drains():
-    loop = alone()
+    loop = single_node()
     loop.do(Join(node="other", session=3, cores=8, gpus=2, memory_bytes=5, public_key="A" * 43))
     loop.do(Drain(node="other", draining=True))
     door = FakeFacade(loop)
-    door.silent = {"other": "silent for 100 s"}
+    door.silent_nodes = {"other": "silent for 100 s"}
 
     async def use(client: Client) -> None:
         mine, other = (await (await client.get("/nodes")).json())["nodes"]
@@ -86,14 +86,14 @@ def test_nodes_are_told_with_who_is_silent_or_drains():
         assert (other["gpus"], other["session"], other["versions"]) == (2, 3, None)
         assert (mine["public_key"], other["public_key"]) == ("", "A" * 43)
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
 
 
 def test_nets_are_listed_with_their_roles_and_found_by_their_first_digits(tmp_path: Path):
     nets = family(tmp_path / "nets", 1)
-    loop = alone()
+    loop = single_node()
     for number in (1, 2, 3):
-        loop.crowned(digest(number), elo=1400)
+        loop.add_champion(digest(number), elo=1400)
     loop.do(rollback(expected=digest(3), to=digest(2)))
     door = FakeFacade(loop, tmp_path / "models")
     admit_net(tmp_path / "models", nets[0].path, KEY, NOW)
@@ -115,12 +115,12 @@ def test_nets_are_listed_with_their_roles_and_found_by_their_first_digits(tmp_pa
         assert statuses == [400, 404, 409, 400]
         assert (await (await client.get("/models?game=square8_2p")).json())["models"] == []
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
 
 
 def test_ratings_are_told_best_first_with_the_games_that_are_remembered():
-    loop = alone()
-    loop.crowned(digest(1), elo=1410.0)
+    loop = single_node()
+    loop.add_champion(digest(1), elo=1410.0)
 
     async def use(client: Client) -> None:
         found = await (await client.get("/elo")).json()
@@ -135,7 +135,7 @@ def test_ratings_are_told_best_first_with_the_games_that_are_remembered():
         assert (await (await client.get("/elo?game=square8_2p")).json())["games"] == {"square8_2p": []}
         assert (await client.get("/elo?game=chess")).status == 400
 
-    run_with_client(answering(FakeFacade(loop)), use)
+    run_with_client(build_server_parts(FakeFacade(loop)), use)
 
 
 def test_settings_are_told_with_who_said_them():
@@ -146,7 +146,7 @@ def test_settings_are_told_with_who_said_them():
         assert found["provenance"] == {"games": "command line"}
         assert {path.partition(".")[0] for path in all_settings()} == found["settings"].keys()
 
-    run_with_client(answering(FakeFacade()), use)
+    run_with_client(build_server_parts(FakeFacade()), use)
 
 
 def test_a_list_is_made_once_a_second():
@@ -167,11 +167,11 @@ def test_a_list_is_made_once_a_second():
 
 
 def test_a_halt_is_why_a_job_waits():
-    loop = alone()
-    job = loop.queued_training()
+    loop = single_node()
+    job = loop.enqueue_training()
     loop.do(HaltAll(by="admin", reason="the fan is loud"))
 
     async def use(client: Client) -> None:
         assert (await (await client.get(f"/jobs/{job}")).json())["why"] == "halted by admin: the fan is loud"
 
-    run_with_client(answering(FakeFacade(loop)), use)
+    run_with_client(build_server_parts(FakeFacade(loop)), use)

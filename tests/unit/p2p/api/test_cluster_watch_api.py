@@ -19,7 +19,7 @@ from p2p.consensus.following import NonVoterConsensus, NonVoterTiming
 from p2p.consensus.watch import WatchFeed
 from p2p.consensus.watch_form import COMPRESSED, SNAPSHOT, decode_response
 from p2p.net.node_calls import CallRefusedError, SignedClient
-from tests.mesh_nodes import WALL, Mesh
+from tests.mesh_nodes import WALL, InProcessMesh
 
 SOON_S = 10.0
 TIMING = NonVoterTiming(wait_s=2.0, interval_min_s=0.0, startup_s=SOON_S)
@@ -30,7 +30,7 @@ async def voter(
     *, serves: bool = True, slept_s: float = 0.0
 ) -> AsyncIterator[tuple[LocalConsensus[ClusterState, CommandResult], SignedClient]]:
     """A voter v of two members, and the calls of the other one, w."""
-    mesh, machine = Mesh(), StateMachine()
+    mesh, machine = InProcessMesh(), StateMachine()
     mesh.join("v", "w")
     async with LocalConsensus(machine, None) as consensus:
         consensus._set_initial_state(mesh.state, 3)

@@ -15,8 +15,8 @@ from p2p.net.connection_limits import create_limited_runner
 from p2p.net.connection_places import ConnectionLimits
 from p2p.net.credentials import Credentials, SecretToken
 from p2p.net.view_token import make_view_token
-from tests.commanded import NODE, Commanded
-from tests.http_door import Client, FakeFacade, answering, run_with_client
+from tests.commanded import NODE, StateBuilder
+from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client
 from tests.unit.managers.events.test_event_journal import read_back
 
 STREAM = {"Accept": "text/event-stream"}
@@ -66,14 +66,14 @@ def test_events_are_read_page_by_page():
             found = await (await client.get(f"/events?{query}")).json()
             assert [row["type"] for row in found["events"]] == types, query
 
-    run_with_client(answering(with_events()), use)
+    run_with_client(build_server_parts(with_events()), use)
 
 
 def test_events_that_are_not_kept_are_a_gap():
     async def use(client: Client) -> None:
         assert (await (await client.get("/events?since=1")).json())["gap"] is True
 
-    run_with_client(answering(with_events(read_back(kept_max=1))), use)
+    run_with_client(build_server_parts(with_events(read_back(kept_max=1))), use)
 
 
 @pytest.mark.parametrize(
@@ -93,7 +93,7 @@ def test_a_wrong_question_says_what_to_write(query: str, word: str):
         assert answer.status == 400
         assert word in (await answer.json())["error"]["message"]
 
-    run_with_client(answering(with_events()), use)
+    run_with_client(build_server_parts(with_events()), use)
 
 
 def test_an_event_is_published_and_comes_back():
@@ -106,7 +106,7 @@ def test_an_event_is_published_and_comes_back():
         assert (row["source"], row["payload"]["config_key"]) == ("a person", "hex8_2p")
         assert row["event_id"] == (await sent.json())["event_id"]
 
-    run_with_client(answering(with_events()), use)
+    run_with_client(build_server_parts(with_events()), use)
 
 
 @pytest.mark.parametrize(
@@ -128,7 +128,7 @@ def test_what_is_no_event_is_refused(body: dict[str, object], word: str):
         assert answer.status == 400
         assert word in (await answer.json())["error"]["message"]
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
     assert door.journal.end == before
 
 
@@ -141,7 +141,7 @@ def test_with_an_admin_token_only_admins_publish():
         headers = {"Authorization": "Bearer admin-token-of-a-test"}
         assert (await client.post("/events", json=body, headers=headers)).status == 202
 
-    run_with_client(answering(with_events(), credentials=credentials), use)
+    run_with_client(build_server_parts(with_events(), credentials=credentials), use)
 
 
 def test_a_stream_goes_on_behind_the_last_event_that_was_read():
@@ -164,7 +164,7 @@ def test_a_stream_goes_on_behind_the_last_event_that_was_read():
             assert "data" not in await message(answer)
             assert "data" not in await message(answer)
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
 
 
 def test_a_stream_that_cannot_go_on_says_so_and_begins_with_what_there_is():
@@ -174,7 +174,7 @@ def test_a_stream_that_cannot_go_on_says_so_and_begins_with_what_there_is():
             assert (await message(answer))["event"] == "gap"
             assert (await message(answer))["id"] == "4.0"
 
-    run_with_client(answering(with_events(read_back(kept_max=1))), use)
+    run_with_client(build_server_parts(with_events(read_back(kept_max=1))), use)
 
 
 def test_a_stream_has_sentences_and_the_same_filters():
@@ -184,7 +184,7 @@ def test_a_stream_has_sentences_and_the_same_filters():
             found = json.loads((await message(answer))["data"])
             assert (found["type"], found["text"]) == ("LOOP_HALTED", "admin halted all jobs: a test.")
 
-    run_with_client(answering(with_events()), use)
+    run_with_client(build_server_parts(with_events()), use)
 
 
 def test_a_stream_without_a_cursor_begins_now():
@@ -193,7 +193,7 @@ def test_a_stream_without_a_cursor_begins_now():
             assert (await message(answer))["id"] == "4.0"
             assert (await message(answer))[""] == "heartbeat"
 
-    run_with_client(answering(with_events()), use)
+    run_with_client(build_server_parts(with_events()), use)
 
 
 def test_streams_are_few():
@@ -202,11 +202,11 @@ def test_streams_are_few():
             answer = await client.get("/events", headers=STREAM)
             assert (answer.status, (await answer.json())["error"]["code"]) == (503, "unavailable")
 
-    run_with_client(answering(with_events()), use)
+    run_with_client(build_server_parts(with_events()), use)
 
 
 def test_people_who_may_only_look_leave_streams_for_others():
-    cluster, found = Commanded(), answering(with_events())
+    cluster, found = StateBuilder(), build_server_parts(with_events())
     record, token = make_view_token(until=cluster.now + 60)
     cluster.do(record)
     tokens = ClusterTokenVerifier(None, NODE, cluster, lambda: cluster.now)
@@ -224,7 +224,7 @@ def test_people_who_may_only_look_leave_streams_for_others():
 
 def test_a_stream_ends_with_the_session_that_began_it():
     token = "admin-token-of-a-test"
-    found = answering(with_events(), credentials=Credentials(SecretToken(token, "a test")), heartbeat_s=3600)
+    found = build_server_parts(with_events(), credentials=Credentials(SecretToken(token, "a test")), heartbeat_s=3600)
     outside = {"Via": "1.1 x"}  # who has nothing but the session
 
     async def use(client: Client) -> None:
@@ -241,7 +241,7 @@ def test_a_stream_ends_with_the_session_that_began_it():
 
 def test_a_client_that_has_gone_leaves_its_place_long_before_the_next_heartbeat():
     """Behind the runner of a node: aiohttp's server for tests tells handlers that a client has gone."""
-    found = answering(with_events(), heartbeat_s=3600)
+    found = build_server_parts(with_events(), heartbeat_s=3600)
     app = build_node_app(found.handlers, found.auth, found.metrics)
 
     async def run() -> None:
@@ -264,7 +264,7 @@ def test_a_client_that_has_gone_leaves_its_place_long_before_the_next_heartbeat(
 
 def test_a_stream_that_falls_behind_is_cut_off():
     door = with_events(read_back(kept_max=2))
-    found = answering(door)
+    found = build_server_parts(door)
 
     async def use(client: Client) -> None:
         async with client.get("/events", headers=STREAM) as answer:
@@ -279,7 +279,7 @@ def test_a_stream_that_falls_behind_is_cut_off():
 
 
 def test_all_streams_end_with_the_node():
-    found = answering(with_events())
+    found = build_server_parts(with_events())
 
     async def use(client: Client) -> None:
         async with client.get("/events", headers=STREAM) as answer:
@@ -302,7 +302,7 @@ def test_the_end_of_what_is_known_is_a_cursor_too():
         assert found == {"events": [], "next": "17", "gap": False}
 
     assert journal.end == (17, LAST)
-    run_with_client(answering(with_events(journal)), use)
+    run_with_client(build_server_parts(with_events(journal)), use)
 
 
 def test_the_newest_events_are_read_without_paging():
@@ -311,4 +311,4 @@ def test_the_newest_events_are_read_without_paging():
         assert len(whole["events"]) > 2
         assert newest == whole | {"events": whole["events"][-2:]}
 
-    run_with_client(answering(with_events()), use)
+    run_with_client(build_server_parts(with_events()), use)

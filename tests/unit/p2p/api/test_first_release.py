@@ -11,7 +11,7 @@ from p2p.api.first_release import drop_unknown_fields
 from p2p.client.node_http import NodeHttp
 from p2p.net.node_client import request_json
 from p2p.net.node_socket import read_socket_record
-from tests.http_door import FakeFacade, answering, run_with_client
+from tests.http_door import FakeFacade, build_server_parts, run_with_client
 from tests.unit.p2p.client.test_attached import inside
 
 CLIENT = {"User-Agent": "ringrift-client"}
@@ -37,7 +37,7 @@ def test_only_the_first_client_is_recognized_over_tcp():
         proxied = await client.get("/status", headers=CLIENT | {"Connection": "close"})
         assert has_later_fields(await proxied.json())
 
-    run_with_client(answering(FakeFacade()), scenario)
+    run_with_client(build_server_parts(FakeFacade()), scenario)
 
 
 @pytest.mark.parametrize(("host", "is_complete"), [("node", False), ("localhost", True)])

@@ -26,7 +26,7 @@ from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers
 from p2p.net.node_client import request_json
 from p2p.net.node_socket import make_socket_path, write_socket_record
-from tests.guarded_node import bearer
+from tests.guarded_node import bearer_header
 
 ADMIN = "admin-token-of-a-test"
 CLUSTER = "cluster-token-of-a-test"
@@ -44,7 +44,7 @@ class Node:
     """A node that leads, or thinks that another one does."""
 
     name: str
-    leads: bool
+    is_leader: bool
     leader: LeaderInfo | None = None
     trouble: str = ""
     cluster_write_problem: str = ""
@@ -104,7 +104,7 @@ async def pair(
     of_first: Credentials | None = None,
 ) -> AsyncIterator[tuple[Node, Node, TestClient[web.Request, web.Application]]]:
     """A follower, which has a folder and other credentials where those are said, a leader, a client of the follower."""
-    first, second = Node("f", leads=False), Node("l", leads=second_leads)
+    first, second = Node("f", is_leader=False), Node("l", is_leader=second_leads)
     socket = None if folder is None else make_socket_path(folder)
     if folder is not None and socket is not None:
         write_socket_record(folder, socket)
@@ -117,9 +117,9 @@ async def pair(
 def test_an_order_with_a_token_is_done_by_the_leader_and_the_answer_comes_back_as_it_is():
     async def run() -> None:
         async with pair(tokens()) as (first, second, client):
-            answer = await client.post("/admin/halt", headers=bearer(ADMIN), json={"reason": "r"})
+            answer = await client.post("/admin/halt", headers=bearer_header(ADMIN), json={"reason": "r"})
             assert (answer.status, await answer.json()) == (202, {"by": "l", "body": '{"reason": "r"}'})
-            assert (await client.get("/admin/promote/3", headers=bearer(CLUSTER))).status == 202
+            assert (await client.get("/admin/promote/3", headers=bearer_header(CLUSTER))).status == 202
             assert second.done == [("/admin/halt", "admin", "f"), ("/admin/promote/3", "observer", "f")]
             assert first.done == []
 
@@ -129,8 +129,8 @@ def test_an_order_with_a_token_is_done_by_the_leader_and_the_answer_comes_back_a
 def test_what_is_about_one_node_is_done_there():
     async def run() -> None:
         async with pair(tokens()) as (first, second, client):
-            assert (await client.post("/admin/daemons/X/stop", headers=bearer(ADMIN))).status == 202
-            assert (await client.get("/nodes", headers=bearer(ADMIN))).status == 202
+            assert (await client.post("/admin/daemons/X/stop", headers=bearer_header(ADMIN))).status == 202
+            assert (await client.get("/nodes", headers=bearer_header(ADMIN))).status == 202
             assert (len(first.done), second.done) == (2, [])
 
     asyncio.run(run())
@@ -139,7 +139,7 @@ def test_what_is_about_one_node_is_done_there():
 def test_a_request_is_handed_on_once_though_both_take_the_other_for_the_leader():
     async def run() -> None:
         async with pair(tokens(), second_leads=False) as (first, second, client):
-            status, code, message = await told(await client.post("/admin/halt", headers=bearer(ADMIN)))
+            status, code, message = await told(await client.post("/admin/halt", headers=bearer_header(ADMIN)))
             assert (status, code, "already forwarded once" in message) == (409, "not_leader", True)
             assert (first.done, second.done) == ([], [])
 
@@ -175,9 +175,12 @@ def test_a_leader_that_is_unknown_or_gone_is_said():
     async def run() -> None:
         async with pair(tokens()) as (first, _, client):
             first.leader = None
-            assert (await told(await client.post("/admin/halt", headers=bearer(ADMIN))))[:2] == (503, "no_leader")
+            assert (await told(await client.post("/admin/halt", headers=bearer_header(ADMIN))))[:2] == (
+                503,
+                "no_leader",
+            )
             first.leader = LeaderInfo("l", ("127.0.0.1:1",))
-            status, code, message = await told(await client.post("/admin/halt", headers=bearer(ADMIN)))
+            status, code, message = await told(await client.post("/admin/halt", headers=bearer_header(ADMIN)))
             assert (status, code, "l at 127.0.0.1:1" in message) == (503, "leader_unreachable", True)
 
     asyncio.run(run())
@@ -219,7 +222,7 @@ def test_at_a_node_without_an_admin_token_the_users_own_one_counts(tmp_path: Pat
             assert second.done == []
             monkeypatch.setenv("RINGRIFT_ADMIN_TOKEN", ADMIN)
             assert (await request_json(tmp_path, "POST", "/admin/halt"))["by"] == "l"
-            assert (await client.post("/admin/halt", headers=bearer(ADMIN))).status == 202
+            assert (await client.post("/admin/halt", headers=bearer_header(ADMIN))).status == 202
             assert {it[1] for it in second.done} == {"admin"}
 
     asyncio.run(run())
@@ -242,7 +245,7 @@ def test_a_refusal_is_told_with_its_values_and_what_to_do(tmp_path: Path, monkey
 
 
 async def halted(client: TestClient[web.Request, web.Application]) -> tuple[int, str, str]:
-    return await told(await client.post("/admin/halt", headers=bearer(ADMIN)))
+    return await told(await client.post("/admin/halt", headers=bearer_header(ADMIN)))
 
 
 def test_whoever_cannot_ask_the_leader_says_why_nothing_can_be_written():

@@ -57,7 +57,7 @@ def test_a_whole_game_against_the_heuristic_is_played_saved_and_replayed(tmp_pat
             assert state["legal"]
             assert state["asks"].startswith("Place up to 3 rings")
             await node.request("POST", f"/play/{state['id']}/save", {}, 409)
-            done = await node.play_out(state, chooser(1))
+            done = await node.play_to_end(state, chooser(1))
             replayed(done)
             saved = await node.request("POST", f"/play/{state['id']}/save", {})
             assert saved == await node.request("POST", f"/play/{state['id']}/save", {})
@@ -127,7 +127,7 @@ def test_the_expert_plays_on_a_node_without_nets(tmp_path: Path):
             assert players[0]["elo"] > players[1]["elo"]
             easy = [{"who": players[-1]["who"], "sims": 4}, {"who": "person"}]
             state = await node.request("POST", "/play", {"game": "hex8_2p", "seats": easy})
-            state = await node.play_out(state, lambda now: now["legal"][0]["text"])
+            state = await node.play_to_end(state, lambda now: now["legal"][0]["text"])
             assert {it["name"] for it in state["seats"]} == {"beginner level", "person"}
             seats = [{"who": "expert", "sims": 4}, {"who": "person"}]
             state = await node.request("POST", "/play", {"game": "hex8_2p", "seats": seats})

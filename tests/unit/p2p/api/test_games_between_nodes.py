@@ -18,7 +18,7 @@ from ringrift_core.game import Game
 from ringrift_core.play.__main__ import PlayRequestHandler
 from ringrift_core.players.names import BUILT_IN_PLAYERS, HEURISTIC_V1_DIGEST
 from ringrift_core.selfplay.shard import write_shard
-from tests.mesh_nodes import Mesh
+from tests.mesh_nodes import InProcessMesh
 from tests.played_games import played_games, shard_metadata
 from tests.unit.jobs.test_gauntlet_job import quick, run_of
 
@@ -56,7 +56,7 @@ class FakeExchange:
     peers: Peers
     alive: frozenset[str]
 
-    def others(self) -> frozenset[str]:
+    def live_peers(self) -> frozenset[str]:
         return self.alive
 
 
@@ -70,7 +70,7 @@ def room(folder: Path, node: str) -> PlayRequestHandler:
 @asynccontextmanager
 async def two_nodes(folder: Path, stems: Mapping[str, tuple[str, ...]]) -> AsyncIterator[tuple[ClientSession, str]]:
     """A session with the node HERE, which has no games, and its address; THERE may have some."""
-    mesh = Mesh()
+    mesh = InProcessMesh()
     mesh.join(HERE, THERE)
     async with mesh.calls(HERE) as calls, mesh.calls(THERE) as back:
         here = FakeExchange(calls, Peers(stems), frozenset({THERE, GONE}))

@@ -15,6 +15,8 @@ def test_only_own_nodes_read_the_budget(method, path, status):
     async def run():
         async with guarded_node() as node:
             for sender, expected in ((WORKER, 200), (GUEST, status)):
-                assert (await node.request(method, path, node.envelope(method, path, sender=sender))).status == expected
+                assert (
+                    await node.request(method, path, node.signed_header(method, path, sender=sender))
+                ).status == expected
 
     asyncio.run(run())

@@ -13,13 +13,13 @@ from managers.state.commands import Assign, Complete, Fail, Join, Start
 from managers.state.tasks import TrainingOutcome
 from p2p.api import logs_api
 from p2p.net.node_calls import CallRefusedError
-from tests.commanded import NODE, Commanded, alone, digest
-from tests.http_door import Client, FakeFacade, answering, run_with_client
+from tests.commanded import NODE, StateBuilder, digest, single_node
+from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client
 
 STREAM = {"Accept": "text/event-stream"}
 
 
-def run_on(loop: Commanded, node: str, job: str) -> int:
+def run_on(loop: StateBuilder, node: str, job: str) -> int:
     """Another node begins a queued job."""
     if node not in loop.state.members:
         loop.do(Join(node=node, session=1, cores=2))
@@ -42,9 +42,9 @@ async def message(client: Client, path: str, status: int) -> str:
 
 
 def test_the_log_of_a_job_here_is_read_page_by_page_and_ends_with_the_job(tmp_path: Path):
-    loop = alone()
-    job = loop.queued_training()
-    fence = loop.running(job)
+    loop = single_node()
+    job = loop.enqueue_training()
+    fence = loop.start_job(job)
     door = FakeFacade(loop, folder=tmp_path)
     door.running.add(job)
     log_of(door, job).write(b"one\ntwo\nhalf")
@@ -60,38 +60,38 @@ def test_the_log_of_a_job_here_is_read_page_by_page_and_ends_with_the_job(tmp_pa
         assert last == {"lines": ["half"], "next": 12, "ended": True, "node": NODE}
         assert "number from 0" in await message(client, f"/jobs/{job}/log?from=-1", 400)
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
 
 
 def test_the_log_of_a_job_elsewhere_comes_from_its_node():
-    loop = alone()
-    job = loop.queued_training()
+    loop = single_node()
+    job = loop.enqueue_training()
     run_on(loop, "b", job)
     door, page = (
         FakeFacade(loop),
         {"lines": ["x"], "next": 2, "ended": False, "node": "b", "mood": "of a newer version"},
     )
-    door.elsewhere["b", f"/jobs/{job}/log?from=7"] = page
+    door.peer_responses["b", f"/jobs/{job}/log?from=7"] = page
 
     async def use(client: Client) -> None:
         found = await (await client.get(f"/jobs/{job}/log?from=7")).json()
         assert found == {"lines": ["x"], "next": 2, "ended": False, "node": "b"}
         path = f"/jobs/{job}/log?from=0"
         assert await message(client, path, 503) == "b has this information, but cannot be reached: b: it is down"
-        door.elsewhere["b", path] = CallRefusedError("b", 404, "not_found", "there is no such path", {})
+        door.peer_responses["b", path] = CallRefusedError("b", 404, "not_found", "there is no such path", {})
         assert await message(client, path, 503) == "b has this information, but is running an older version: update it"
-        door.elsewhere["b", path] = CallRefusedError("b", 404, "not_found", "b does not keep it", {})
+        door.peer_responses["b", path] = CallRefusedError("b", 404, "not_found", "b does not keep it", {})
         assert await message(client, path, 404) == "b does not keep it"
         assert "unknown job nothing" in await message(client, "/jobs/nothing/log", 404)
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
 
 
 def test_a_job_that_went_back_to_the_queue_has_its_log_where_it_ran_last():
-    loop = alone()
+    loop = single_node()
     door = FakeFacade(loop)
     door.journal = EventJournal()
-    job = loop.queued_training()
+    job = loop.enqueue_training()
 
     async def use(client: Client) -> None:
         assert "has not started yet" in await message(client, f"/jobs/{job}/log", 404)
@@ -109,14 +109,14 @@ def test_a_job_that_went_back_to_the_queue_has_its_log_where_it_ran_last():
         await client.get(f"/jobs/{job}/log")
         assert door.asked[0] == ("b", f"/jobs/{job}/log?from=0")
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
 
 
 def test_a_log_is_followed_until_the_job_ends_also_when_it_moves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(logs_api, "FOLLOW_S", 0.01)
-    loop = alone()
-    job = loop.queued_training()
-    fence = loop.running(job)
+    loop = single_node()
+    job = loop.enqueue_training()
+    fence = loop.start_job(job)
     door = FakeFacade(loop, folder=tmp_path)
     door.running.add(job)
     log_of(door, job).write(b"one\n")
@@ -134,8 +134,8 @@ def test_a_log_is_followed_until_the_job_ends_also_when_it_moves(tmp_path: Path,
         assert await told() == {"lines": ["one"], "next": 4, "ended": False, "node": NODE}
         log_of(door, job).write(b"two\n")
         assert (await told())["lines"] == ["two"]
-        door.elsewhere["b", f"/jobs/{job}/log?from=8"] = {"lines": [], "next": 2, "ended": False, "node": "b"}
-        door.elsewhere["b", f"/jobs/{job}/log?from=0"] = {"lines": ["x"], "next": 2, "ended": True, "node": "b"}
+        door.peer_responses["b", f"/jobs/{job}/log?from=8"] = {"lines": [], "next": 2, "ended": False, "node": "b"}
+        door.peer_responses["b", f"/jobs/{job}/log?from=0"] = {"lines": ["x"], "next": 2, "ended": True, "node": "b"}
         loop.do(Fail(job=job, fence=fence, reason="killed", retry_after_s=0))
         run_on(loop, "b", job)
         assert await told() == {"lines": ["x"], "next": 2, "ended": True, "node": "b"}
@@ -143,18 +143,18 @@ def test_a_log_is_followed_until_the_job_ends_also_when_it_moves(tmp_path: Path,
         assert rest.split() == ["event:", "end", "data:", "{}"]
         assert (await client.get(f"/jobs/{job}x/log", headers=STREAM)).status == 404
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
 
 
 # ---- curves ----
 
 
 def test_the_curve_of_a_training_is_thinned_out_and_ends_with_its_validation(tmp_path: Path):
-    loop = alone()
-    job = loop.queued_training()
-    fence = loop.running(job)
+    loop = single_node()
+    job = loop.enqueue_training()
+    fence = loop.start_job(job)
     door = FakeFacade(loop, folder=tmp_path)
-    door.work = {job: JobActivity(report={"steps": 90})}
+    door.job_activity = {job: JobActivity(report={"steps": 90})}
 
     async def use(client: Client) -> None:
         path = f"/jobs/{job}/curve"
@@ -179,18 +179,18 @@ def test_the_curve_of_a_training_is_thinned_out_and_ends_with_its_validation(tmp
         )
         loop.do(Complete(job=job, fence=fence, outcome=outcome))
         assert (await (await client.get(path)).json())["steps"] == 80
-        other = loop.running_selfplay()
+        other = loop.start_selfplay()
         assert "is not a training job" in await message(client, f"/jobs/{other}/curve", 404)
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
 
 
 # ---- cancelling ----
 
 
 def test_a_cancelled_job_says_what_is_kept_and_what_comes_next():
-    loop = alone()
-    job = loop.running_selfplay()
+    loop = single_node()
+    job = loop.start_selfplay()
 
     async def use(client: Client) -> None:
         path = f"/admin/jobs/{job}/cancel"
@@ -204,4 +204,4 @@ def test_a_cancelled_job_says_what_is_kept_and_what_comes_next():
         assert (await client.post("/admin/jobs/nothing/cancel", json={})).status == 404
         assert (await client.post(path, json={"why": "x"})).status == 400
 
-    run_with_client(answering(FakeFacade(loop)), use)
+    run_with_client(build_server_parts(FakeFacade(loop)), use)

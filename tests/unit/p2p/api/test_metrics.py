@@ -13,9 +13,9 @@ from managers.runtime.service import ServiceState, ServiceStatus
 from managers.state.commands import Drain, Join, Promote
 from p2p.api.metrics import GAMES, PROBLEM_KINDS, ROLLBACK_TRIGGERS, RUN_OUTCOMES, render_metrics
 from p2p.api.request_metrics import RequestCounts
-from tests.commanded import GAME, NODE, Commanded, alone, digest, rollback
-from tests.prepared_status import board, machine, status
-from tests.rented_fleet import Fleet
+from tests.commanded import GAME, NODE, StateBuilder, digest, rollback, single_node
+from tests.prepared_status import game_status, node_row, status
+from tests.rented_fleet import MeteredFleet
 from tests.unit.managers.report.test_advice import daemon, everything
 
 COUNTS = RequestCounts({("/health", "GET", "200"): 3}, {"wrong_token": 1}, 0.25)
@@ -68,12 +68,12 @@ DOCUMENTED = {
 }
 
 
-def scraped(loop: Commanded) -> dict[tuple[str, Labels], float]:
+def scraped(loop: StateBuilder) -> dict[tuple[str, Labels], float]:
     sight = StatusInputs(loop.state, SETTINGS, loop.now, (GAME,), games_per_h={GAME: 900.0}, uptime_s=12.0)
     return samples(build_node_status(sight), loop)
 
 
-def samples(status: NodeStatus, loop: Commanded) -> dict[tuple[str, Labels], float]:
+def samples(status: NodeStatus, loop: StateBuilder) -> dict[tuple[str, Labels], float]:
     text = render_metrics(status, loop.state).decode()
     return {
         (sample.name, frozenset(sample.labels.items())): sample.value
@@ -87,12 +87,12 @@ def value(found: dict[tuple[str, Labels], float], name: str, **labels: str) -> f
 
 
 def test_every_documented_name_is_there_with_its_type_and_labels():
-    loop = alone()
-    loop.counted(100, 1000)
-    loop.crowned(digest(1), elo=1400)
+    loop = single_node()
+    loop.count_games(100, 1000)
+    loop.add_champion(digest(1), elo=1400)
     sight = StatusInputs(
         loop.state, SETTINGS, loop.now, (GAME,), services=(SERVICE,), resources=RESOURCES, games_per_h={GAME: 1.0},
-        gpu_efficiency=Fleet().run(1)[-1], can_finalize=True,
+        gpu_efficiency=MeteredFleet().run(1)[-1], can_finalize=True,
         duties=(DutyStatus(name="counting", state="ok", last_success_at=loop.now, deadline_s=300),),
     )  # fmt: skip
     families = list(
@@ -103,7 +103,7 @@ def test_every_documented_name_is_there_with_its_type_and_labels():
 
 
 def test_counters_are_there_with_0_before_anything_has_happened():
-    found = scraped(alone())
+    found = scraped(single_node())
     for game in GAMES:
         assert all(value(found, "model_rollbacks_total", model_id=game, trigger=it) == 0 for it in ROLLBACK_TRIGGERS)
         assert all(value(found, "training_runs_total", config=game, status=it) == 0 for it in RUN_OUTCOMES)
@@ -113,17 +113,17 @@ def test_counters_are_there_with_0_before_anything_has_happened():
 
 
 def test_gauges_of_what_is_not_known_are_not_there():
-    found = scraped(alone())
+    found = scraped(single_node())
     assert value(found, "production_model_elo", model_id=GAME) is None
     assert value(found, "training_loss", config=GAME) is None
     assert value(found, "data_freshness_hours", config=GAME) is None
 
 
 def test_what_happened_is_counted():
-    loop = alone()
-    loop.counted(70, 700)
-    loop.crowned(digest(1), elo=1410.0)
-    loop.crowned(digest(2), elo=1450.0)
+    loop = single_node()
+    loop.count_games(70, 700)
+    loop.add_champion(digest(1), elo=1410.0)
+    loop.add_champion(digest(2), elo=1450.0)
     loop.train_and_gate(digest(3), "failed", elo=1400)
     loop.do(rollback(expected=digest(2), to=digest(1)))
     loop.do(Promote(game=GAME, candidate=digest(3), expected=digest(1), how="manual", reason="a person"))
@@ -139,8 +139,8 @@ def test_what_happened_is_counted():
 
 
 def test_the_elo_of_the_champion_stands_beside_the_one_it_began_with():
-    loop = alone()
-    loop.crowned(digest(1), elo=1410.0)
+    loop = single_node()
+    loop.add_champion(digest(1), elo=1410.0)
     loop.state = loop.state.model_copy(
         update={
             "learners": {
@@ -159,9 +159,9 @@ def test_the_elo_of_the_champion_stands_beside_the_one_it_began_with():
 
 
 def test_the_reign_of_a_champion_has_its_beginning_and_how_it_began():
-    loop = alone()
-    loop.crowned(digest(1), elo=1400)
-    loop.crowned(digest(2), elo=1400)
+    loop = single_node()
+    loop.add_champion(digest(1), elo=1400)
+    loop.add_champion(digest(2), elo=1400)
     began = loop.now
     found = scraped(loop)
     assert value(found, "production_model_since_seconds", model_id=GAME, version="v2", how="gate") == began
@@ -170,14 +170,14 @@ def test_the_reign_of_a_champion_has_its_beginning_and_how_it_began():
     assert value(found, "production_model_since_seconds", model_id=GAME, version="v1", how="rollback") == loop.now
 
 
-def ratings(loop: Commanded):
+def ratings(loop: StateBuilder):
     return loop.state.learner(GAME).ratings
 
 
 def test_jobs_are_counted_by_what_they_do_now():
-    loop = alone()
-    loop.running_selfplay()
-    loop.queued_training()
+    loop = single_node()
+    loop.start_selfplay()
+    loop.enqueue_training()
     found = scraped(loop)
     assert value(found, "jobs", kind="selfplay", stage="running") == 1
     assert value(found, "jobs", kind="selfplay", stage="waiting") == 0
@@ -191,24 +191,24 @@ def test_jobs_are_counted_by_what_they_do_now():
 
 
 def test_machines_are_silent_or_without_jobs_unless_their_owners_want_it():
-    loop = alone()
+    loop = single_node()
     for name in ("b", "c", "d", "e"):
         loop.do(Join(node=name, session=1, cores=2))
     loop.do(Drain(node="d"))
     peers = (
-        machine("b", alive=False, unfit="silent for 40 s"),
-        machine("c", unfit="disk: full"),
-        machine("d", alive=False, draining=True),
-        machine("e"),
+        node_row("b", alive=False, unfit="silent for 40 s"),
+        node_row("c", unfit="disk: full"),
+        node_row("d", alive=False, draining=True),
+        node_row("e"),
     )
-    found = samples(status(board(), node_id=NODE, peers=peers, alive_peers=("c", "e")), loop)
+    found = samples(status(game_status(), node_id=NODE, peers=peers, alive_peers=("c", "e")), loop)
     names = (NODE, "b", "c", "d", "e")
     assert [value(found, "node_silent", host=name) for name in names] == [0, 1, 0, 0, 0]
     assert [value(found, "node_idle", host=name) for name in names] == [0, 1, 1, 0, 0]
 
 
 def test_every_trouble_that_the_advice_knows_is_counted_by_its_kind():
-    found = samples(everything(), alone())
+    found = samples(everything(), single_node())
     counts = {kind: value(found, "troubles", kind=kind) for kind in PROBLEM_KINDS}
     assert sum(it or 0 for it in counts.values()) == len(build_advice_rows(everything()))
     assert (counts["majority"], counts["no games"], counts["halted"]) == (1, 1, 0)
@@ -216,7 +216,7 @@ def test_every_trouble_that_the_advice_knows_is_counted_by_its_kind():
 
 def test_only_voters_judge_the_majority_and_a_node_that_is_alone_has_one():
     def majority(voters: tuple[str, ...], *missing: str) -> float | None:
-        return value(samples(status(node_id="a", voters=voters, missing_voters=missing), alone()), "majority")
+        return value(samples(status(node_id="a", voters=voters, missing_voters=missing), single_node()), "majority")
 
     assert majority(()) == 1
     assert majority(("a", "b", "c"), "b") == 1
@@ -225,7 +225,7 @@ def test_only_voters_judge_the_majority_and_a_node_that_is_alone_has_one():
 
 
 def test_a_node_says_which_parts_of_it_do_not_work():
-    found = samples(everything().model_copy(update={"daemons": {"A": daemon("running"), "B": daemon()}}), alone())
+    found = samples(everything().model_copy(update={"daemons": {"A": daemon("running"), "B": daemon()}}), single_node())
     assert value(found, "service_up", host="gpu-1", service="A") == 1
     assert value(found, "service_up", host="gpu-1", service="B") == 0
     assert value(found, "canonical_wrong", host="gpu-1", config=GAME) == 1

@@ -5,9 +5,9 @@ from pathlib import Path
 from managers.state.jobs import JobTable
 from ringrift_core.evaluation.gauntlet_result import write_gauntlet
 from ringrift_core.registry.admission import admit_net
-from tests.commanded import GAME, HEURISTIC, KEY, NETS, alone, digest, rollback
-from tests.http_door import Client, FakeFacade, answering, run_with_client
-from tests.unit.managers.verdicts import WEAK, Gated
+from tests.commanded import GAME, HEURISTIC, KEY, NETS, digest, rollback, single_node
+from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client
+from tests.unit.managers.verdicts import WEAK, GauntletState
 from tests.unit.registry.nets import NOW, family
 
 
@@ -19,9 +19,9 @@ async def read(client: Client, path: str, status: int = 200) -> dict[str, object
 
 
 def test_reigns_follow_each_other_and_the_last_one_is_open():
-    loop = alone()
+    loop = single_node()
     for number in (1, 2):
-        loop.crowned(digest(number), elo=1400)
+        loop.add_champion(digest(number), elo=1400)
     loop.do(rollback(expected=digest(2), to=digest(1)))
     first, second, third = (reign.at for reign in loop.state.learner(GAME).reigns)
 
@@ -30,14 +30,14 @@ def test_reigns_follow_each_other_and_the_last_one_is_open():
         assert one["reigns"] == [{"from": first, "until": second}, {"from": third, "until": None}]
         assert (await read(client, f"/models/{digest(2)}"))["reigns"] == [{"from": second, "until": third}]
 
-    run_with_client(answering(FakeFacade(loop)), use)
+    run_with_client(build_server_parts(FakeFacade(loop)), use)
 
 
 def test_the_gate_of_every_judged_net_has_the_line_to_be_exceeded():
-    loop = alone()
-    loop.crowned(digest(1), elo=1400)
+    loop = single_node()
+    loop.add_champion(digest(1), elo=1400)
     loop.train_and_gate(digest(2), "failed", elo=1400)
-    waiting = loop.candidate(digest(3))
+    waiting = loop.add_candidate(digest(3))
 
     async def use(client: Client) -> None:
         found = await read(client, f"/models/{digest(2)}/gate")
@@ -52,17 +52,17 @@ def test_the_gate_of_every_judged_net_has_the_line_to_be_exceeded():
         error = await read(client, f"/models/{digest(3)}/gate", 404)
         assert "its gauntlet has not finished yet" in str(error)
 
-    run_with_client(answering(FakeFacade(loop)), use)
+    run_with_client(build_server_parts(FakeFacade(loop)), use)
 
 
 def test_a_gauntlet_that_the_state_has_forgotten_is_read_from_a_file_here_or_elsewhere(tmp_path: Path):
-    world = Gated()
+    world = GauntletState()
     stem = world.examined(NETS[0], WEAK)
     stored = write_gauntlet(tmp_path / "data" / "results" / GAME, world.stored[stem])
     learner = world.learner()
     net = learner.nets[NETS[0]].model_copy(update={"gauntlet": stored.stem})
     forgetful = {"jobs": JobTable(), "learners": {GAME: learner.model_copy(update={"nets": {net.sha256: net}})}}
-    path, loop = f"/models/{NETS[0]}/gate", alone()
+    path, loop = f"/models/{NETS[0]}/gate", single_node()
     loop.state = world.state
     here, empty = FakeFacade(loop, folder=tmp_path), FakeFacade(loop)
     reports = list[dict[str, object]]()
@@ -70,9 +70,9 @@ def test_a_gauntlet_that_the_state_has_forgotten_is_read_from_a_file_here_or_els
     async def use(client: Client) -> None:
         reports.append(await read(client, path))
 
-    run_with_client(answering(here), use)
+    run_with_client(build_server_parts(here), use)
     loop.state = world.state.model_copy(update=forgetful)
-    run_with_client(answering(here), use)
+    run_with_client(build_server_parts(here), use)
     known, filed = reports
     assert known["outcome"] == filed["outcome"] == "failed"
     assert known["rows"] == filed["rows"]
@@ -82,17 +82,17 @@ def test_a_gauntlet_that_the_state_has_forgotten_is_read_from_a_file_here_or_els
             await read(client, path, 404)
         )
         empty.files[stored.stem] = ("gone", "b")
-        empty.elsewhere["b", path] = filed
+        empty.peer_responses["b", path] = filed
         assert await read(client, path) == filed
 
-    run_with_client(answering(empty), use_elsewhere)
+    run_with_client(build_server_parts(empty), use_elsewhere)
     assert empty.asked == [("gone", path), ("b", path)]
 
 
 def test_a_lineage_goes_through_checkpoints_here_and_elsewhere_and_through_the_state(tmp_path: Path):
     nets = family(tmp_path / "nets", 3)
-    loop = alone()
-    loop.crowned(digest(1), elo=1400)
+    loop = single_node()
+    loop.add_champion(digest(1), elo=1400)
     door = FakeFacade(loop, tmp_path / "models")
     admit_net(tmp_path / "models", nets[2].path, KEY, NOW)
 
@@ -110,10 +110,10 @@ def test_a_lineage_goes_through_checkpoints_here_and_elsewhere_and_through_the_s
 
         parents = [{**child, "sha256": net.sha256, "version": label} for label, net in ((2, nets[1]), (1, nets[0]))]
         door.files[nets[1].sha256] = ("b",)
-        door.elsewhere["b", f"/models/{nets[1].sha256}/lineage"] = {"nets": parents}
+        door.peer_responses["b", f"/models/{nets[1].sha256}/lineage"] = {"nets": parents}
         assert rows_of(await read(client, path)) == [child, *parents]
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
 
 
 def rows_of(answer: dict[str, object]) -> list[dict[str, object]]:

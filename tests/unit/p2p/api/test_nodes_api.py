@@ -13,14 +13,14 @@ from managers.state.commands import Drain, Join, TakeRole
 from managers.state.members import LEADER
 from p2p.api.nodes_api import NodeRowCache, mark_self_row
 from p2p.net.node_calls import CallRefusedError
-from tests.commanded import NODE, alone
-from tests.http_door import Client, FakeFacade, answering, run_with_client
+from tests.commanded import NODE, single_node
+from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client
 
 HOT = MachineReport(lacks=(MachineCondition(kind="heat", text="91 °C", value=91),))
 
 
 def door_of(*nodes: str, leader: str = "") -> FakeFacade:
-    loop = alone()
+    loop = single_node()
     for node in nodes:
         loop.do(Join(node=node, session=1, cores=4))
     if leader:
@@ -60,7 +60,7 @@ def test_pages_together_have_every_node_once_and_figures_over_all():
             query = f"?limit=2&cursor={page['next']}"
         assert seen == ["a", "b", "c", "d", NODE]
 
-    run_with_client(answering(door_of("d", "c", "b", "a")), use)
+    run_with_client(build_server_parts(door_of("d", "c", "b", "a")), use)
 
 
 def test_machines_are_chosen_by_their_cause_and_cut_to_some_fields():
@@ -74,7 +74,7 @@ def test_machines_are_chosen_by_their_cause_and_cut_to_some_fields():
         assert names_in(await answered(client, "?cause=any&limit=1")) == ["a"]
         assert names_in(await answered(client, "?cause=disk")) == []
 
-    run_with_client(answering(door_of("c", "b", "a")), use)
+    run_with_client(build_server_parts(door_of("c", "b", "a")), use)
 
 
 @pytest.mark.parametrize("query", ["limit=0", "limit=x", "cause=rain", "fields=mood", "fields=", "cursor=a"])
@@ -84,18 +84,18 @@ def test_a_wrong_wish_says_what_to_write(query: str):
         assert answer.status == 400
         assert (await answer.json())["error"]["message"]
 
-    run_with_client(answering(door_of()), use)
+    run_with_client(build_server_parts(door_of()), use)
 
 
 def test_another_node_than_the_leader_passes_on_what_the_leader_knows():
     door, query = door_of("a", leader="a"), "/nodes?limit=5&fields=self"
     told = {"nodes": [{"node_id": "a", "self": False}, {"node_id": NODE, "self": True}], "causes": {"heat": 7}}
-    door.elsewhere["a", query] = told
+    door.peer_responses["a", query] = told
 
     async def use(client: Client) -> None:
         assert await answered(client, query.removeprefix("/nodes")) == told
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
     assert door.asked == [("a", query)]
 
 
@@ -116,7 +116,7 @@ def test_the_rows_are_made_once_a_second_but_at_once_when_a_member_changes():
 
     async def run() -> None:
         first = await table.get_rows()
-        door.loop.running_selfplay()
+        door.loop.start_selfplay()
         assert await table.get_rows() is first
         door.loop.do(Drain(node="a"))
         second = await table.get_rows()
@@ -138,12 +138,12 @@ def test_the_rows_are_made_once_a_second_but_at_once_when_a_member_changes():
 def test_without_the_leader_a_node_says_what_it_knows_itself(leader: object):
     door = door_of("a", leader="a")
     if leader is not None:
-        door.elsewhere["a", "/nodes"] = leader
+        door.peer_responses["a", "/nodes"] = leader
 
     async def use(client: Client) -> None:
         assert names_in(await answered(client, "")) == [NODE, "a"]
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
 
 
 def test_the_leader_asks_nobody():
@@ -152,6 +152,6 @@ def test_the_leader_asks_nobody():
     async def use(client: Client) -> None:
         assert names_in(await answered(client, "")) == [NODE, "a"]
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
     assert door.asked == []
-    assert json.dumps(door.elsewhere) == "{}"
+    assert json.dumps(door.peer_responses) == "{}"

@@ -23,7 +23,7 @@ from ringrift_core.commands.net import export_net_file
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 from tests.commanded import GAME
-from tests.lone_node import facade_of
+from tests.lone_node import build_facade
 from tests.unit.p2p.api.test_promotion_api import HEX8, Client, asked, get, post
 from tests.unit.registry.nets import SavedNet, family
 
@@ -44,7 +44,7 @@ def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
 def follower(pipeline: Pipeline) -> tuple[FileCatalogue, Mapping[str, BodyTranslation]]:
     """What a node has for others to fetch, and its translations."""
     catalogue = FileCatalogue(pipeline.node.folder, pipeline.files.counter.shards, time.monotonic)
-    return catalogue, NetPathTranslator(facade_of(pipeline), catalogue).by_route
+    return catalogue, NetPathTranslator(build_facade(pipeline), catalogue).by_route
 
 
 async def told(translation: BodyTranslation, body: Mapping[str, object]) -> Any:

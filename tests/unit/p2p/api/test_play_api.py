@@ -8,12 +8,12 @@ from aiohttp.test_utils import make_mocked_request
 
 from p2p.api.play_api import PlayApi
 from ringrift_core.players.names import BUILT_IN_PLAYERS
-from tests.commanded import GAME, alone, digest
+from tests.commanded import GAME, digest, single_node
 
 
 def test_a_measured_rating_does_not_put_random_above_the_other_built_in_players(monkeypatch):
-    loop = alone()
-    loop.crowned(digest(1), elo=1410.0)
+    loop = single_node()
+    loop.add_champion(digest(1), elo=1410.0)
     learner = loop.state.learner(GAME)
     random = {"sha256": BUILT_IN_PLAYERS["random"].sha256, "sims": None, "elo": 1065.0}
     learner = learner.model_copy(update={"ratings": (learner.ratings[0].model_copy(update=random),)})

@@ -29,8 +29,8 @@ from p2p.net.errors import error_middleware
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry.admission import admit_net
 from ringrift_core.registry.model_files import file_sha256
-from tests.commanded import GAME, KEY, START, added
-from tests.lone_node import facade_of, lone_pipeline
+from tests.commanded import GAME, KEY, START, add_net_command
+from tests.lone_node import build_facade, lone_pipeline
 from tests.unit.registry.nets import NOW, SavedNet, family
 
 HEX8 = {"board_type": "hex8", "num_players": 2}
@@ -67,14 +67,14 @@ def asked(
             proposer = Proposer(consensus, "test", lambda: START)
             for version, net in enumerate(nets[:-1], 1):
                 expected = consensus.state.learner(GAME).champion
-                await proposer.propose(added(net.sha256, version))
+                await proposer.propose(add_net_command(net.sha256, version))
                 await proposer.propose(
                     Promote(game=GAME, candidate=net.sha256, expected=expected, how="manual", reason="test")
                 )
             app = Application(middlewares=[error_middleware])
             app.add_routes(
                 build_route_defs(
-                    {**promotion_handlers(facade_of(pipeline)), **distribution_handlers(facade_of(pipeline))}
+                    {**promotion_handlers(build_facade(pipeline)), **distribution_handlers(build_facade(pipeline))}
                 )
             )
             desk = asyncio.create_task(pipeline.promotion.run(lambda: None)) if serving else None

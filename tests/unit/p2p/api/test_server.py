@@ -34,7 +34,7 @@ from p2p.net.node_socket import (
 from p2p.net.tls import create_server_context
 from ringrift_core.errors import StorageError
 from tests.certificates import write_certificate
-from tests.http_door import FakeFacade, answering
+from tests.http_door import FakeFacade, build_server_parts
 
 
 def node(folder: Path, **more: int) -> NodeSettings:
@@ -119,7 +119,7 @@ def test_a_copy_of_a_folder_does_not_lead_to_the_loop_of_the_original(runtime: P
     data.mkdir()
 
     async def run() -> None:
-        async with open_listeners(answering(door), node(data), lambda _text: None):
+        async with open_listeners(build_server_parts(door), node(data), lambda _text: None):
             shutil.copytree(data, copied)
             assert find_running_pid(copied) is None
             with pytest.raises(NodeNotRunningError):
@@ -142,7 +142,7 @@ def test_a_loop_is_found_by_its_folder_and_only_while_it_runs(runtime: Path, tmp
     async def run() -> None:
         with pytest.raises(NodeNotRunningError):
             await request_json(tmp_path, "GET", "/health")
-        async with open_listeners(answering(door), node(tmp_path), notes.append) as found:
+        async with open_listeners(build_server_parts(door), node(tmp_path), notes.append) as found:
             assert found.socket.is_socket()
             assert (found.addresses, found.port) == ((), None)
             assert (await request_json(tmp_path, "GET", "/health"))["status"] == "ok"
@@ -169,7 +169,7 @@ def test_what_a_killed_loop_has_left_is_no_loop_and_in_nobodys_way(runtime: Path
         write_socket_record(tmp_path, path)
         with pytest.raises(NodeNotRunningError):
             await request_json(tmp_path, "GET", "/health")
-        async with open_listeners(answering(FakeFacade()), node(tmp_path), lambda _text: None):
+        async with open_listeners(build_server_parts(FakeFacade()), node(tmp_path), lambda _text: None):
             assert (await request_json(tmp_path, "GET", "/health"))["status"] == "ok"
 
     asyncio.run(run())
@@ -205,7 +205,9 @@ def test_a_port_that_is_taken_is_said_and_nothing_else(runtime: Path, tmp_path: 
             taken.bind(("127.0.0.1", 0))
             taken.listen()
             port = taken.getsockname()[1]
-            async with open_listeners(answering(FakeFacade()), node(tmp_path, metrics_port=port), notes.append):
+            async with open_listeners(
+                build_server_parts(FakeFacade()), node(tmp_path, metrics_port=port), notes.append
+            ):
                 assert (await request_json(tmp_path, "GET", "/health"))["status"] == "ok"
 
     asyncio.run(run())
@@ -223,7 +225,9 @@ def test_with_port_0_a_free_port_is_taken_where_there_must_be_one(runtime: Path,
     notes: list[str] = []
 
     async def run() -> None:
-        async with open_listeners(answering(FakeFacade()), node(tmp_path), notes.append, must_listen=True) as found:
+        async with open_listeners(
+            build_server_parts(FakeFacade()), node(tmp_path), notes.append, must_listen=True
+        ) as found:
             assert found.port is not None
             assert found.addresses == (f"127.0.0.1:{found.port}",)
             assert await asyncio.to_thread(get, found.port, "/jobs") == 200
@@ -242,10 +246,12 @@ def test_a_port_that_is_taken_is_an_error_only_where_it_must_be_there(runtime: P
             port = taken.getsockname()[1]
             with pytest.raises(StorageError, match=rf"127.0.0.1:{port} cannot be used .*already in use.*--port"):
                 async with open_listeners(
-                    answering(FakeFacade()), node(tmp_path, port=port), notes.append, must_listen=True
+                    build_server_parts(FakeFacade()), node(tmp_path, port=port), notes.append, must_listen=True
                 ):
                     pass
-            async with open_listeners(answering(FakeFacade()), node(tmp_path, port=port), notes.append) as found:
+            async with open_listeners(
+                build_server_parts(FakeFacade()), node(tmp_path, port=port), notes.append
+            ) as found:
                 assert found.addresses == ()
 
     asyncio.run(run())
@@ -259,7 +265,7 @@ def test_a_further_port_answers_what_it_is_for(runtime: Path, tmp_path: Path):
             probe.bind(("127.0.0.1", 0))
             port = probe.getsockname()[1]
         async with open_listeners(
-            answering(FakeFacade()), node(tmp_path, health_port=port), lambda _text: None
+            build_server_parts(FakeFacade()), node(tmp_path, health_port=port), lambda _text: None
         ) as found:
             assert found.addresses == (f"127.0.0.1:{port}",)
             assert [await asyncio.to_thread(get, port, path) for path in ("/health", "/jobs")] == [200, 404]
@@ -277,7 +283,7 @@ def test_with_a_certificate_every_port_speaks_tls_and_nothing_else(runtime: Path
             return connection.getresponse().status
 
     async def run() -> None:
-        made = answering(FakeFacade())
+        made = build_server_parts(FakeFacade())
         secure = replace(made, security=replace(made.security, tls=create_server_context(cert, key)))
         notes: list[str] = []
         async with open_listeners(secure, node(tmp_path), notes.append, must_listen=True) as found:

@@ -1,7 +1,7 @@
 """Who am I, and what may I do: asked by a page before it shows its buttons."""
 
 from p2p.net.credentials import Credentials, SecretToken
-from tests.http_door import Client, FakeFacade, answering, run_with_client
+from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client
 
 ADMIN, CLUSTER = "admin-token-of-a-test", "cluster-token-of-a-test"
 TOKENS = Credentials(SecretToken(ADMIN, "a test"), SecretToken(CLUSTER, "a test"))
@@ -21,7 +21,7 @@ def test_without_a_credential_one_is_nobody_elsewhere_and_may_look_here():
         assert await told(client, **OUTSIDE) == ("nobody", [])
         assert await told(client) == ("observer", ["look", "play"])
 
-    run_with_client(answering(FakeFacade(), credentials=TOKENS), use)
+    run_with_client(build_server_parts(FakeFacade(), credentials=TOKENS), use)
 
 
 def test_on_a_machine_without_an_admin_token_every_user_may_change_things():
@@ -30,7 +30,7 @@ def test_on_a_machine_without_an_admin_token_every_user_may_change_things():
         assert await told(client, Origin="http://evil.example") == ("nobody", []), "a page of another site may not"
         assert await told(client, **OUTSIDE) == ("nobody", [])
 
-    run_with_client(answering(FakeFacade()), use)
+    run_with_client(build_server_parts(FakeFacade()), use)
 
 
 def test_a_token_is_told_by_its_rank_and_a_wrong_one_is_refused():
@@ -39,7 +39,7 @@ def test_a_token_is_told_by_its_rank_and_a_wrong_one_is_refused():
         assert await told(client, **OUTSIDE, Authorization=f"Bearer {CLUSTER}") == ("observer", ["look", "play"])
         assert (await client.get("/session", headers={"Authorization": "Bearer wrong"})).status == 401
 
-    run_with_client(answering(FakeFacade(), credentials=TOKENS), use)
+    run_with_client(build_server_parts(FakeFacade(), credentials=TOKENS), use)
 
 
 def test_a_session_counts_until_it_ends():
@@ -50,4 +50,4 @@ def test_a_session_counts_until_it_ends():
         assert (await client.delete("/session", headers={"Cookie": cookie})).status == 200
         assert await told(client, **OUTSIDE, Cookie=cookie) == ("nobody", [])
 
-    run_with_client(answering(FakeFacade(), credentials=TOKENS), use)
+    run_with_client(build_server_parts(FakeFacade(), credentials=TOKENS), use)

@@ -13,8 +13,8 @@ from managers.state.commands import Join
 from p2p.api.routes import BODY_BYTES_MAX
 from p2p.net.errors import RequestError
 from ringrift_core.errors import RulesError, StorageError
-from tests.commanded import NODE, alone
-from tests.http_door import Client, FakeFacade, answering, run_with_client
+from tests.commanded import NODE, single_node
+from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client
 
 
 def test_health_status_and_metrics_are_served():
@@ -38,24 +38,24 @@ def test_health_status_and_metrics_are_served():
         (tasks,) = re.findall(r"^ringrift_tasks (\S+)$", text, re.MULTILINE)
         assert float(tasks) > 0
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
 
 
 @pytest.mark.parametrize(("status", "code"), [("ok", 200), ("halted", 200), ("failing", 503)])
 def test_only_a_node_that_fails_is_unavailable(status: str, code: int):
     door = FakeFacade()
-    door.is_well = Health.model_validate({"status": status, "reasons": ("the disk is full",)})
+    door.health_report = Health.model_validate({"status": status, "reasons": ("the disk is full",)})
 
     async def use(client: Client) -> None:
         answer = await client.get("/health")
         assert answer.status == code
         assert (await answer.json())["reasons"] == ["the disk is full"]
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
 
 
 def test_more_peers_than_a_status_shows_are_shown_when_all_are_asked_for():
-    loop = alone()
+    loop = single_node()
     for number in range(PEERS_MAX + 5):
         loop.do(Join(node=f"other-{number}", session=1, cores=2))
     door = FakeFacade(loop)
@@ -67,21 +67,21 @@ def test_more_peers_than_a_status_shows_are_shown_when_all_are_asked_for():
         assert {**full, "peers": []} == {**some, "peers": []}
         assert (await client.get("/status?peers=some")).status == 400
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
 
 
 def test_a_silent_peer_is_shown_as_silent_also_where_a_status_has_no_room_for_it():
-    loop = alone()
+    loop = single_node()
     for number in range(PEERS_MAX + 5):
         loop.do(Join(node=f"other-{number}", session=1, cores=2))
     door = FakeFacade(loop)
-    door.silent = {f"other-{PEERS_MAX + 2}": "for 100 s", "other-1": "for 90 s"}
+    door.silent_nodes = {f"other-{PEERS_MAX + 2}": "for 100 s", "other-1": "for 90 s"}
 
     async def use(client: Client) -> None:
         full = await (await client.get("/status?peers=full")).json()
         assert [row["node_id"] for row in full["peers"] if not row["alive"]] == ["other-1", f"other-{PEERS_MAX + 2}"]
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
 
 
 def test_the_further_ports_answer_those_who_look_after_the_node_and_nothing_else():
@@ -94,12 +94,12 @@ def test_the_further_ports_answer_those_who_look_after_the_node_and_nothing_else
         assert (await client.post("/admin/halt")).status == 404
 
     door = FakeFacade()
-    run_with_client(answering(door), use, aliased=True)
+    run_with_client(build_server_parts(door), use, aliased=True)
     assert door.actions == []
 
 
 def test_a_name_of_another_site_that_leads_here_is_refused_and_counted():
-    found = answering(FakeFacade())
+    found = build_server_parts(FakeFacade())
 
     async def use(client: Client) -> None:
         answer = await client.get("/status", headers={"Host": "evil.example"})
@@ -112,7 +112,7 @@ def test_a_name_of_another_site_that_leads_here_is_refused_and_counted():
 
 
 def test_what_nobody_has_is_counted_under_one_name():
-    found = answering(FakeFacade())
+    found = build_server_parts(FakeFacade())
 
     async def use(client: Client) -> None:
         for number in range(5):
@@ -137,7 +137,7 @@ def test_a_halt_is_handed_on_with_its_reason_and_repeated_without_harm():
             "reason_code": "already_halted",
         }
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
     assert door.actions == ["the fan is loud", "no reason given"]
 
 
@@ -152,7 +152,7 @@ def test_a_daemon_is_shown_stopped_started_and_restarted():
         assert (await (await client.post("/admin/daemons/JOB_REAPER/restart")).json())["state"] == "running"
         assert (await client.post("/admin/daemons/JOB_REAPER/start")).status == 200
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
     assert door.actions == ["stop JOB_REAPER", "stop JOB_REAPER", "start JOB_REAPER", "start JOB_REAPER"]
 
 
@@ -164,7 +164,7 @@ def test_a_daemon_or_an_order_that_there_is_not_is_not_found(path: str):
         answer = await client.post(path)
         assert (answer.status, (await answer.json())["error"]["code"]) == (404, "not_found")
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
     assert (door.actions, door.states["JOB_REAPER"]) == ([], ServiceState.RUNNING)
 
 
@@ -192,7 +192,7 @@ def test_a_body_that_is_none_is_refused_and_orders_nothing(body: bytes, status: 
         assert error["code"] in ({"too_large"} if status == 413 else {"bad_request", "bad_body"})
         assert error["message"]
 
-    run_with_client(answering(door), use)
+    run_with_client(build_server_parts(door), use)
     assert door.actions == []
 
 
@@ -201,7 +201,7 @@ def test_an_order_that_cannot_be_written_in_time_says_so():
         answer = await client.post("/admin/resume")
         assert (answer.status, (await answer.json())["error"]["message"]) == (503, "no answer in time")
 
-    run_with_client(answering(FakeFacade()), use)
+    run_with_client(build_server_parts(FakeFacade()), use)
 
 
 @pytest.mark.parametrize(
@@ -221,7 +221,7 @@ def test_whatever_a_handler_raises_is_an_answer(error: Exception, status: int, m
         answer = await client.post("/admin/promote")
         assert (answer.status, (await answer.json())["error"]["message"]) == (status, message)
 
-    run_with_client(answering(FakeFacade(), {"POST /admin/promote": fail}), use)
+    run_with_client(build_server_parts(FakeFacade(), {"POST /admin/promote": fail}), use)
 
 
 def test_the_table_is_told_as_openapi():
@@ -232,4 +232,4 @@ def test_the_table_is_told_as_openapi():
         refs = {part.split('"')[0] for part in json.dumps(found).split("#/components/schemas/")[1:]}
         assert refs <= found["components"]["schemas"].keys()
 
-    run_with_client(answering(FakeFacade()), use)
+    run_with_client(build_server_parts(FakeFacade()), use)

@@ -13,18 +13,18 @@ from managers.state.tasks import TrainingTask
 from p2p.api.node_api import build_route_defs
 from p2p.api.training_api import training_handlers
 from p2p.net.errors import error_middleware
-from tests.lone_node import facade_of
-from tests.node_parts import resting_node
+from tests.lone_node import build_facade
+from tests.node_parts import unstarted_node
 
 HEX8 = {"board_type": "hex8", "num_players": 2}
 
 
 def test_a_training_is_queued_before_it_is_due_and_only_once(tmp_path: Path):
     async def run() -> None:
-        async with resting_node(Settings(node={"data_dir": tmp_path, "node_id": "here"})) as node:
+        async with unstarted_node(Settings(node={"data_dir": tmp_path, "node_id": "here"})) as node:
             pipeline = node.pipeline
             app = Application(middlewares=[error_middleware])
-            app.add_routes(build_route_defs(training_handlers(facade_of(pipeline))))
+            app.add_routes(build_route_defs(training_handlers(build_facade(pipeline))))
             async with TestClient(TestServer(app)) as client:
                 none = await client.post("/admin/train", json=HEX8)
                 assert (none.status, "rows" in await none.text()) == (400, True)

@@ -12,7 +12,7 @@ from managers.cluster.usage_history import (
     unpack_sample,
 )
 from p2p.api.usage_api import build_cluster_usage
-from tests.commanded import alone, selfplay
+from tests.commanded import selfplay, single_node
 
 DAY_S = 86_400
 
@@ -48,10 +48,10 @@ def test_two_days_are_averaged_into_one_chart():
 
 
 def test_a_thousand_machines_take_bounded_memory_and_traffic():
-    loop, history = alone(), UsageHistory()
+    loop, history = single_node(), UsageHistory()
     for number in range(999):
         loop.join(f"guest.a{number:07}")
-    loop.running(loop.queued(selfplay()), "guest.a0000007")
+    loop.start_job(loop.enqueue(selfplay()), "guest.a0000007")
     samples = dict.fromkeys(loop.state.members, sample(100, 100))
     tracemalloc.start()
     try:

@@ -18,12 +18,12 @@ from p2p.backup.restore import build_new_cluster_state, restore
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.selfplay.manifest import PARTS_MAX
 from ringrift_core.selfplay.merge import merge_folder
-from tests.commanded import alone, digest
-from tests.exchange_files import GAME, NOON, put_shard
+from tests.commanded import digest, single_node
+from tests.exchange_files import GAME, NOON, write_fake_shard
 from tests.io_errors import unreadable
 from tests.soak.backups import count_games
 from tests.training_shards import games, shard
-from tests.typed import typed
+from tests.typed import run_cli
 
 OLD_ID, NEW_ID = "cd" * 16, "ab" * 16
 NET = hashlib.sha256(b"net").hexdigest()
@@ -33,17 +33,17 @@ class Source:
     """A node with a champion and three shards."""
 
     def __init__(self, root: Path) -> None:
-        self.folder, self.target, self.cluster = NodeFolder(root / "node"), root / "backup", alone()
-        self.shards, self.copies = self.folder.shards(GAME), NodeFolder(self.target).fetched_shards(GAME)
-        self.stems = [put_shard(self.shards, b"shard %d" % hour, hour=-hour).stem for hour in range(3)]
+        self.folder, self.target, self.cluster = NodeFolder(root / "node"), root / "backup", single_node()
+        self.shards, self.copy_holders = self.folder.shards(GAME), NodeFolder(self.target).fetched_shards(GAME)
+        self.stems = [write_fake_shard(self.shards, b"shard %d" % hour, hour=-hour).stem for hour in range(3)]
         self.folder.net(NET).parent.mkdir(parents=True)
         self.folder.net(NET).write_bytes(b"net")
         self.cluster.do(FoundCluster(cluster_id=OLD_ID))
-        self.cluster.counted(games=6)
-        self.cluster.crowned(NET)
+        self.cluster.count_games(games=6)
+        self.cluster.add_champion(NET)
 
     def back_up(self, **options):
-        return write_backup(self.folder, self.cluster.state, self.target, self.cluster.later(1), **options)
+        return write_backup(self.folder, self.cluster.state, self.target, self.cluster.advance(1), **options)
 
 
 @pytest.fixture
@@ -120,7 +120,7 @@ def test_a_damaged_original_is_reported_until_it_is_repaired(source):
 
 def test_a_state_without_its_champion_does_not_replace_a_usable_one(source):
     source.back_up()
-    source.cluster.crowned(digest(2))
+    source.cluster.add_champion(digest(2))
     with pytest.raises(MissingChampionError):
         source.back_up()
     assert read_verified_contents(source.target).state.learner(GAME).champion == NET
@@ -128,8 +128,8 @@ def test_a_state_without_its_champion_does_not_replace_a_usable_one(source):
 
 def test_an_outdated_member_does_not_turn_the_state_back(source, caplog):
     outdated = source.cluster.state
-    source.cluster.later(60)
-    source.cluster.counted(games=100)
+    source.cluster.advance(60)
+    source.cluster.count_games(games=100)
     source.back_up()
     write_backup(source.folder, outdated, source.target, 1e10)
     assert read_verified_contents(source.target).state.seq == source.cluster.state.seq
@@ -177,12 +177,12 @@ def test_verify_names_a_faulty_file_and_its_advice_repairs_the_backup(source, pa
     path.unlink()
     if fault != "deleted":
         path.write_bytes(content[:2] if fault == "truncated" else changed)
-    result = typed("backup", "--verify", source.target)
+    result = run_cli("backup", "--verify", source.target)
     assert result.returncode == (2 if pattern == "state.json" else 1)
     assert path.stem in result.stderr
     path.unlink(missing_ok=True)
     source.back_up()
-    result = typed("backup", "--verify", source.target)
+    result = run_cli("backup", "--verify", source.target)
     assert result.returncode == 0
     assert "intact files: 4; games: 6" in result.stdout
 
@@ -190,7 +190,7 @@ def test_verify_names_a_faulty_file_and_its_advice_repairs_the_backup(source, pa
 def test_a_backup_without_an_inventory_is_verified_as_far_as_possible(source):
     source.back_up()
     (source.target / "inventory.json").unlink()
-    result = typed("backup", "--verify", source.target)
+    result = run_cli("backup", "--verify", source.target)
     assert (result.returncode, "has no inventory" in result.stdout) == (0, True)
     NodeFolder(source.target).net(NET).unlink()
     assert "champion" in verify_backup(source.target).problems[0]
@@ -198,5 +198,5 @@ def test_a_backup_without_an_inventory_is_verified_as_far_as_possible(source):
 
 
 def test_verify_does_not_create_a_folder(tmp_path):
-    assert typed("backup", "--verify", tmp_path / "typo").returncode == 2
+    assert run_cli("backup", "--verify", tmp_path / "typo").returncode == 2
     assert not (tmp_path / "typo").exists()

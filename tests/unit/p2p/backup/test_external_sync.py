@@ -15,7 +15,7 @@ from managers.state.commands import TakeRole
 from managers.state.members import EXTERNAL_SYNC_LEADER
 from p2p.backup import external_sync
 from p2p.backup.external_sync import HOUR_S, MISSED_MAX, POSTPONED_MAX, RETRY_S, BackupScheduler
-from tests.commanded import Commanded
+from tests.commanded import StateBuilder
 from tests.io_errors import unreadable
 
 WRITER = 'printf x >> "$2/backup.json"'
@@ -25,7 +25,7 @@ class Node:
     """BackupScheduler with a fake clock, and a shell script for its child."""
 
     def __init__(self, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.now, self.cluster, self.monkeypatch = time.time(), Commanded(), monkeypatch
+        self.now, self.cluster, self.monkeypatch = time.time(), StateBuilder(), monkeypatch
         self.target, self.head = root / "drive", root / "drive" / "backup.json"
         self.target.mkdir()
         self.cluster.join("a")

@@ -5,20 +5,20 @@ from managers.state.jobs import JobStatus
 from managers.state.learners import DataCount
 from managers.state.members import LEADER
 from p2p.backup.restore import build_new_cluster_state
-from tests.commanded import GAME, NODE, alone, digest
+from tests.commanded import GAME, NODE, digest, single_node
 
 NEW_ID = "ab" * 16
 
 
 def test_the_old_nodes_are_gone_and_what_they_have_learned_stays():
-    loop = alone()
+    loop = single_node()
     loop.do(FoundCluster(cluster_id="cd" * 16))
     loop.do(Join(node="voter", session=1, cores=2, addresses=("10.0.0.1:8770",), raft_address="10.0.0.1:8771"))
     loop.do(SetVoters(voters=("voter",)))
     loop.do(TakeRole(role=LEADER, node="voter", session=1, lease_s=60, term=7))
-    loop.counted(games=500, rows=9_000)
-    loop.crowned(digest(1), elo=1400)
-    running = loop.running_selfplay()
+    loop.count_games(games=500, rows=9_000)
+    loop.add_champion(digest(1), elo=1400)
+    running = loop.start_selfplay()
     old = loop.state
     new = build_new_cluster_state(old, NEW_ID)
 

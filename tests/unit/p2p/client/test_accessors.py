@@ -32,7 +32,7 @@ from p2p.client.daemons import UP, DaemonType, get_daemon_manager, get_loop_mana
 from p2p.client.health import get_health_check_orchestrator
 from ringrift_core.errors import RingriftError, RulesError, StorageError
 from ringrift_core.registry import RollbackEvent, Trigger
-from tests.commanded import alone
+from tests.commanded import single_node
 from tests.recorded_node import RecordedNode
 
 A, B = "a" * 64, "b" * 64
@@ -306,7 +306,7 @@ def test_the_health_of_the_node_that_is_asked(node: RecordedNode, answer, status
 
 
 def test_of_other_nodes_it_is_known_what_gossip_tells(node: RecordedNode):
-    cluster = alone()
+    cluster = single_node()
     for name in ("n2", "n3", "n5", "n6", "n7"):
         cluster.do(Join(node=name, session=1, cores=1))
     seen = NodesSnapshot(health={"n5": "ok", "n6": "degraded: paused", "n7": "failing: services"})

@@ -21,7 +21,7 @@ from p2p.node.running import running_node
 from ringrift_core.errors import RulesError
 from ringrift_core.registry import RollbackThresholds
 from tests.commanded import NODE
-from tests.http_door import FakeFacade, answering
+from tests.http_door import FakeFacade, build_server_parts
 
 
 def inside(test: Callable[[FakeFacade], Awaitable[None]], folder: Path) -> None:
@@ -31,7 +31,7 @@ def inside(test: Callable[[FakeFacade], Awaitable[None]], folder: Path) -> None:
 
     async def main() -> None:
         settings = NodeSettings(data_dir=folder, port=0, metrics_port=0, health_port=0)
-        async with open_listeners(answering(door), settings, lambda _: None):
+        async with open_listeners(build_server_parts(door), settings, lambda _: None):
             attach(node)
             try:
                 await test(door)

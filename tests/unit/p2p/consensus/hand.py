@@ -25,21 +25,21 @@ from p2p.consensus.wire import (
     decode_message,
     encode_message,
 )
-from tests.sim.faulty_files import Disk, Faults, FaultyFiles
+from tests.sim.faulty_files import DiskFaults, FaultyDisk, FaultyFiles
 
 
 def entry(index: int, term: int, *bodies: bytes) -> LogEntry:
     return PAYLOADS + pack_msgpack(list(bodies or (b"%d" % index,))), index, term
 
 
-class Hand:
+class RaftHarness:
     """The voter `a` of a group of `voters`, founded with version 2."""
 
     def __init__(self, *voters: str, blank: bool = False, limits: CompactionLimits | None = None) -> None:
         self.now = 100.0
         self.limits = limits
         self.voters = voters or ("a", "b", "c")
-        self.disk = Disk()
+        self.disk = FaultyDisk()
         substitutes.patch_pysyncobj(lambda: self.now, random.Random(1))
         self.effects: list[RaftEffect] = []
         self.open(found=not blank)
@@ -57,7 +57,7 @@ class Hand:
     def power_cut(self) -> None:
         """The machine goes off and on again."""
         self.disk.off = True
-        self.disk.power_up(Faults())
+        self.disk.power_up(DiskFaults())
         self.effects.clear()
         self.open()
 
@@ -67,7 +67,7 @@ class Hand:
         self.effects += found
         return found
 
-    def hear(self, peer: str, *messages: RaftMessage) -> list[RaftMessage]:
+    def record_heartbeat(self, peer: str, *messages: RaftMessage) -> list[RaftMessage]:
         """What it sends that peer on hearing these."""
         for message in messages:
             self.raft.receive(peer, encode_message(message))
@@ -75,21 +75,21 @@ class Hand:
 
     def append(self, term: int, previous: tuple[int, int], *entries: LogEntry, commit: int = 3) -> list[RaftMessage]:
         """What it answers the leader `b`."""
-        return self.hear("b", AppendEntries(term, commit, *previous, entries))
+        return self.record_heartbeat("b", AppendEntries(term, commit, *previous, entries))
 
     def elect(self, *friends: str) -> int:
         """Let it win an election with the votes of these; its term."""
         self.tick(1.6)
-        asked = next(it for it in self.sent() if isinstance(it, PreVote))
+        asked = next(it for it in self.copy_to_device() if isinstance(it, PreVote))
         for friend in friends:
-            self.hear(friend, PreVoteResponse(asked.round, 0, granted=True))
-        term = max(it.term for it in self.sent() if isinstance(it, RequestVote))
+            self.record_heartbeat(friend, PreVoteResponse(asked.round, 0, granted=True))
+        term = max(it.term for it in self.copy_to_device() if isinstance(it, RequestVote))
         for friend in friends:
-            self.hear(friend, VoteGranted(term))
+            self.record_heartbeat(friend, VoteGranted(term))
         assert self.standing().role is RaftRole.LEADER
         return term
 
-    def sent(self) -> list[RaftMessage]:
+    def copy_to_device(self) -> list[RaftMessage]:
         """Everything so far."""
         return [decode_message(it.frame) for it in self.effects if isinstance(it, SendToPeer)]
 

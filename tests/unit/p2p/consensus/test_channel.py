@@ -18,21 +18,30 @@ from p2p.consensus.channel import (
     decode_hello,
     encode_hello,
 )
-from tests.channels import KEYS, A, B, acceptor, dialler, meet, met, party
-from tests.guarded_node import CLUSTER, key_of
+from tests.channels import (
+    KEYS,
+    A,
+    B,
+    accepting_channel,
+    connect_channels,
+    dialing_channel,
+    run_handshake,
+    voter_identity,
+)
+from tests.guarded_node import CLUSTER, node_key
 
 FRAMES = (b"one", b"", b"x" * 1000, b"last")
 
 
 def test_both_sides_know_each_other_and_frames_go_both_ways():
-    one, other = met()
+    one, other = connect_channels()
     assert (one.version, other.version) == (3, 3)
     for source, target in ((one, other), (other, one)):
         assert target.receive(b"".join(map(source.encrypt_frame, FRAMES))).frames == FRAMES
 
 
 def test_bytes_may_come_in_any_pieces():
-    one, other = dialler(), acceptor()
+    one, other = dialing_channel(), accepting_channel()
 
     def given(channel: SecureChannel, content: bytes) -> bytes:
         return b"".join(channel.receive(bytes([byte])).reply for byte in content)
@@ -42,29 +51,29 @@ def test_bytes_may_come_in_any_pieces():
 
 
 def test_the_dialler_may_send_frames_right_behind_its_proof():
-    one, other = dialler(), acceptor()
+    one, other = dialing_channel(), accepting_channel()
     proof = one.receive(other.receive(one.start_handshake()).reply).reply
     assert other.receive(proof + one.encrypt_frame(b"early")).frames == (b"early",)
 
 
 def test_nothing_is_said_before_a_known_voter_has_said_hello():
-    assert acceptor().start_handshake() == b""
-    assert acceptor().receive(dialler().start_handshake()[:-1]).reply == b""
+    assert accepting_channel().start_handshake() == b""
+    assert accepting_channel().receive(dialing_channel().start_handshake()[:-1]).reply == b""
 
 
 def test_what_is_said_is_not_in_the_bytes():
-    one, _ = met()
+    one, _ = connect_channels()
     assert b"secret" not in one.encrypt_frame(b"a secret command")
-    assert met(seed=1)[0].encrypt_frame(b"same") != met(seed=5)[0].encrypt_frame(b"same")
+    assert connect_channels(seed=1)[0].encrypt_frame(b"same") != connect_channels(seed=5)[0].encrypt_frame(b"same")
 
 
 @pytest.mark.parametrize("bit", [1, 0x80])
 def test_any_bit_changed_in_the_handshake_ends_it(bit: int):
-    first, second, third = meet(dialler(), acceptor())
+    first, second, third = run_handshake(dialing_channel(), accepting_channel())
 
     def refused(step: int, place: int) -> bool:
         """Whether the handshake stands still or ends when one byte of one of its steps is another."""
-        one, other = dialler(), acceptor()
+        one, other = dialing_channel(), accepting_channel()
         sent = [first, second, third]
         damaged = bytearray(sent[step])
         damaged[place] ^= bit
@@ -86,10 +95,10 @@ def test_any_bit_changed_in_the_handshake_ends_it(bit: int):
 
 @pytest.mark.parametrize("bit", [1, 0x80])
 def test_any_bit_changed_in_frames_ends_the_connection(bit: int):
-    content = b"".join(map(met()[0].encrypt_frame, (b"first", b"second")))
+    content = b"".join(map(connect_channels()[0].encrypt_frame, (b"first", b"second")))
     first = LENGTH_SEALED_BYTES + TAG_BYTES + len(b"first")
     for place in range(len(content)):
-        _, other = met()
+        _, other = connect_channels()
         damaged = bytearray(content)
         damaged[place] ^= bit
         if place >= first:
@@ -100,7 +109,7 @@ def test_any_bit_changed_in_frames_ends_the_connection(bit: int):
 
 
 def test_a_frame_that_comes_again_ends_the_connection():
-    one, other = met()
+    one, other = connect_channels()
     frame = one.encrypt_frame(b"once")
     assert other.receive(frame).frames == (b"once",)
     with pytest.raises(ChannelError):
@@ -108,36 +117,36 @@ def test_a_frame_that_comes_again_ends_the_connection():
 
 
 def test_frames_in_another_order_end_the_connection():
-    one, other = met()
+    one, other = connect_channels()
     first, second = one.encrypt_frame(b"1"), one.encrypt_frame(b"2")
     with pytest.raises(ChannelError):
         other.receive(second + first)
 
 
 def test_a_frame_left_out_ends_the_connection():
-    one, other = met()
+    one, other = connect_channels()
     one.encrypt_frame(b"lost")
     with pytest.raises(ChannelError):
         other.receive(one.encrypt_frame(b"next"))
 
 
 def test_a_frame_sent_back_ends_the_connection():
-    one, _ = met()
+    one, _ = connect_channels()
     with pytest.raises(ChannelError):
         one.receive(one.encrypt_frame(b"mine"))
 
 
 def test_a_frame_of_another_connection_ends_this_one():
-    old, _ = met(seed=1)
-    _, new = met(seed=11)
+    old, _ = connect_channels(seed=1)
+    _, new = connect_channels(seed=11)
     with pytest.raises(ChannelError):
         new.receive(old.encrypt_frame(b"then"))
 
 
 def test_a_whole_connection_played_again_is_refused_with_no_frame_taken():
-    one, other = dialler(), acceptor()
-    first, _, proof = meet(one, other)
-    again = acceptor(seed=99)
+    one, other = dialing_channel(), accepting_channel()
+    first, _, proof = run_handshake(one, other)
+    again = accepting_channel(seed=99)
     assert again.receive(first).reply
     with pytest.raises(ChannelError):
         again.receive(proof + one.encrypt_frame(b"take this twice"))
@@ -146,25 +155,25 @@ def test_a_whole_connection_played_again_is_refused_with_no_frame_taken():
 
 @pytest.mark.parametrize("cut", [1, LENGTH_SEALED_BYTES, LENGTH_SEALED_BYTES + 1, LENGTH_SEALED_BYTES + TAG_BYTES + 3])
 def test_a_frame_that_is_cut_off_never_comes(cut: int):
-    one, other = met()
+    one, other = connect_channels()
     assert other.receive(one.encrypt_frame(b"half")[:cut]).frames == ()
 
 
 def test_somebody_with_another_key_is_refused_on_either_side():
     with pytest.raises(ChannelError, match="voter-a: its key does not match"):
-        meet(dialler(party(A, key=key_of("mallory"))), acceptor())
+        run_handshake(dialing_channel(voter_identity(A, key=node_key("mallory"))), accepting_channel())
     with pytest.raises(ChannelError, match="voter-b: its key does not match"):
-        meet(dialler(), acceptor(party(B, key=key_of("mallory"))))
+        run_handshake(dialing_channel(), accepting_channel(voter_identity(B, key=node_key("mallory"))))
 
 
 def test_somebody_unknown_is_refused_before_anything_is_answered():
     with pytest.raises(ChannelError, match="not a known voter"):
-        meet(dialler(party("stranger")), acceptor())
+        run_handshake(dialing_channel(voter_identity("stranger")), accepting_channel())
 
 
 def test_a_voter_that_is_forgotten_during_the_handshake_is_refused():
     keys = dict(KEYS)
-    one, other = dialler(), acceptor(keys=keys)
+    one, other = dialing_channel(), accepting_channel(keys=keys)
     proof = one.receive(other.receive(one.start_handshake()).reply).reply
     keys.clear()
     with pytest.raises(ChannelError, match="its key does not match"):
@@ -173,30 +182,30 @@ def test_a_voter_that_is_forgotten_during_the_handshake_is_refused():
 
 def test_another_cluster_is_refused_and_named():
     with pytest.raises(ChannelError, match=f"'voter-a' belongs to the cluster 'c-2', this node to {CLUSTER}"):
-        meet(dialler(party(A, cluster="c-2")), acceptor())
+        run_handshake(dialing_channel(voter_identity(A, cluster="c-2")), accepting_channel())
 
 
 def test_another_voter_than_the_one_dialled_is_refused():
-    keys = {**KEYS, "voter-c": key_of("voter-c").public}
+    keys = {**KEYS, "voter-c": node_key("voter-c").public}
     with pytest.raises(ChannelError, match="expected voter-c at this address, but 'voter-b' responded"):
-        meet(dialler(to="voter-c", keys=keys), acceptor())
+        run_handshake(dialing_channel(to="voter-c", keys=keys), accepting_channel())
 
 
 def test_versions_that_do_not_meet_are_refused_and_named(monkeypatch):
-    new = acceptor()
+    new = accepting_channel()
     monkeypatch.setattr(module, "VERSIONS", (4, 5))
     with pytest.raises(
         ChannelError, match="supports protocol versions 4 to 5, this node 1 to 3; update both to the same release"
     ):
-        meet(dialler(), new)
+        run_handshake(dialing_channel(), new)
 
 
 def test_the_newest_version_that_both_speak_is_taken_and_cannot_be_talked_down(monkeypatch):
     monkeypatch.setattr(module, "VERSIONS", (1, 3))
-    one, other = dialler(), acceptor()
-    meet(one, other)
+    one, other = dialing_channel(), accepting_channel()
+    run_handshake(one, other)
     assert (one.version, other.version) == (3, 3)
-    one, other = dialler(), acceptor()
+    one, other = dialing_channel(), accepting_channel()
     lower = encode_hello(replace(decode_hello(one.start_handshake()[LENGTH.size :]), newest=1))
     reply = other.receive(LENGTH.pack(len(lower)) + lower).reply
     with pytest.raises(ChannelError):
@@ -204,29 +213,31 @@ def test_the_newest_version_that_both_speak_is_taken_and_cannot_be_talked_down(m
 
 
 def test_a_hello_sent_back_is_refused():
-    one = dialler()
+    one = dialing_channel()
     with pytest.raises(ChannelError, match="echoed this node's handshake"):
         one.receive(one.start_handshake())
     mirrored = replace(decode_hello(one.start_handshake()[LENGTH.size :]), side="acceptor")
     for node in (A, B):
         content = encode_hello(replace(mirrored, node=node))
         with pytest.raises(ChannelError, match="echoed this node's handshake"):
-            dialler().receive(LENGTH.pack(len(content)) + content)
+            dialing_channel().receive(LENGTH.pack(len(content)) + content)
 
 
 def test_two_diallers_do_not_meet():
     with pytest.raises(ChannelError, match="echoed"):
-        dialler().receive(dialler(party(B), to=A, seed=7).start_handshake())
+        dialing_channel().receive(dialing_channel(voter_identity(B), to=A, seed=7).start_handshake())
 
 
 def test_a_proof_of_one_side_is_none_of_the_other():
     """Who holds no key cannot answer a dialler with what the dialler itself has signed elsewhere."""
-    one, other = dialler(), acceptor()
+    one, other = dialing_channel(), accepting_channel()
     one.receive(other.receive(one.start_handshake()).reply)
     transcript = one._transcript
-    signed = {side: party(B).key.sign(module._build_signed_bytes(side, transcript)) for side in module.HandshakeSide}
+    signed = {
+        side: voter_identity(B).key.sign(module._build_signed_bytes(side, transcript)) for side in module.HandshakeSide
+    }
     assert signed[module.HandshakeSide.DIALLER] != signed[module.HandshakeSide.ACCEPTOR]
-    victim = dialler()
+    victim = dialing_channel()
     victim._transcript, victim._claimed = transcript, B
     with pytest.raises(ChannelError, match="its key does not match"):
         victim._verify_identity_proof(signed[module.HandshakeSide.DIALLER])
@@ -235,18 +246,18 @@ def test_a_proof_of_one_side_is_none_of_the_other():
 def test_an_ephemeral_key_of_low_order_is_refused():
     content = encode_hello(HandshakeHello("dialler", 1, 1, CLUSTER, A, bytes(32), bytes(16)))
     with pytest.raises(ChannelError, match="its key is unusable"):
-        acceptor().receive(LENGTH.pack(len(content)) + content)
+        accepting_channel().receive(LENGTH.pack(len(content)) + content)
 
 
 def test_a_stranger_can_make_nobody_wait_for_more_than_a_hello():
     with pytest.raises(ChannelError, match="did not start with a voter's handshake"):
-        acceptor().receive(LENGTH.pack(HELLO_BYTES_MAX + 1))
+        accepting_channel().receive(LENGTH.pack(HELLO_BYTES_MAX + 1))
     with pytest.raises(ChannelError):
-        acceptor().receive(b"GET /status HTTP/1.1\r\n")
+        accepting_channel().receive(b"GET /status HTTP/1.1\r\n")
 
 
 def test_a_frame_that_is_too_large_is_neither_sealed_nor_waited_for(monkeypatch):
-    one, other = met()
+    one, other = connect_channels()
     monkeypatch.setattr(module, "FRAME_BYTES_MAX", 10)
     with pytest.raises(ChannelError, match="11 bytes is too large; the maximum is 10"):
         one.encrypt_frame(bytes(11))
@@ -279,4 +290,4 @@ def test_a_hello_has_one_form(fields: tuple[object, ...]):
 
 
 def test_a_channel_never_shows_its_keys():
-    assert "key" not in repr(SecureChannel(party(A), KEYS.get, lambda count: b"k" * count)).lower()
+    assert "key" not in repr(SecureChannel(voter_identity(A), KEYS.get, lambda count: b"k" * count)).lower()

@@ -45,8 +45,8 @@ LEADS = VoterStatus(RaftRole.LEADER, "a", 1, quorum=True, voters=("a",), applied
 class FakeRaft:
     """A voter that writes down what is done to it and hands out what it is given."""
 
-    rest_s = 0.0
-    schema = 2
+    next_tick_in_s = 0.0
+    required_schema = 2
 
     def __init__(self) -> None:
         self.done: list[tuple[Any, ...]] = []
@@ -66,7 +66,7 @@ class FakeRaft:
         found, self.effects = self.effects, []
         return found
 
-    def replay(self) -> list[RaftEffect]:
+    def replay_state(self) -> list[RaftEffect]:
         return self.story
 
 
@@ -84,7 +84,7 @@ class FakePipe:
 class FakeLinks:
     """Connections that write down what they are told."""
 
-    connected = ("b",)
+    connected_peers = ("b",)
 
     def __init__(self) -> None:
         self.told: list[tuple[Any, ...]] = []

@@ -25,17 +25,17 @@ from p2p.consensus.wire import (
     WireError,
 )
 from ringrift_core.errors import RulesError
-from tests.unit.p2p.consensus.hand import Hand, entry
+from tests.unit.p2p.consensus.hand import RaftHarness, entry
 
 BASE = (3, 0)  # index and term of the last entry of a founded group
 
 
-def ask(hand: Hand, term: int, *, peer: str = "c", index: int = 3, last_term: int = 0) -> bool:
-    return bool(hand.hear(peer, RequestVote(term, index, last_term)))
+def ask(hand: RaftHarness, term: int, *, peer: str = "c", index: int = 3, last_term: int = 0) -> bool:
+    return bool(hand.record_heartbeat(peer, RequestVote(term, index, last_term)))
 
 
 def test_alone_it_leads_and_agrees_at_once():
-    hand = Hand("a")
+    hand = RaftHarness("a")
     hand.raft.propose(1, b"one")
     hand.raft.propose(2, b"two")
     assert PayloadsCommitted(3, (b"one", b"two")) in hand.tick()
@@ -43,7 +43,7 @@ def test_alone_it_leads_and_agrees_at_once():
 
 
 def test_a_start_tells_the_base_and_then_what_was_agreed_on():
-    hand = Hand()
+    hand = RaftHarness()
     hand.append(1, BASE, entry(4, 1), entry(5, 1), commit=4)
     hand.tick(1.1)
     hand.effects.clear()
@@ -55,19 +55,19 @@ def test_a_start_tells_the_base_and_then_what_was_agreed_on():
 
 
 def test_an_answer_leaves_when_the_entries_are_on_the_disk():
-    hand = Hand()
+    hand = RaftHarness()
     assert hand.append(1, BASE, entry(4, 1)) == [AppendResponse(1, 5, reset=False, success=True)]
     hand.power_cut()
     assert hand.store[2:] == [entry(4, 1)]
 
 
 def test_a_vote_is_given_once_in_a_term_also_after_a_power_cut():
-    hand = Hand()
+    hand = RaftHarness()
     assert ask(hand, 5, peer="b")
     assert not ask(hand, 5)
     hand.power_cut()
     for peer in "bc":
-        hand.hear(peer, PreVote(1, *BASE))
+        hand.record_heartbeat(peer, PreVote(1, *BASE))
     assert not ask(hand, 5)
     assert ask(hand, 6)
 
@@ -80,61 +80,61 @@ def test_a_vote_that_is_not_stored_is_found(monkeypatch):
 
 
 def test_a_shorter_log_gets_no_vote():
-    hand = Hand()
+    hand = RaftHarness()
     hand.append(1, BASE, entry(4, 1))
     assert not ask(hand, 5, index=3, last_term=0)
     assert ask(hand, 6, index=4, last_term=1)
 
 
 def test_nobody_is_told_a_higher_term_before_a_majority_would_vote():
-    hand = Hand()
+    hand = RaftHarness()
     hand.tick(5)
-    asked = [it for it in hand.sent() if isinstance(it, PreVote)]
+    asked = [it for it in hand.copy_to_device() if isinstance(it, PreVote)]
     assert len(asked) == 2  # both others
     assert hand.standing().term == 0
-    hand.hear("d", PreVoteResponse(asked[0].round, 9, granted=True))  # no voter
-    hand.hear("b", PreVoteResponse(asked[0].round - 1, 9, granted=True))  # an earlier round
-    hand.hear("b", PreVoteResponse(asked[0].round, 9, granted=False))
+    hand.record_heartbeat("d", PreVoteResponse(asked[0].round, 9, granted=True))  # no voter
+    hand.record_heartbeat("b", PreVoteResponse(asked[0].round - 1, 9, granted=True))  # an earlier round
+    hand.record_heartbeat("b", PreVoteResponse(asked[0].round, 9, granted=False))
     assert hand.standing().term == 0
-    hand.hear("b", PreVoteResponse(asked[0].round, 9, granted=True))
+    hand.record_heartbeat("b", PreVoteResponse(asked[0].round, 9, granted=True))
     assert hand.standing().term == 10
     assert hand.standing().role is RaftRole.CANDIDATE
 
 
 def test_who_hears_a_leader_would_vote_for_nobody_else():
-    hand = Hand()
+    hand = RaftHarness()
     hand.append(1, BASE)
     asked = PreVote(7, 3, 0)
-    assert hand.hear("c", asked) == [PreVoteResponse(7, 1, granted=False)]
+    assert hand.record_heartbeat("c", asked) == [PreVoteResponse(7, 1, granted=False)]
     hand.tick(0.75)
-    assert hand.hear("c", asked) == [PreVoteResponse(7, 1, granted=True)]
-    assert hand.hear("c", PreVote(8, 2, 9)) == [PreVoteResponse(8, 1, granted=True)]
-    assert hand.hear("c", PreVote(9, 2, 0)) == [PreVoteResponse(9, 1, granted=False)]
+    assert hand.record_heartbeat("c", asked) == [PreVoteResponse(7, 1, granted=True)]
+    assert hand.record_heartbeat("c", PreVote(8, 2, 9)) == [PreVoteResponse(8, 1, granted=True)]
+    assert hand.record_heartbeat("c", PreVote(9, 2, 0)) == [PreVoteResponse(9, 1, granted=False)]
 
 
 def test_a_vote_counts_once_and_from_a_voter_only():
-    hand = Hand("a", "b", "c", "e", "f")
+    hand = RaftHarness("a", "b", "c", "e", "f")
     hand.tick(1.6)
-    asked = next(it for it in hand.sent() if isinstance(it, PreVote))
+    asked = next(it for it in hand.copy_to_device() if isinstance(it, PreVote))
     for friend in ("b", "c"):
-        hand.hear(friend, PreVoteResponse(asked.round, 0, granted=True))
-    hand.hear("b", VoteGranted(1), VoteGranted(1))
-    hand.hear("d", VoteGranted(1))
+        hand.record_heartbeat(friend, PreVoteResponse(asked.round, 0, granted=True))
+    hand.record_heartbeat("b", VoteGranted(1), VoteGranted(1))
+    hand.record_heartbeat("d", VoteGranted(1))
     assert hand.standing().role is RaftRole.CANDIDATE
-    hand.hear("c", VoteGranted(0), VoteGranted(1))
+    hand.record_heartbeat("c", VoteGranted(0), VoteGranted(1))
     assert hand.standing().role is RaftRole.LEADER
 
 
 def test_an_answer_to_another_term_commits_nothing():
-    hand = Hand()
+    hand = RaftHarness()
     term = hand.elect("b")
     hand.raft.propose(1, b"one")
     hand.tick()
-    hand.hear("c", AppendResponse(term - 1, 6, reset=False, success=True))
-    hand.hear("d", AppendResponse(term, 6, reset=False, success=True))  # no voter
-    hand.hear("c", AppendResponse(term, 60, reset=False, success=True))  # more than there is
+    hand.record_heartbeat("c", AppendResponse(term - 1, 6, reset=False, success=True))
+    hand.record_heartbeat("d", AppendResponse(term, 6, reset=False, success=True))  # no voter
+    hand.record_heartbeat("c", AppendResponse(term, 60, reset=False, success=True))  # more than there is
     assert hand.applied == []
-    hand.hear("c", AppendResponse(term, 6, reset=False, success=True))
+    hand.record_heartbeat("c", AppendResponse(term, 6, reset=False, success=True))
     assert hand.applied == [b"one"]
 
 
@@ -147,21 +147,23 @@ def test_counting_answers_to_another_term_is_found(monkeypatch):
 
 
 def test_a_leader_that_hears_of_a_later_term_stands_down():
-    hand = Hand()
+    hand = RaftHarness()
     term = hand.elect("b")
-    hand.hear("c", AppendResponse(term + 3, 4, reset=False, success=False))
+    hand.record_heartbeat("c", AppendResponse(term + 3, 4, reset=False, success=False))
     assert (hand.standing().role, hand.standing().term, hand.standing().leader) == (RaftRole.FOLLOWER, term + 3, None)
 
 
 def test_a_leader_of_an_earlier_term_is_told():
-    hand = Hand()
+    hand = RaftHarness()
     hand.append(5, BASE)
-    assert hand.hear("c", AppendEntries(4, 3, 3, 0, ())) == [AppendResponse(5, 4, reset=False, success=False)]
+    assert hand.record_heartbeat("c", AppendEntries(4, 3, 3, 0, ())) == [
+        AppendResponse(5, 4, reset=False, success=False)
+    ]
     assert hand.standing().leader == "b"
 
 
 def test_entries_that_are_there_are_not_touched_again():
-    hand = Hand()
+    hand = RaftHarness()
     hand.append(1, BASE, entry(4, 1), entry(5, 1), commit=5)
     calls = len(hand.disk.calls)
     assert hand.append(1, BASE, entry(4, 1), entry(5, 1), commit=5) == [AppendResponse(1, 6, reset=False, success=True)]
@@ -169,7 +171,7 @@ def test_entries_that_are_there_are_not_touched_again():
 
 
 def test_where_logs_differ_the_first_open_entry_is_asked_for():
-    hand = Hand()
+    hand = RaftHarness()
     hand.append(1, BASE, *(entry(index, 1) for index in range(4, 10)), commit=5)
     assert hand.append(3, (9, 2), commit=5) == [AppendResponse(3, 6, reset=True, success=False)]
     hand.append(3, (5, 1), entry(6, 3, b"other"), commit=6)
@@ -186,14 +188,14 @@ NEWER = RaftSnapshot(9, b"newer dump", (NO_OP, 8, 1), entry(9, 1), ("a", "b", "d
 
 
 def test_a_blank_node_takes_a_dump_and_votes_when_it_has_the_rest():
-    hand = Hand(blank=True)
+    hand = RaftHarness(blank=True)
     hand.tick(5)
-    assert hand.sent() == []  # it does not ask for votes
+    assert hand.copy_to_device() == []  # it does not ask for votes
     assert not ask(hand, 1)
-    assert hand.hear("c", PreVote(1, 9, 9)) == []
+    assert hand.record_heartbeat("c", PreVote(1, 9, 9)) == []
     assert hand.append(1, (12, 1), commit=9) == [AppendResponse(1, 2, reset=True, success=False)]
     parts = dump_parts(NEWER)
-    answers = hand.hear("b", *parts)
+    answers = hand.record_heartbeat("b", *parts)
     assert answers[0] == AppendResponse(1, 2, reset=False, success=False)  # it is there
     assert answers[-1] == AppendResponse(1, 10, reset=False, success=True)
     assert SnapshotInstalled(9, b"newer dump", takes_back=True) in hand.effects
@@ -208,32 +210,32 @@ def test_a_blank_node_takes_a_dump_and_votes_when_it_has_the_rest():
 
 @pytest.mark.parametrize("at", [0, 3, 20, 90])
 def test_a_damaged_dump_is_refused(at):
-    hand = Hand(blank=True)
+    hand = RaftHarness(blank=True)
     parts = dump_parts(NEWER, size=1 << 20)
     content = bytearray(parts[0].content)
     content[at % len(content)] ^= 1
     with pytest.raises(WireError):
-        hand.hear("b", InstallSnapshot(1, 0, last=True, content=bytes(content)))
+        hand.record_heartbeat("b", InstallSnapshot(1, 0, last=True, content=bytes(content)))
     assert hand.store.is_empty
 
 
 def test_a_dump_with_a_gap_is_dropped():
-    hand = Hand(blank=True)
+    hand = RaftHarness(blank=True)
     parts = dump_parts(NEWER)
-    hand.hear("b", parts[0], *parts[2:])
+    hand.record_heartbeat("b", parts[0], *parts[2:])
     assert hand.store.is_empty
-    hand.hear("b", *parts)
+    hand.record_heartbeat("b", *parts)
     assert not hand.store.is_empty
 
 
 def test_no_part_of_a_dump_says_that_entries_here_are_agreed_on():
-    hand = Hand()
+    hand = RaftHarness()
     hand.append(1, BASE, entry(4, 1), entry(5, 1, b"never agreed on"))
     known = RaftSnapshot(3, b"", (NO_OP, 3, 0), entry(4, 1), ("a", "b", "c"))
     newer = dump_parts(NEWER, term=2)
-    hand.hear("b", *dump_parts(known, term=2), *newer[:-1])
+    hand.record_heartbeat("b", *dump_parts(known, term=2), *newer[:-1])
     assert hand.applied == []
-    hand.hear("b", newer[-1])
+    hand.record_heartbeat("b", newer[-1])
     assert hand.applied == []
     assert hand.store.getRaftCommitIndex() == 9
     hand.append(2, (9, 1), entry(10, 2), commit=10)
@@ -252,33 +254,33 @@ def test_believing_the_commit_index_of_a_dump_is_found(monkeypatch):
 
 
 def test_a_dump_of_what_is_there_already_is_dropped():
-    hand = Hand()
+    hand = RaftHarness()
     hand.append(1, BASE, *(entry(index, 1) for index in range(4, 12)), commit=10)
     hand.effects.clear()
-    hand.hear("b", *dump_parts(NEWER))
+    hand.record_heartbeat("b", *dump_parts(NEWER))
     assert not any(isinstance(it, SnapshotInstalled) for it in hand.effects)
     assert len(hand.store) == 10
     ahead = RaftSnapshot(
         10, b"x", entry(10, 1), entry(11, 1), ("a", "b")
     )  # not known to be agreed on, but the same entries
-    hand.hear("b", *dump_parts(ahead))
+    hand.record_heartbeat("b", *dump_parts(ahead))
     assert len(hand.store) == 10
 
 
 def test_a_leader_sends_its_dump_to_who_is_too_far_behind():
-    hand = Hand()
+    hand = RaftHarness()
     term = hand.elect("b")
     hand.effects.clear()
-    hand.hear("c", AppendResponse(term, 2, reset=True, success=False))
+    hand.record_heartbeat("c", AppendResponse(term, 2, reset=True, success=False))
     hand.tick(0.2)
-    parts = [it for it in hand.sent() if isinstance(it, InstallSnapshot)]
+    parts = [it for it in hand.copy_to_device() if isinstance(it, InstallSnapshot)]
     assert hand.store.snapshot is not None
     assert b"".join(it.content for it in parts) == hand.store.snapshot.encode()
-    assert [it for it in hand.sent() if isinstance(it, AppendEntries) and it.previous_index == 3]
+    assert [it for it in hand.copy_to_device() if isinstance(it, AppendEntries) and it.previous_index == 3]
 
 
 def test_a_dump_is_asked_for_behind_what_leads_to_it_and_trims_the_log():
-    hand = Hand("a", limits=CompactionLimits(compact_entries=3))
+    hand = RaftHarness("a", limits=CompactionLimits(compact_entries=3))
     for number in range(3):
         hand.raft.propose(number, b"%d" % number)
         hand.tick()
@@ -303,7 +305,7 @@ def test_a_dump_is_asked_for_behind_what_leads_to_it_and_trims_the_log():
 
 
 def test_retelling_begins_with_the_base_and_asks_again_for_the_dump():
-    hand = Hand("a", limits=CompactionLimits(compact_entries=2))
+    hand = RaftHarness("a", limits=CompactionLimits(compact_entries=2))
     for number in range(4):
         hand.raft.propose(number, b"%d" % number)
         hand.tick()
@@ -319,14 +321,14 @@ def test_retelling_begins_with_the_base_and_asks_again_for_the_dump():
 
 
 def test_a_follower_sends_the_leader_what_it_is_asked_for():
-    hand = Hand()
+    hand = RaftHarness()
     hand.append(1, BASE)
     hand.raft.propose(1, b"one")
     hand.raft.propose(2, b"two")
     hand.tick()
-    commands = [it for it in hand.sent() if isinstance(it, ForwardedCommand)]
+    commands = [it for it in hand.copy_to_device() if isinstance(it, ForwardedCommand)]
     assert len(commands) == 1
-    hand.hear("b", ForwardResponse(commands[0].number, 0, 4, 1))
+    hand.record_heartbeat("b", ForwardResponse(commands[0].number, 0, 4, 1))
     hand.append(1, BASE, (commands[0].command, 4, 1), commit=4)
     assert hand.applied == [b"one", b"two"]
     assert hand.refused == []
@@ -334,7 +336,7 @@ def test_a_follower_sends_the_leader_what_it_is_asked_for():
 
 @pytest.mark.parametrize("end", ["silence", "broken connection"])
 def test_a_leader_that_goes_leaves_it_open_what_became_of_a_command(end):
-    hand = Hand()
+    hand = RaftHarness()
     hand.append(1, BASE)
     hand.raft.propose(1, b"one")
     hand.tick()
@@ -348,14 +350,14 @@ def test_a_leader_that_goes_leaves_it_open_what_became_of_a_command(end):
 
 
 def test_without_a_leader_a_proposal_is_refused_with_the_reason():
-    hand = Hand()
+    hand = RaftHarness()
     hand.raft.propose(1, b"one")
     hand.tick()
     hand.raft.on_disconnected("b")
     hand.raft.on_disconnected("c")
     hand.raft.propose(2, b"two")
     hand.tick()
-    blank = Hand(blank=True)
+    blank = RaftHarness(blank=True)
     blank.raft.propose(3, b"three")
     blank.tick()
     reasons = [it.reason for it in (*hand.refused, *blank.refused)]
@@ -368,7 +370,7 @@ def test_without_a_leader_a_proposal_is_refused_with_the_reason():
 
 
 def test_bodies_have_a_size_and_the_queue_has_a_bound():
-    hand = Hand("a")
+    hand = RaftHarness("a")
     with pytest.raises(RulesError):
         hand.raft.propose(1, bytes(PAYLOAD_BYTES_MAX + 1))
     for number in range(12):
@@ -382,7 +384,7 @@ def test_bodies_have_a_size_and_the_queue_has_a_bound():
 
 
 def test_a_log_that_is_never_trimmed_takes_no_more():
-    hand = Hand("a")
+    hand = RaftHarness("a")
     for number in range(8):
         for _ in range(7):
             hand.raft.propose(number, bytes(PAYLOAD_BYTES_MAX))
@@ -394,13 +396,13 @@ def test_a_log_that_is_never_trimmed_takes_no_more():
 
 
 def test_voters_change_one_at_a_time_and_only_when_they_are_there():
-    hand = Hand()
+    hand = RaftHarness()
     with pytest.raises(RulesError, match="only the leader"):
         hand.raft.add_voter("d")
     term = hand.elect("b")
     with pytest.raises(RulesError, match="not been committed"):
         hand.raft.add_voter("d")  # nothing of this term is committed
-    hand.hear("b", AppendResponse(term, 5, reset=False, success=True))
+    hand.record_heartbeat("b", AppendResponse(term, 5, reset=False, success=True))
     for wrong in ("e", "b"):
         with pytest.raises(RulesError, match=r"not connected|already"):
             hand.raft.add_voter(wrong)
@@ -415,16 +417,16 @@ def test_voters_change_one_at_a_time_and_only_when_they_are_there():
     with pytest.raises(RulesError, match="not been committed"):
         hand.raft.remove_voter("c")
     for peer in ("b", "d"):
-        hand.hear(peer, AppendResponse(term, 6, reset=False, success=True))
+        hand.record_heartbeat(peer, AppendResponse(term, 6, reset=False, success=True))
     hand.raft.remove_voter("c")
     hand.tick()
     assert hand.standing().voters == ("a", "b", "d")
 
 
 def test_who_votes_is_known_after_a_restart_though_it_was_not_committed():
-    hand = Hand()
+    hand = RaftHarness()
     term = hand.elect("b")
-    hand.hear("b", AppendResponse(term, 5, reset=False, success=True))
+    hand.record_heartbeat("b", AppendResponse(term, 5, reset=False, success=True))
     hand.raft.add_voter("d")
     hand.tick()
     hand.power_cut()
@@ -432,17 +434,17 @@ def test_who_votes_is_known_after_a_restart_though_it_was_not_committed():
 
 
 def test_it_leads_when_its_leader_asks_it_to():
-    hand = Hand()
+    hand = RaftHarness()
     hand.append(1, BASE)
-    hand.hear("c", TimeoutNow(1))
+    hand.record_heartbeat("c", TimeoutNow(1))
     assert hand.standing().role is RaftRole.FOLLOWER
-    hand.hear("b", TimeoutNow(1))
+    hand.record_heartbeat("b", TimeoutNow(1))
     assert hand.standing().role is RaftRole.CANDIDATE
     assert hand.standing().term == 2
 
 
 @pytest.mark.parametrize("frame", [b"", b"\xc1", b"\x80", b"\x91\x05", b"\x91\x63", b"\x95" + bytes(5)])
 def test_what_is_no_message_is_refused(frame):
-    hand = Hand()
+    hand = RaftHarness()
     with pytest.raises(WireError):
         hand.raft.receive("b", frame)

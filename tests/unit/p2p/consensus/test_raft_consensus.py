@@ -85,14 +85,14 @@ class FakeChild:
             self.told.append(message)
         return self.reads
 
-    async def send_large(self, message: ToRaft) -> None:
+    async def send_and_drain(self, message: ToRaft) -> None:
         self.told.append(message)
 
-    async def messages(self) -> AsyncGenerator[ToControl, None]:
+    async def read_messages(self) -> AsyncGenerator[ToControl, None]:
         while (message := await self.says.get()) is not None:
             yield message
 
-    async def end(self) -> None:
+    async def stop(self) -> None:
         self.ended = True
         self.says.put_nowait(None)
 

@@ -9,35 +9,35 @@ from p2p.consensus.base import RaftSnapshot
 from p2p.consensus.codec import MEMBERSHIP, NO_OP, pack_msgpack
 from p2p.consensus.store import LAST, RaftStore
 from ringrift_core.errors import RulesError, StorageError
-from tests.sim.faulty_files import Disk, FaultyFiles
+from tests.sim.faulty_files import FaultyDisk, FaultyFiles
 from tests.unit.p2p.consensus.hand import entry
 
 
-def opened(disk: Disk) -> RaftStore:
+def opened(disk: FaultyDisk) -> RaftStore:
     store = RaftStore(FaultyFiles(disk), random.Random(1).randbytes)
     store.open()
     return store
 
 
-def founded(disk: Disk) -> RaftStore:
+def founded(disk: FaultyDisk) -> RaftStore:
     store = opened(disk)
     store.bootstrap_group(5, b"dump", ["b", "a"])
     return store
 
 
-def writes(disk: Disk) -> int:
+def writes(disk: FaultyDisk) -> int:
     return sum(call.startswith("write ") and "log-" in call for call in disk.calls)
 
 
 def test_a_blank_store_has_no_base():
-    store = opened(Disk())
+    store = opened(FaultyDisk())
     assert store.is_empty
     assert store.must_not_vote
     assert (store.voters, len(store), store.getCurrentTerm(), store.getVotedForNodeId()) == (None, 0, 0, None)
 
 
 def test_a_group_begins_behind_what_a_blank_node_has():
-    disk = Disk()
+    disk = FaultyDisk()
     founded(disk).close()
     store = opened(disk)
     assert store[:] == [(NO_OP, 2, 0), (NO_OP, 3, 0)]
@@ -50,7 +50,7 @@ def test_a_group_begins_behind_what_a_blank_node_has():
 
 
 def test_everything_since_the_last_sync_is_one_write_and_comes_back():
-    disk = Disk()
+    disk = FaultyDisk()
     store = founded(disk)
     before = writes(disk)
     store.add(*entry(4, 1))
@@ -65,7 +65,7 @@ def test_everything_since_the_last_sync_is_one_write_and_comes_back():
 
 
 def test_without_news_nothing_is_written():
-    disk = Disk()
+    disk = FaultyDisk()
     store = founded(disk)
     calls = len(disk.calls)
     store.sync()
@@ -78,7 +78,7 @@ def test_without_news_nothing_is_written():
 
 
 def test_what_is_removed_and_put_back_is_not_written():
-    disk = Disk()
+    disk = FaultyDisk()
     store = founded(disk)
     for index in (4, 5, 6):
         store.add(*entry(index, 1))
@@ -93,7 +93,7 @@ def test_what_is_removed_and_put_back_is_not_written():
 
 @pytest.mark.parametrize("cut", [2, 3, 4])
 def test_a_tail_that_is_replaced_comes_back_as_it_was_left(cut):
-    disk = Disk()
+    disk = FaultyDisk()
     store = founded(disk)
     for index in (4, 5, 6):
         store.add(*entry(index, 1))
@@ -107,7 +107,7 @@ def test_a_tail_that_is_replaced_comes_back_as_it_was_left(cut):
 
 
 def test_a_tail_that_is_removed_stays_away():
-    disk = Disk()
+    disk = FaultyDisk()
     store = founded(disk)
     store.add(*entry(4, 1))
     store.sync()
@@ -117,7 +117,7 @@ def test_a_tail_that_is_removed_stays_away():
 
 
 def test_a_change_of_many_frames_counts_when_all_of_it_is_there(monkeypatch):
-    disk = Disk()
+    disk = FaultyDisk()
     store = founded(disk)
     for index in range(4, 10):
         store.add(*entry(index, 1, *[bytes(900_000)] * 4))
@@ -142,7 +142,7 @@ def test_a_change_of_many_frames_counts_when_all_of_it_is_there(monkeypatch):
 
 
 def test_entries_are_trimmed_together_with_the_new_base():
-    disk = Disk()
+    disk = FaultyDisk()
     store = founded(disk)
     for index in (4, 5, 6):
         store.add(*entry(index, 1))
@@ -156,13 +156,13 @@ def test_entries_are_trimmed_together_with_the_new_base():
     assert again[:] == [entry(4, 1), entry(5, 1), entry(6, 1)]
 
 
-def damage(disk: Disk, number: int) -> None:
+def damage(disk: FaultyDisk, number: int) -> None:
     disk.cached[f"snapshot-{number:020d}"].cached[60] ^= 1
 
 
 @pytest.mark.parametrize("entries", [0, 2])
 def test_a_lost_base_is_not_taken_for_a_blank_store(entries):
-    disk = Disk()
+    disk = FaultyDisk()
     store = founded(disk)
     for index in range(4, 4 + entries):
         store.add(*entry(index, 1))
@@ -173,7 +173,7 @@ def test_a_lost_base_is_not_taken_for_a_blank_store(entries):
         opened(disk)
 
 
-def compacted(disk: Disk, base: RaftSnapshot, *, keep: int) -> None:
+def compacted(disk: FaultyDisk, base: RaftSnapshot, *, keep: int) -> None:
     """A store of entries to 6 that takes another base, which leaves so many of them; the snapshot is lost then."""
     store = founded(disk)
     for index in (4, 5, 6):
@@ -192,7 +192,7 @@ def compacted(disk: Disk, base: RaftSnapshot, *, keep: int) -> None:
 
 
 def test_a_lost_snapshot_of_what_was_there_is_made_up_for_by_the_one_before():
-    disk = Disk()
+    disk = FaultyDisk()
     compacted(disk, RaftSnapshot(7, b"newer", entry(4, 1), entry(5, 1), ("a",)), keep=3)
     store = opened(disk)
     assert store.snapshot is not None
@@ -201,14 +201,14 @@ def test_a_lost_snapshot_of_what_was_there_is_made_up_for_by_the_one_before():
 
 
 def test_a_lost_snapshot_that_came_from_a_leader_is_not_gone_back_behind():
-    disk = Disk()
+    disk = FaultyDisk()
     compacted(disk, RaftSnapshot(70, b"newer", entry(40, 1), entry(41, 1), ("a",)), keep=0)
     with pytest.raises(StorageError, match="entry 40 cannot be read"):
         opened(disk)
 
 
 def test_who_votes_is_read_from_the_latest_entry():
-    disk = Disk()
+    disk = FaultyDisk()
     store = founded(disk)
     store.add(MEMBERSHIP + pack_msgpack(["add", "c"]), 4, 1)
     store.add(MEMBERSHIP + pack_msgpack(["rem", "a"]), 5, 1)
@@ -223,7 +223,7 @@ def test_who_votes_is_read_from_the_latest_entry():
 
 
 def test_many_starts_do_not_pile_up_files():
-    disk = Disk()
+    disk = FaultyDisk()
     founded(disk).close()
     for term in range(1, 140):
         store = opened(disk)
@@ -236,7 +236,7 @@ def test_many_starts_do_not_pile_up_files():
 
 @pytest.mark.parametrize("record", [b"", b"\x00x", bytes([LAST]) + b"x", bytes([1 | LAST]) + b"\xc1"])
 def test_a_log_of_something_else_is_refused_with_advice(record):
-    disk = Disk()
+    disk = FaultyDisk()
     log = DurableLog(FaultyFiles(disk))
     log.recover()
     log.append([record])

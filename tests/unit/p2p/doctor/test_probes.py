@@ -65,7 +65,7 @@ from p2p.net.http_client import HttpClient
 from p2p.net.tls import create_client_context
 from p2p.node.data_folder import open_stopped_state
 from tests.certificates import write_certificate
-from tests.commanded import Commanded, alone
+from tests.commanded import StateBuilder, single_node
 from tests.recorded_node import RecordedNode
 from tests.unit.managers.fake_nvml import FakeNvml
 from tests.unit.managers.report.test_status import sight
@@ -173,7 +173,7 @@ def test_a_folder_of_a_node_is_read_and_not_changed(tmp_path: Path):
 @pytest.mark.parametrize("kind", ["log", "voter", "copy"])
 def test_a_member_that_has_written_what_is_not_true_is_named(tmp_path: Path, kind: str):
     """Versions before this one have let it into the state."""
-    cluster, paths = Commanded(), NodeFolder(tmp_path)
+    cluster, paths = StateBuilder(), NodeFolder(tmp_path)
     join = Join(node="w", session=1, cores=1 << 60)
     cluster.do(join)
     dump = cluster.machine.dump(cluster.state)
@@ -233,7 +233,7 @@ def test_a_node_that_does_not_say_where_it_listens_is_in_trouble(tmp_path: Path)
 
 def test_what_gpus_do_is_read_from_the_status_of_the_node():
     devices = GpuSnapshot((Gpu(0, "H100", "GPU-0", 80 * 10**9, 20 * 10**9, 37.0), Gpu(1, "MIG 1g")))
-    found = build_node_status(sight(alone(), resources=ResourceSnapshot(1, 2, 3, 4, 0.0, 0, 0, gpus=devices)))
+    found = build_node_status(sight(single_node(), resources=ResourceSnapshot(1, 2, 3, 4, 0.0, 0, 0, gpus=devices)))
     told = extract_gpu_facts(json.loads(found.model_dump_json()))
     words = (
         "GPU 0 H100: 37 % busy, 60.0 of 80.0 GB in use, no job",

@@ -16,15 +16,15 @@ from p2p.net.connection_places import ConnectionLimits
 from p2p.net.errors import error_middleware
 from p2p.net.node_calls import CallRefusedError, NodeRequest, SignedClient
 from p2p.net.refusal_log import RefusalLog
-from tests.exchange_files import GAME, Holder, content_of, put_shard
-from tests.mesh_nodes import Mesh
+from tests.exchange_files import GAME, FileHolder, random_content, write_fake_shard
+from tests.mesh_nodes import InProcessMesh
 
-CONTENT = content_of(1.2)
+CONTENT = random_content(1.2)
 
 
-def run(holder: Holder, test: Callable[[SignedClient, str], Awaitable[None]]) -> None:
+def run(holder: FileHolder, test: Callable[[SignedClient, str], Awaitable[None]]) -> None:
     async def inside() -> None:
-        mesh = Mesh()
+        mesh = InProcessMesh()
         mesh.join("me", "b")
         async with mesh.serving("b", holder.handlers()), mesh.calls("me") as calls:
             await test(calls, f"http://{mesh.addresses['b'][0]}")
@@ -33,8 +33,8 @@ def run(holder: Holder, test: Callable[[SignedClient, str], Awaitable[None]]) ->
 
 
 @pytest.fixture
-def holder(tmp_path: Path) -> Holder:
-    return Holder(tmp_path, champions={GAME: "c" * 64})
+def holder(tmp_path: Path) -> FileHolder:
+    return FileHolder(tmp_path, champions={GAME: "c" * 64})
 
 
 async def got(
@@ -45,8 +45,8 @@ async def got(
         return answer.status, dict(answer.headers), await answer.read()
 
 
-def test_a_file_comes_whole_or_in_the_range_that_is_asked(holder: Holder):
-    blob = put_shard(holder.folder.shards(GAME), CONTENT).blob
+def test_a_file_comes_whole_or_in_the_range_that_is_asked(holder: FileHolder):
+    blob = write_fake_shard(holder.folder.shards(GAME), CONTENT).blob
 
     async def test(calls: SignedClient, _url: str) -> None:
         path, size = f"/blobs/{blob.sha256}", len(CONTENT)
@@ -67,8 +67,8 @@ def test_a_file_comes_whole_or_in_the_range_that_is_asked(holder: Holder):
     run(holder, test)
 
 
-def test_chunks_and_manifest_say_what_is_held(holder: Holder):
-    blobs = [put_shard(holder.folder.shards(GAME), bytes([n]), hour=n).blob for n in range(3)]
+def test_chunks_and_manifest_say_what_is_held(holder: FileHolder):
+    blobs = [write_fake_shard(holder.folder.shards(GAME), bytes([n]), hour=n).blob for n in range(3)]
 
     async def test(calls: SignedClient, _url: str) -> None:
         _, _, body = await got(calls, f"/blobs/{blobs[0].sha256}/chunks")
@@ -96,7 +96,7 @@ def test_chunks_and_manifest_say_what_is_held(holder: Holder):
         ("/manifest?cursor=1", 400),
     ],
 )
-def test_what_is_not_held_or_not_asked_rightly_is_refused(holder: Holder, path: str, status: int):
+def test_what_is_not_held_or_not_asked_rightly_is_refused(holder: FileHolder, path: str, status: int):
     async def test(calls: SignedClient, _url: str) -> None:
         with pytest.raises(CallRefusedError) as caught:
             await got(calls, path)
@@ -105,8 +105,8 @@ def test_what_is_not_held_or_not_asked_rightly_is_refused(holder: Holder, path: 
     run(holder, test)
 
 
-def test_who_is_no_member_gets_nothing(holder: Holder):
-    blob = put_shard(holder.folder.shards(GAME), b"games").blob
+def test_who_is_no_member_gets_nothing(holder: FileHolder):
+    blob = write_fake_shard(holder.folder.shards(GAME), b"games").blob
     far = {"X-Forwarded-For": "203.0.113.9"}
 
     async def test(_calls: SignedClient, url: str) -> None:
@@ -118,8 +118,8 @@ def test_who_is_no_member_gets_nothing(holder: Holder):
     run(holder, test)
 
 
-def test_a_peer_that_drops_a_download_leaves_nothing_in_the_log(holder: Holder, caplog: pytest.LogCaptureFixture):
-    blob = put_shard(holder.folder.shards(GAME), CONTENT).blob
+def test_a_peer_that_drops_a_download_leaves_nothing_in_the_log(holder: FileHolder, caplog: pytest.LogCaptureFixture):
+    blob = write_fake_shard(holder.folder.shards(GAME), CONTENT).blob
     send = holder.handlers()["GET /blobs/{sha256}"]
     began, ended = asyncio.Event(), asyncio.Event()
 
@@ -169,8 +169,8 @@ def test_a_broken_connection_to_somebody_else_is_a_fault_of_ours(caplog: pytest.
     assert caplog.records[0].exc_info is not None
 
 
-def test_a_file_that_is_gone_since_is_missing(holder: Holder):
-    blob = put_shard(holder.folder.shards(GAME), b"games").blob
+def test_a_file_that_is_gone_since_is_missing(holder: FileHolder):
+    blob = write_fake_shard(holder.folder.shards(GAME), b"games").blob
     holder.catalogue.read_contents()
     (holder.folder.shards(GAME) / f"{blob.sha256[:16]}.npz").unlink()
 

@@ -10,12 +10,12 @@ from aiohttp.test_utils import make_mocked_request
 
 from p2p.exchange.refs import compute_root_digest
 from ringrift_core.blob import CHUNK_BYTES, BlobRef, hash_file_chunks
-from tests.exchange_files import GAME, Holder, catalogue_of, content_of, fresh, put_shard
+from tests.exchange_files import GAME, FileHolder, advancing_clock, build_catalogue, random_content, write_fake_shard
 
 
 @pytest.fixture
-def holder(tmp_path: Path) -> Holder:
-    return Holder(tmp_path)
+def holder(tmp_path: Path) -> FileHolder:
+    return FileHolder(tmp_path)
 
 
 def put_record(path: Path, content: bytes) -> str:
@@ -28,7 +28,7 @@ def put_record(path: Path, content: bytes) -> str:
 
 @pytest.mark.parametrize("size", [1, CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1, 3 * CHUNK_BYTES])
 def test_a_file_has_the_reference_of_its_bytes(tmp_path: Path, size: int):
-    content = content_of(3)[:size]
+    content = random_content(3)[:size]
     (tmp_path / "file").write_bytes(content)
     ref, chunks = hash_file_chunks(tmp_path / "file")
     assert ref == BlobRef.from_bytes(content)
@@ -37,9 +37,11 @@ def test_a_file_has_the_reference_of_its_bytes(tmp_path: Path, size: int):
     ]
 
 
-def test_shards_matches_and_gauntlets_are_held_the_newest_first(holder: Holder):
-    old, new = (put_shard(holder.folder.shards(GAME), bytes([hour]), hour=hour, rows=hour + 1) for hour in (1, 2))
-    fetched = put_shard(holder.folder.fetched_shards(GAME), b"of another node", hour=3)
+def test_shards_matches_and_gauntlets_are_held_the_newest_first(holder: FileHolder):
+    old, new = (
+        write_fake_shard(holder.folder.shards(GAME), bytes([hour]), hour=hour, rows=hour + 1) for hour in (1, 2)
+    )
+    fetched = write_fake_shard(holder.folder.fetched_shards(GAME), b"of another node", hour=3)
     match = put_record(holder.folder.results(GAME), b"{}")
     gauntlet = put_record(holder.folder.gauntlets(GAME), b"{} ")
     contents = holder.catalogue.read_contents()
@@ -54,8 +56,8 @@ def test_shards_matches_and_gauntlets_are_held_the_newest_first(holder: Holder):
     assert contents.root == compute_root_digest(contents.refs)
 
 
-def test_the_manifest_of_a_shard_is_a_blob_of_its_own(holder: Holder):
-    manifest = put_shard(holder.folder.shards(GAME), b"games")
+def test_the_manifest_of_a_shard_is_a_blob_of_its_own(holder: FileHolder):
+    manifest = write_fake_shard(holder.folder.shards(GAME), b"games")
     contents = holder.catalogue.read_contents()
     (ref,) = contents.refs
     assert ref.manifest == hashlib.sha256(manifest.to_json()).hexdigest()
@@ -63,21 +65,21 @@ def test_the_manifest_of_a_shard_is_a_blob_of_its_own(holder: Holder):
     assert holder.catalogue.find_path(ref.sha256).read_bytes() == b"games"
 
 
-def test_what_is_not_what_its_name_says_is_not_held(holder: Holder):
+def test_what_is_not_what_its_name_says_is_not_held(holder: FileHolder):
     shards = holder.folder.shards(GAME)
-    right = put_shard(shards, b"games")
+    right = write_fake_shard(shards, b"games")
     (shards / f"{'0' * 16}.json").write_bytes(right.to_json())
     (shards / f"{'0' * 16}.npz").write_bytes(b"games")
-    short = put_shard(shards, b"cut off")
+    short = write_fake_shard(shards, b"cut off")
     (shards / f"{short.stem}.npz").write_bytes(b"cut")
-    put_shard(holder.folder.shards("hex8_3p"), b"elsewhere")  # a shard of hex8_2p
+    write_fake_shard(holder.folder.shards("hex8_3p"), b"elsewhere")  # a shard of hex8_2p
     put_record(holder.folder.results(GAME), b"{}")
     (holder.folder.results(GAME) / f"{'1' * 16}.json").write_bytes(b"{} under another name")
     (holder.folder.results(GAME) / "notes.json").write_bytes(b"{}")
     assert [ref.kind for ref in holder.catalogue.read_contents().refs] in (["shard", "match"], ["match", "shard"])
 
 
-def test_files_outside_of_the_rooms_are_never_held(holder: Holder):
+def test_files_outside_of_the_rooms_are_never_held(holder: FileHolder):
     models = holder.folder.models
     (models / "versions").mkdir(parents=True)
     for path in (models / f"canonical_{GAME}.pth", models / "versions" / f"{'a' * 64}.pth", holder.root / "secret"):
@@ -88,14 +90,14 @@ def test_files_outside_of_the_rooms_are_never_held(holder: Holder):
     assert holder.catalogue.read_contents().paths == {}
 
 
-def test_what_comes_and_goes_is_noticed(holder: Holder):
+def test_what_comes_and_goes_is_noticed(holder: FileHolder):
     looked = []
     for number in range(3):
-        put_shard(holder.folder.shards(GAME), bytes([number]))
+        write_fake_shard(holder.folder.shards(GAME), bytes([number]))
         looked.append(len(holder.catalogue.read_contents().refs))
     for _ in range(3):  # the folder rests
         assert len(holder.catalogue.read_contents().refs) == 3
-    last = put_shard(holder.folder.shards(GAME), b"last")
+    last = write_fake_shard(holder.folder.shards(GAME), b"last")
     looked.append(len(holder.catalogue.read_contents().refs))
     (holder.folder.shards(GAME) / f"{last.stem}.json").unlink()
     looked.append(len(holder.catalogue.read_contents().refs))
@@ -104,10 +106,10 @@ def test_what_comes_and_goes_is_noticed(holder: Holder):
 
 def test_a_look_is_at_most_one_a_second(tmp_path: Path):
     now = [0.0]
-    holder = Holder(tmp_path)
-    catalogue = catalogue_of(holder.folder, lambda: now[0])
+    holder = FileHolder(tmp_path)
+    catalogue = build_catalogue(holder.folder, lambda: now[0])
     assert catalogue.read_contents().refs == ()
-    put_shard(holder.folder.shards(GAME), b"games")
+    write_fake_shard(holder.folder.shards(GAME), b"games")
     assert catalogue.read_contents().refs == ()
     now[0] = 1.0
     assert len(catalogue.read_contents().refs) == 1
@@ -115,8 +117,8 @@ def test_a_look_is_at_most_one_a_second(tmp_path: Path):
 
 def test_a_file_is_served_by_its_digest_right_after_a_scan(tmp_path: Path):
     """Other nodes learn of a new net or match from the state, and may request it at once."""
-    folder = Holder(tmp_path).folder
-    catalogue = catalogue_of(folder, lambda: 0.0)
+    folder = FileHolder(tmp_path).folder
+    catalogue = build_catalogue(folder, lambda: 0.0)
     assert catalogue.read_contents().refs == ()
     sha256 = put_record(folder.results(GAME), b"{}")
     assert catalogue.read_chunk_digests(sha256) == (2, (sha256,))
@@ -124,30 +126,30 @@ def test_a_file_is_served_by_its_digest_right_after_a_scan(tmp_path: Path):
 
 def test_a_request_for_a_missing_file_starts_no_scan(tmp_path: Path):
     """Many nodes may ask the leader for a net that it has not fetched yet."""
-    folder = Holder(tmp_path).folder
-    catalogue = catalogue_of(folder, lambda: 0.0)
+    folder = FileHolder(tmp_path).folder
+    catalogue = build_catalogue(folder, lambda: 0.0)
     catalogue.read_contents()
     put_record(folder.results(GAME), b"{}")
     assert catalogue.find_path("0" * 64) is None
     assert catalogue.last_scan.refs == ()
 
 
-def test_a_damaged_file_has_no_chunks(holder: Holder):
-    manifest = put_shard(holder.folder.shards(GAME), b"games")
+def test_a_damaged_file_has_no_chunks(holder: FileHolder):
+    manifest = write_fake_shard(holder.folder.shards(GAME), b"games")
     assert holder.catalogue.read_chunk_digests(manifest.blob.sha256) == (5, (manifest.blob.sha256,))
     (holder.folder.shards(GAME) / f"{manifest.stem}.npz").write_bytes(b"gamez")
     assert holder.catalogue.read_chunk_digests(manifest.blob.sha256) is None
     assert holder.catalogue.read_chunk_digests("0" * 64) is None
 
 
-def test_an_own_shard_comes_before_a_fetched_copy_of_it(holder: Holder):
-    put_shard(holder.folder.fetched_shards(GAME), b"games")
-    put_shard(holder.folder.shards(GAME), b"games")
-    (ref,) = catalogue_of(holder.folder, fresh()).read_contents().refs
+def test_an_own_shard_comes_before_a_fetched_copy_of_it(holder: FileHolder):
+    write_fake_shard(holder.folder.fetched_shards(GAME), b"games")
+    write_fake_shard(holder.folder.shards(GAME), b"games")
+    (ref,) = build_catalogue(holder.folder, advancing_clock()).read_contents().refs
     assert ref.own
 
 
-def test_those_who_wait_for_a_long_first_scan_leave_the_threads_to_others(holder: Holder):
+def test_those_who_wait_for_a_long_first_scan_leave_the_threads_to_others(holder: FileHolder):
     """An election needs one, too: a node with many shards did not get through its start."""
     scan, go_on = holder.catalogue._scan_folders, threading.Event()
     holder.catalogue._scan_folders = lambda: go_on.wait(30.0) and scan()

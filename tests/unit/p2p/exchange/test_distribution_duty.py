@@ -5,12 +5,14 @@ from types import SimpleNamespace
 from config.schema import Settings
 from managers.cluster.net_reports import PendingNetDownload
 from p2p.exchange.distribution_duty import DEADLINE_MIN_S, ChampionInstallMonitor
-from tests.commanded import A, Commanded
-from tests.lone_node import StandIn
+from tests.commanded import A, StateBuilder
+from tests.lone_node import StubNode
 
 
 def test_download_is_reported_only_without_new_chunks():
-    node = StandIn(Commanded(), settings=Settings(), installer=SimpleNamespace(installed={}), is_cut_off=lambda: False)
+    node = StubNode(
+        StateBuilder(), settings=Settings(), installer=SimpleNamespace(installed={}), is_cut_off=lambda: False
+    )
     awaited = {}
     monitor = ChampionInstallMonitor(node, lambda: awaited)
 

@@ -11,8 +11,8 @@ from p2p.exchange import handover
 from p2p.exchange.download import FetchError
 from p2p.exchange.handover import DrainHandover
 from p2p.exchange.replicas import LiveNodes
-from tests.commanded import Commanded
-from tests.lone_node import StandIn
+from tests.commanded import StateBuilder
+from tests.lone_node import StubNode
 from tests.virtual_time import run_virtual
 
 ALL = frozenset("abc")
@@ -30,10 +30,10 @@ class Files:
         self.alive = alive
         self.broken: set[str] = set()
         self.fetched: list[str] = []
-        self.cluster = Commanded("a")
+        self.cluster = StateBuilder("a")
         for name in sorted({"a", *alive.nodes}):
             self.cluster.join(name)
-        node = StandIn(self.cluster, "b", settings=Settings())
+        node = StubNode(self.cluster, "b", settings=Settings())
         parts = SimpleNamespace(node=node, catalogue=self, peers=self, fetcher=self, live_nodes=lambda: self.alive)
         parts.policy, parts.table = SimpleNamespace(is_audited=lambda _: False), SimpleNamespace(rejected={})
         self.handover = DrainHandover(parts, None)  # type: ignore[arg-type]
@@ -69,7 +69,7 @@ class Files:
         run_virtual(self.handover.copy_at_risk_files())
         return "".join(sorted(self.fetched))
 
-    def only_at(self, node: str) -> str | None:
+    def list_unreplicated(self, node: str) -> str | None:
         found = run_virtual(self.handover.list_unreplicated(node))
         return None if found is None else "".join(sorted(it.sha256[0] for it in found))
 
@@ -91,7 +91,7 @@ def test_nets_of_nodes_that_stay_are_not_copied():
 def test_nets_that_nobody_needs_may_get_lost(monkeypatch: pytest.MonkeyPatch):
     files = Files(LiveNodes("b", frozenset("ab"), draining=frozenset("a")), a=[ref("1"), ref("2")])
     monkeypatch.setattr(handover, "unneeded_nets", lambda _state: frozenset({"1" * 64}))
-    assert files.only_at("a") == "2"
+    assert files.list_unreplicated("a") == "2"
     assert files.looks() == "2"
 
 
@@ -106,16 +106,21 @@ def test_a_file_that_cannot_be_fetched_holds_up_no_other():
 
 def test_what_only_one_node_has_is_found():
     files = Files(LiveNodes("b", ALL), a=[ref("1"), ref("2"), ref("3", "shard")], b=[ref("2"), ref("4")], c=[])
-    assert (files.only_at("a"), files.only_at("b"), files.only_at("c"), files.only_at("d")) == ("13", "4", "", None)
+    assert (
+        files.list_unreplicated("a"),
+        files.list_unreplicated("b"),
+        files.list_unreplicated("c"),
+        files.list_unreplicated("d"),
+    ) == ("13", "4", "", None)
     files.alive = LiveNodes("b", ALL, draining=frozenset("b"))
-    assert files.only_at("a") == "123", "the copy of b does not last"
+    assert files.list_unreplicated("a") == "123", "the copy of b does not last"
 
 
 @pytest.mark.parametrize(("guest", "copied"), [("guest.00123456", "1"), ("guest.12345678", "134")])
 def test_a_guest_hands_over_only_what_its_jobs_can_have_made(guest: str, copied: str):
     alive = LiveNodes("b", frozenset({"b", guest}), spot=frozenset({guest}), guests=frozenset({guest}))
     files = Files(alive, **{guest: [ref("1"), ref("2"), ref("3", "match"), ref("4", "gauntlet")]})
-    files.cluster.trained("1" * 64)
-    assert files.only_at(guest) == copied
+    files.cluster.train_net("1" * 64)
+    assert files.list_unreplicated(guest) == copied
     assert files.looks() == copied
-    assert files.only_at(guest) == "", "its machine may be switched off"
+    assert files.list_unreplicated(guest) == "", "its machine may be switched off"

@@ -14,9 +14,9 @@ from managers.runtime.redaction import redact_lines
 from managers.state.commands import Fail
 from p2p.exchange.log_shipper import FAILED_BYTES, TICK_S, LogShipper, rank_log_holders
 from p2p.net.node_calls import CallRefusedError
-from tests.commanded import NODE, alone, selfplay
-from tests.http_door import FakeFacade, answering
-from tests.mesh_nodes import Mesh
+from tests.commanded import NODE, selfplay, single_node
+from tests.http_door import FakeFacade, build_server_parts
+from tests.mesh_nodes import InProcessMesh
 
 GUEST, STRANGER = "guest.a0000001", "guest.a0000002"
 SECRET = "a-value-that-only-the-guest-knows"
@@ -26,11 +26,11 @@ class Scene:
     """A guest that runs one job, and the owner's node."""
 
     def __init__(self, folder):
-        self.mesh = Mesh()
+        self.mesh = InProcessMesh()
         self.mesh.join(NODE, GUEST, STRANGER)
         self.loop = self.mesh.cluster
-        name = self.loop.queued(selfplay())
-        self.loop.running(name, GUEST)
+        name = self.loop.enqueue(selfplay())
+        self.loop.start_job(name, GUEST)
         self.job = self.loop.job(name)
         self.owner, self.guest = (FakeFacade(self.loop, folder=folder / node) for node in (NODE, GUEST))
         self.guest.name = GUEST
@@ -43,7 +43,7 @@ class Scene:
 
     @asynccontextmanager
     async def connected(self):
-        async with self.mesh.serving(NODE, answering(self.owner).handlers), self.mesh.calls(GUEST) as calls:
+        async with self.mesh.serving(NODE, build_server_parts(self.owner).handlers), self.mesh.calls(GUEST) as calls:
             self.calls, self.shipper = calls, self.create_shipper(calls)
             yield
 
@@ -95,7 +95,7 @@ def test_a_machine_that_vanishes_in_mid_job_leaves_its_recent_lines(scene):
         for line in (b"one\n", b"two\n"):
             scene.log.write(line)
             await scene.shipper.ship_due_tails()
-            scene.loop.later(60)
+            scene.loop.advance(60)
         page = await scene.get("log")
         assert (page["lines"], page["ended"]) == (["one", "two"], False)
         assert "later lines may be missing" in page["note"]
@@ -111,7 +111,7 @@ def test_a_failure_reaches_an_owner_who_was_asleep(scene):
         await scene.fail()
         scene.mesh.addresses[NODE] = address
         assert (await scene.get("log-tails"))["tails"] == []
-        scene.loop.later(60)
+        scene.loop.advance(60)
         await scene.shipper.ship_due_tails()
         assert (await scene.get("log"))["lines"] == ["boom"]
 
@@ -148,7 +148,7 @@ def test_a_guest_writes_only_the_log_of_its_own_attempt_and_reads_no_log_of_a_no
 @pytest.mark.parametrize(("jobs", "status", "uploads"), [(100, None, 10), (1000, None, 1), (100, 404, 1)])
 def test_uploads_become_rarer_in_a_large_cluster_and_stop_for_an_old_holder(scene, jobs, status, uploads):
     for _ in range(jobs - 1):
-        scene.loop.queued(selfplay())
+        scene.loop.enqueue(selfplay())
     sent = []
 
     async def ask(node, *_, **__):
@@ -161,17 +161,17 @@ def test_uploads_become_rarer_in_a_large_cluster_and_stop_for_an_old_holder(scen
         for _ in range(int(2000 / TICK_S)):
             scene.log.write(b"progress\n")
             await shipper.ship_due_tails()
-            scene.loop.later(TICK_S)
+            scene.loop.advance(TICK_S)
 
     asyncio.run(steps())
     assert len(sent) == uploads
 
 
 def test_a_full_store_drops_healthy_jobs_first_and_then_those_of_the_noisiest_node(tmp_path, caplog):
-    loop, store = alone(), LogTailStore(tmp_path, files_max=4)
-    failed = [loop.queued(selfplay()) for _ in range(8)]
+    loop, store = single_node(), LogTailStore(tmp_path, files_max=4)
+    failed = [loop.enqueue(selfplay()) for _ in range(8)]
     for job in failed:
-        loop.failed(job)
+        loop.fail_job(job)
     saved = [(failed[0], "quiet"), ("healthy", "other"), *((job, "noisy") for job in failed[1:])]
     for fence, (job, node) in enumerate(saved):
         store.save(job, LogTail(fence=fence, lines=(), end=0, node=node, saved_at=1), loop.state.jobs)

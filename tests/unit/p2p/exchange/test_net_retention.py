@@ -19,28 +19,28 @@ from p2p.exchange.net_eviction import choose_evicted_nets, unneeded_nets
 from p2p.exchange.net_retention import NetRetention
 from ringrift_core.registry import ModelRegistry, Stage
 from ringrift_core.storage import make_folder
-from tests.commanded import GAME, Commanded, alone, digest, selfplay
-from tests.exchange_files import version_of
+from tests.commanded import GAME, StateBuilder, digest, selfplay, single_node
+from tests.exchange_files import build_model_version
 from tests.large_nets import GAMES, HUGE_BYTES, RENTED, rented_cluster
-from tests.lone_node import StandIn
+from tests.lone_node import StubNode
 
 MB = 1_000_000
 
 
 @pytest.fixture
-def loop(monkeypatch: pytest.MonkeyPatch) -> Commanded:
+def loop(monkeypatch: pytest.MonkeyPatch) -> StateBuilder:
     """Nets 1 to 8: 2 was champion, 4 is, 7 and 8 are the newest."""
     monkeypatch.setattr(net_eviction, "NEWEST", 2)
-    loop = alone()
+    loop = single_node()
     for number in range(1, 9):
         if number in {2, 4}:
-            loop.crowned(digest(number), elo=1400)
+            loop.add_champion(digest(number), elo=1400)
         else:
             loop.train_and_gate(digest(number), "failed", elo=1400)
     return loop
 
 
-def test_nets_stay_that_were_champion_play_are_new_or_belong_to_a_job(loop: Commanded):
+def test_nets_stay_that_were_champion_play_are_new_or_belong_to_a_job(loop: StateBuilder):
     assert unneeded_nets(loop.state) == {digest(number) for number in (1, 3, 5, 6)}
     loop.do(Enqueue(task=SelfplayTask(game=GAME, model=digest(3), sims=16), priority=50))
     assert unneeded_nets(loop.state) == {digest(number) for number in (1, 5, 6)}
@@ -50,14 +50,14 @@ def test_nets_stay_that_were_champion_play_are_new_or_belong_to_a_job(loop: Comm
     ("quota_mb", "free_gb", "left"), [(3, 5.0, 8), (1, 5.0, 6), (0, 5.0, 5), (3, 4.9, 5)]
 )  # fmt: skip
 def test_the_oldest_are_deleted_beyond_the_quota_and_all_when_the_disk_is_nearly_full(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, loop: Commanded, quota_mb: int, free_gb: float, left: int
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, loop: StateBuilder, quota_mb: int, free_gb: float, left: int
 ):
     folder = NodeFolder(tmp_path)
     registry = ModelRegistry(folder.models)
     make_folder(registry.files.versions)
     with registry._index.write() as rows:
         for number in range(1, 10):  # the state does not know the last one: a person has put it there
-            version = version_of(digest(number), MB)
+            version = build_model_version(digest(number), MB)
             at = version.registered_at + timedelta(hours=number)
             stage = Stage.PRODUCTION if number == 6 else version.stage  # the state's champion is not installed yet
             rows.add_version(replace(version, version=number, registered_at=at, stage=stage), "a test")
@@ -66,14 +66,14 @@ def test_the_oldest_are_deleted_beyond_the_quota_and_all_when_the_disk_is_nearly
         node=NodeSettings(data_dir=tmp_path, disk_floor_gb=2), exchange=ExchangeSettings(nets_gb=quota_mb / 1000)
     )
     monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=int(free_gb * 1e9)))
-    retention = NetRetention(StandIn(loop, settings=settings, folder=folder))
+    retention = NetRetention(StubNode(loop, settings=settings, folder=folder))
     assert retention.delete_unneeded() == 8 - left
     kept = [int(path.stem, 16) for path in registry.files.list_blobs()]
     assert kept == [number for number in range(1, 10) if number not in (1, 3, 5)[: 8 - left]]
     assert retention.delete_unneeded() == 0
 
 
-def all_nets(cluster: Commanded) -> dict[str, int]:
+def all_nets(cluster: StateBuilder) -> dict[str, int]:
     return {net: HUGE_BYTES for learner in cluster.state.learners.values() for net in learner.nets}
 
 
@@ -81,7 +81,7 @@ def all_nets(cluster: Commanded) -> dict[str, int]:
 def test_a_rented_machine_keeps_the_nets_of_its_jobs_and_a_small_cache(shortage: int, count: int):
     cluster = rented_cluster(GAMES, nets=8)
     held, first = all_nets(cluster), next(iter(cluster.learner().nets))
-    cluster.running(cluster.queued(selfplay(model=first)), RENTED[1])
+    cluster.start_job(cluster.enqueue(selfplay(model=first)), RENTED[1])
     kept = held.keys() - choose_evicted_nets(cluster.state, RENTED[1], held, 10_000 * MB, shortage)
     assert len(kept) == count
     assert kept >= {first, cluster.learner().player}
@@ -96,17 +96,17 @@ def test_an_own_node_keeps_fewer_of_the_newest_nets_when_they_are_large():
 
 
 def test_an_own_node_keeps_all_former_champions_on_a_full_disk():
-    cluster, held = alone(), {digest(number): 1 for number in range(1, 9)}
+    cluster, held = single_node(), {digest(number): 1 for number in range(1, 9)}
     for net in held:
-        cluster.crowned(net)
+        cluster.add_champion(net)
     for number in range(9, 40):
-        cluster.trained(digest(number))
+        cluster.train_net(digest(number))
     assert choose_evicted_nets(cluster.state, cluster.node, held, 0, 99) == []
 
 
 def test_a_full_rented_disk_loses_ended_runs_and_idle_rivals_but_nothing_of_a_running_job(tmp_path: Path, monkeypatch):
     cluster, folder = rented_cluster((GAME, "hex8_3p")), NodeFolder(tmp_path)
-    ended, running = next(iter(cluster.state.jobs.finished)), cluster.queued_training()
+    ended, running = next(iter(cluster.state.jobs.finished)), cluster.enqueue_training()
     kept = [folder.run(running) / "state.pt", folder.run(ended) / "train.jsonl", folder.rival(GAME)]
     deleted = [folder.run(ended) / "larger" / "state.pt", folder.rival("hex8_3p")]
     for path in kept + deleted:
@@ -115,5 +115,5 @@ def test_a_full_rented_disk_loses_ended_runs_and_idle_rivals_but_nothing_of_a_ru
     monkeypatch.setattr("p2p.exchange.net_retention.ENDED_RUNS_BYTES", 5)
     monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=0))
     jobs = SimpleNamespace(training_jobs=[cluster.job(running)])
-    NetRetention(StandIn(cluster, RENTED[0], settings=Settings(), folder=folder, jobs=jobs)).delete_unneeded()
+    NetRetention(StubNode(cluster, RENTED[0], settings=Settings(), folder=folder, jobs=jobs)).delete_unneeded()
     assert [path for path in kept + deleted if path.exists()] == kept

@@ -16,9 +16,9 @@ from managers.state.commands import ReportDataCount
 from managers.state.learners import DataCount
 from p2p.exchange import retention
 from p2p.exchange.retention import ShardRetention, find_expired_shards
-from tests.commanded import alone
-from tests.exchange_files import GAME, content_of, put_shard
-from tests.lone_node import StandIn
+from tests.commanded import single_node
+from tests.exchange_files import GAME, random_content, write_fake_shard
+from tests.lone_node import StubNode
 
 ROWS = 100_000  # of a shard; a window has 250,000 at least
 
@@ -37,7 +37,10 @@ def refs_in(folder: NodeFolder) -> list[FileRef]:
 
 def test_games_within_two_windows_stay_and_those_that_others_have_go_first(tmp_path: Path):
     folder = NodeFolder(tmp_path)
-    made = [put_shard(folder.shards(GAME), content_of(0.1, seed=it), hour=it, rows=ROWS).blob.sha256 for it in range(8)]
+    made = [
+        write_fake_shard(folder.shards(GAME), random_content(0.1, seed=it), hour=it, rows=ROWS).blob.sha256
+        for it in range(8)
+    ]
     old = find_expired_shards(refs_in(folder), {made[1]}, {GAME: 250_000})
     assert [it.sha256 for it in old] == [made[1], made[0], made[2]]
     assert find_expired_shards(refs_in(folder), {}, {GAME: 8_000_000}) == [], "a larger window needs them all"
@@ -53,15 +56,15 @@ def test_old_games_are_deleted_only_when_the_disk_gets_full(
     monkeypatch.setattr(retention, "FREED_GB", 0.0)
     folder = NodeFolder(tmp_path)
     for it in range(8):
-        put_shard(folder.shards(GAME), content_of(0.1, seed=it), hour=it, rows=ROWS)
+        write_fake_shard(folder.shards(GAME), random_content(0.1, seed=it), hour=it, rows=ROWS)
     settings = Settings(node=NodeSettings(data_dir=tmp_path, disk_floor_gb=2))
     table = ShardTable(folder)
     monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=int(free_gb * 1e9)))
-    cluster = alone()
+    cluster = single_node()
     cluster.do(
         ReportDataCount(game=GAME, node=next(iter(cluster.state.members)), count=DataCount(games=1, rows=250_000))
     )
-    node = StandIn(cluster, settings=settings, folder=folder)
+    node = StubNode(cluster, settings=settings, folder=folder)
     kept = ShardRetention(
         SimpleNamespace(node=node, table=table, peers=Peers(), policy=SimpleNamespace(is_audited=lambda _: False))
     )

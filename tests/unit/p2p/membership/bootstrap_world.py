@@ -31,7 +31,7 @@ TIMING = BootstrapTiming()
 
 
 @dataclass
-class World:
+class BootstrapSim:
     """Every node has a list of nodes (addresses are names), how many it expects, and a disk."""
 
     lists: dict[str, tuple[str, ...]]

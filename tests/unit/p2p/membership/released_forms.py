@@ -3,20 +3,20 @@
 from pydantic import BaseModel, ConfigDict
 
 
-class Released(BaseModel):
+class ReleasedRecord(BaseModel):
     """A record of that version."""
 
     model_config = ConfigDict(frozen=True, extra="forbid", allow_inf_nan=False)
 
 
-class Versions(Released):
+class Versions(ReleasedRecord):
     ringrift: str
     protocol: int
     rules: str
     python: str
 
 
-class Resources(Released):
+class Resources(ReleasedRecord):
     cpu_percent: float
     memory_free_bytes: int
     memory_bytes: int
@@ -26,25 +26,25 @@ class Resources(Released):
     unfit: str = ""
 
 
-class ReleasedProgress(Released):
+class ReleasedProgress(ReleasedRecord):
     progress: str = ""
     silent_s: float | None = None
 
 
-class Chunk(Released):
+class Chunk(ReleasedRecord):
     row: int
     first: int
     last: int
 
 
-class RunningJob(Released):
+class RunningJob(ReleasedRecord):
     job: str
     fence: int
     ahead: tuple[Chunk, ...] = ()
     word: ReleasedProgress = ReleasedProgress()
 
 
-class Report(Released):
+class ReleasedReport(ReleasedRecord):
     """What a released leader reads."""
 
     session: int
@@ -57,13 +57,13 @@ class Report(Released):
     clock_ahead_s: float | None = None
 
 
-class ReleasedLeaderInfo(Released):
+class ReleasedLeaderInfo(ReleasedRecord):
     silent_s: dict[str, float] = {}
     unfit: dict[str, str] = {}
     jobs: dict[str, ReleasedProgress] = {}
 
 
-class ReleasedResponse(Released):
+class ReleasedResponse(ReleasedRecord):
     """What a released node reads."""
 
     epoch: int

@@ -8,13 +8,13 @@ from p2p.membership.admin_token import AdminTokenSync
 from p2p.net.cluster_tokens import ClusterTokenVerifier
 from p2p.net.credentials import Credentials, SecretToken
 from p2p.net.principals import Principal
-from tests.commanded import Commanded
-from tests.lone_node import StandIn
+from tests.commanded import StateBuilder
+from tests.lone_node import StubNode
 
 OLD, NEW, OTHER = "old-admin-token-of-a-test", "new-admin-token-of-a-test", "token-of-another-machine"
 
 
-class Cluster(Commanded):
+class Cluster(StateBuilder):
     """Nodes with admin tokens of their own; one of them leads."""
 
     def __init__(self, *nodes: str) -> None:
@@ -33,7 +33,7 @@ class Cluster(Commanded):
             self.now += 2
             return self.submit(body, client=node)
 
-        local = StandIn(self, node, write=write, leads=self.leader == node)
+        local = StubNode(self, node, write=write, leads=self.leader == node)
         await AdminTokenSync(local, SimpleNamespace(is_voter=True), self.tokens(node, own)).sync_token()
 
     async def obeys(self, node: str, own: str | None, *shown: str | None) -> list[bool]:

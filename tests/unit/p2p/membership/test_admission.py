@@ -12,8 +12,8 @@ from p2p.membership.admission import PEER_RATE, JoinRefusedError, JoinRequest, J
 from p2p.membership.bootstrap import NodeContact
 from p2p.net.node_key import NodeKey
 from p2p.net.refusal import Refusal
-from tests.admitting import admission_of
-from tests.commanded import Commanded
+from tests.admitting import build_admission
+from tests.commanded import StateBuilder
 
 WALL = 1_700_000_000.0
 KEY, OTHER = NodeKey(b"k" * 32), NodeKey(b"o" * 32)
@@ -38,7 +38,7 @@ def record(**changes: object) -> Join:
 class Cluster:
     """A cluster of the member v, which lets nodes in."""
 
-    commanded: Commanded = field(default_factory=Commanded)
+    commanded: StateBuilder = field(default_factory=StateBuilder)
     wall: float = WALL
     is_voter: bool = True
     nonces: int = 0
@@ -46,7 +46,7 @@ class Cluster:
     def __post_init__(self) -> None:
         self.commanded.do(FoundCluster(cluster_id="c" * 32))
         self.commanded.do(VOTER)
-        self.admission = admission_of(self.commanded, "v", lambda: self.wall, self)
+        self.admission = build_admission(self.commanded, "v", lambda: self.wall, self)
 
     def wish(
         self, body: Join | None = None, *, key: NodeKey = KEY, audience: str = "v", at: float = WALL

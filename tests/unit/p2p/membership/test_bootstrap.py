@@ -27,16 +27,16 @@ from p2p.membership.bootstrap import (
     SendNodeInfo,
     bootstrap_quorum,
 )
-from tests.unit.p2p.membership.bootstrap_world import World
+from tests.unit.p2p.membership.bootstrap_world import BootstrapSim
 
 NAMES = ("a", "b", "c", "d", "e")
 X, Y = AdoptedClusterId(cluster_id="1" * 32, proposer="p"), AdoptedClusterId(cluster_id="2" * 32, proposer="q")
 LIFE = "f" * 16
 
 
-def world(names: tuple[str, ...] = NAMES, seed: int = 0, *, loss: float = 0.0, crash: float = 0.0) -> World:
+def world(names: tuple[str, ...] = NAMES, seed: int = 0, *, loss: float = 0.0, crash: float = 0.0) -> BootstrapSim:
     number, rng = bootstrap_quorum(len(names) - 1, None), np.random.default_rng(seed)
-    made = World(dict.fromkeys(names, names), dict.fromkeys(names, number), rng, loss=loss, crash=crash)
+    made = BootstrapSim(dict.fromkeys(names, names), dict.fromkeys(names, number), rng, loss=loss, crash=crash)
     for name in names:
         made.start(name)
     return made
@@ -110,7 +110,7 @@ def test_no_list_ever_agrees_on_two_clusters_and_no_node_answers_two_that_are_fo
 ):
     peers = {name: tuple(sorted(found - {name})) for name, found in lists.items()}
     expect = {name: bootstrap_quorum(len(found), None) for name, found in peers.items()}
-    made = World(peers, expect, np.random.default_rng(seed), loss=loss, crash=crash, hidden=hidden)
+    made = BootstrapSim(peers, expect, np.random.default_rng(seed), loss=loss, crash=crash, hidden=hidden)
     for parts in [*cuts, []]:
         made.parts = parts
         made.run(12)
@@ -336,7 +336,7 @@ def test_a_node_that_expects_zero_joins_a_cluster_but_never_helps_to_found_one()
 def test_voters_that_expect_each_other_form_one_cluster_with_workers_despite_losses(seed: int):
     voters = ("c", "d", "e")
     expect = {name: 3 if name in voters else 0 for name in NAMES}
-    pods = World(dict.fromkeys(NAMES, voters), expect, np.random.default_rng(seed), loss=0.5)
+    pods = BootstrapSim(dict.fromkeys(NAMES, voters), expect, np.random.default_rng(seed), loss=0.5)
     for name in NAMES:
         pods.start(name)
     pods.run(120)

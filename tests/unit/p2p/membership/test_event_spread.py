@@ -14,7 +14,7 @@ from p2p.membership.event_seal import BroadcastEvent, EventSigner
 from p2p.membership.event_spread import EVENTS_PER_NODE_MAX, EventBroadcaster
 from p2p.net.node_calls import UnreachableError
 from ringrift_core.errors import RulesError
-from tests.mesh_nodes import WALL, Mesh, key_of
+from tests.mesh_nodes import WALL, InProcessMesh, node_key
 
 ENDLESS = 10.0**17  # seconds: no browser can show this date
 
@@ -23,7 +23,7 @@ class Receiver:
     """Node `c`, which hears of the events of `a` and `b`."""
 
     def __init__(self) -> None:
-        self.mesh = Mesh()
+        self.mesh = InProcessMesh()
         self.mesh.join("a", "b", "c")
         self.router = EventRouter("c", "1", lambda: WALL)
         self.old: dict[str, BroadcastEvent] = {}  # what nodes of an earlier version have published
@@ -39,7 +39,7 @@ class Receiver:
         return json.dumps({"events": [row | {"event_id": it.event_id}], "next": "1", "gap": False}).encode()
 
     def seal(self, node: str) -> EventSigner:
-        return EventSigner(node, key_of(node), self.mesh)
+        return EventSigner(node, node_key(node), self.mesh)
 
     def event(self, node: str, number: int = 1, *, source: str = "", at: float = WALL) -> BroadcastEvent:
         """What a node sends that has published an event."""

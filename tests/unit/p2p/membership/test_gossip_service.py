@@ -17,7 +17,7 @@ from p2p.membership.event_seal import EventSigner
 from p2p.membership.event_spread import EventBroadcaster
 from p2p.membership.gossip_service import GossipService, dial_probability
 from tests import waiting
-from tests.mesh_nodes import Mesh, key_of
+from tests.mesh_nodes import InProcessMesh, node_key
 
 QUICK = replace(LAN, probe_interval_s=0.1, timeout_min_s=0.3, timeout_max_s=0.3, indirect_s=0.1, gossip_interval_s=0.01)
 NAMES = ("a", "b", "c", "d")
@@ -26,7 +26,7 @@ NAMES = ("a", "b", "c", "d")
 class Node:
     """A node that does nothing but gossip."""
 
-    def __init__(self, name: str, mesh: Mesh) -> None:
+    def __init__(self, name: str, mesh: InProcessMesh) -> None:
         self.name, self.mesh = name, mesh
         self.about = NodeMetadata(addresses=(f"{name}:8770",))
 
@@ -35,9 +35,9 @@ class Node:
         """Listen and gossip until the block ends."""
         async with self.mesh.calls(self.name) as calls:
             identity = NodeIdentity(self.name, 1)
-            self.gossip = GossipService(identity, key_of(self.name), self.mesh, calls, QUICK)
+            self.gossip = GossipService(identity, node_key(self.name), self.mesh, calls, QUICK)
             self.router = EventRouter(self.name, "1", lambda: 1.0)
-            seal = EventSigner(self.name, key_of(self.name), self.mesh)
+            seal = EventSigner(self.name, node_key(self.name), self.mesh)
             spread = EventBroadcaster(self.router, calls, self.gossip, self.mesh, seal, lambda: 1.0)
             async with self.router, self.mesh.serving(self.name, gossip_handlers(self.gossip, spread)):
                 self.begin()
@@ -70,7 +70,7 @@ def run(test: Callable[[Node, list[Node]], Awaitable[None]]) -> None:
     """Let four nodes find each other, and test with one of them and the others."""
 
     async def body() -> None:
-        mesh = Mesh()
+        mesh = InProcessMesh()
         mesh.join(*NAMES)
         nodes = [Node(name, mesh) for name in NAMES]
         async with AsyncExitStack() as stack:
@@ -92,7 +92,7 @@ def test_members_find_each_other_and_hear_what_is_new():
 
 
 def test_about_one_node_of_a_large_cluster_dials_a_newcomer_and_a_lone_node_dials_at_once():
-    mesh = Mesh()
+    mesh = InProcessMesh()
     mesh.join(*NAMES)
     assert (dial_probability(0, mesh.state), dial_probability(1, mesh.state)) == (0, 1)
     mesh.join(*(f"n{number}" for number in range(96)))

@@ -24,9 +24,9 @@ from managers.state.settings import ClusterSettings
 from p2p.api.heartbeat_api import heartbeat_handlers
 from p2p.membership.heartbeat import BAD_BODY, PATH, Clocks, HeartbeatResponse, HeartbeatSender, HeartbeatTimes
 from p2p.net.node_calls import CallRefusedError, UnreachableError
-from tests.lone_node import StandIn
-from tests.mesh_nodes import WALL, Mesh
-from tests.unit.p2p.membership.released_forms import ReleasedResponse, Report
+from tests.lone_node import StubNode
+from tests.mesh_nodes import WALL, InProcessMesh
+from tests.unit.p2p.membership.released_forms import ReleasedReport, ReleasedResponse
 from tests.virtual_time import run_virtual
 
 SOON_S = 10.0
@@ -63,7 +63,7 @@ class Cluster:
         self.wall = WALL + 3.25
         self.slips = 0  # reports whose GPUs cannot be true
 
-    def hear(self, leader: str, word: LeaderSummary | None, _at: float) -> None:
+    def record_heartbeat(self, leader: str, word: LeaderSummary | None, _at: float) -> None:
         self.heard.append((leader, word))
 
     async def do(self, *bodies: CommandPayload) -> None:
@@ -85,7 +85,7 @@ class Cluster:
             raise CallRefusedError(node, 400, OUT_OF_BOUNDS, "gpus.devices.memory_bytes is beyond", {})
         if node in self.released:
             try:
-                Report.model_validate_json(body)
+                ReleasedReport.model_validate_json(body)
             except ValidationError:
                 self.refused += 1
                 raise CallRefusedError(node, 400, "bad_request", "the request body has invalid fields", {}) from None
@@ -124,7 +124,14 @@ def run(test: Callable[[Cluster, HeartbeatSender], Awaitable[None]]) -> None:
 
             clocks = Clocks(lambda: WALL + loop.time(), loop.time)
             heartbeat = HeartbeatSender(
-                "w", cluster, consensus, report, clocks, 40.0, hear=cluster.hear, is_calm=lambda: cluster.calm
+                "w",
+                cluster,
+                consensus,
+                report,
+                clocks,
+                40.0,
+                hear=cluster.record_heartbeat,
+                is_calm=lambda: cluster.calm,
             )
             await cluster.do(
                 FoundCluster(cluster_id="c" * 32), *(Join(node=it, session=1, cores=1) for it in ("w", "v", "u"))
@@ -289,15 +296,15 @@ def test_gauges_go_only_to_a_leader_that_has_said_that_it_reads_them():
     run(test)
 
 
-def facade_of_leader(mesh: Mesh, is_twin, hear, summary: LeaderSummary) -> StandIn:
+def facade_of_leader(mesh: InProcessMesh, is_twin, hear, summary: LeaderSummary) -> StubNode:
     """The leader v as the handler of heartbeats sees it."""
     sightings = SimpleNamespace(twins=SimpleNamespace(record_heartbeat=is_twin))
     membership = SimpleNamespace(sightings=sightings, record_heartbeat=hear, leader_summary=lambda *_: summary)
-    return StandIn(mesh, "v", leads=True, membership=membership)
+    return StubNode(mesh, "v", leads=True, membership=membership)
 
 
 def test_gauges_go_only_to_nodes_that_ask_for_them():
-    mesh, summary = Mesh(), LeaderSummary(jobs={"j": MEASURED})
+    mesh, summary = InProcessMesh(), LeaderSummary(jobs={"j": MEASURED})
     mesh.join("v", "w")
     side = facade_of_leader(mesh, lambda *_: False, lambda *_: None, summary)
     content = NodeReport(session=1, versions=OWN_VERSIONS).model_dump_json().encode()
@@ -323,7 +330,7 @@ def test_a_released_node_reads_the_answer_and_is_read():
     answer = HeartbeatResponse(epoch=1, wall=WALL, known=True, word=word)
     assert ReleasedResponse.model_validate_json(answer.model_dump_json()).word.jobs["j"].progress == "3 games"
     versions = {"ringrift": "1", "protocol": 2, "rules": "r", "python": "3.11"}
-    report = Report.model_validate({"session": 1, "versions": versions, "jobs": [{"job": "j", "fence": 1}]})
+    report = ReleasedReport.model_validate({"session": 1, "versions": versions, "jobs": [{"job": "j", "fence": 1}]})
     assert NodeReport.model_validate_json(report.model_dump_json()).gpus is None
 
 
@@ -355,7 +362,7 @@ def test_a_refusal_is_known_by_its_code_whatever_the_leader_is_called():
 
 @pytest.mark.parametrize(("session", "known"), [(1, True), (2, False)])
 def test_the_leader_takes_reports_of_members_in_their_session(session: int, known: bool):
-    mesh, twins = Mesh(), [False]
+    mesh, twins = InProcessMesh(), [False]
     heard: list[tuple[str, NodeReport, float]] = []
     mesh.join("v", "w")
 

@@ -22,14 +22,14 @@ from p2p.membership.resting import (
 from p2p.net.node_key import decode_base64url, load_or_create_key
 from p2p.net.pin_file import load_pins, save_pins
 from ringrift_core.errors import RingriftError
-from tests.commanded import Commanded
+from tests.commanded import StateBuilder
 
 ID = "c" * 32
 CONTACT = NodeContact(node="a", address="198.51.100.7:8770")
 
 
 def test_a_token_is_good_for_one_member(tmp_path: Path):
-    cluster = Commanded()
+    cluster = StateBuilder()
     cluster.do(FoundCluster(cluster_id=ID))
     record, token = create_join_token(cluster.state, [CONTACT], until=cluster.now + 60)
     cluster.do(record)
@@ -53,19 +53,21 @@ def test_a_token_is_good_for_one_member(tmp_path: Path):
 
 @pytest.mark.parametrize("change", [lambda it: it[:-5], lambda it: "", lambda it: "rr1.e30", lambda it: f"{it}é"])
 def test_what_is_no_whole_token_changes_nothing(tmp_path: Path, change):
-    _, token = create_join_token(Commanded().state.model_copy(update={"cluster_id": ID}), [CONTACT], until=1e9)
+    _, token = create_join_token(StateBuilder().state.model_copy(update={"cluster_id": ID}), [CONTACT], until=1e9)
     with pytest.raises(RingriftError, match="not a valid token from `ringrift-p2p tokens create`"):
         redeem_join_token(tmp_path / "new", change(token))
     assert not (tmp_path / "new").exists()
 
 
 def test_tokens_have_no_expiry_field_while_released_versions_may_use_them():
-    _, token = create_join_token(Commanded(schema=1).state.model_copy(update={"cluster_id": ID}), [CONTACT], until=1e9)
+    _, token = create_join_token(
+        StateBuilder(schema=1).state.model_copy(update={"cluster_id": ID}), [CONTACT], until=1e9
+    )
     assert b"expires_at" not in decode_base64url(token.removeprefix("rr1."))
 
 
 def test_only_the_folder_of_a_stopped_guest_takes_a_new_token(tmp_path: Path):
-    state, folder = Commanded().state.model_copy(update={"cluster_id": ID}), NodeFolder(tmp_path)
+    state, folder = StateBuilder().state.model_copy(update={"cluster_id": ID}), NodeFolder(tmp_path)
     (_, old_token), (new, new_token) = (create_join_token(state, [CONTACT], until=1e9) for _ in range(2))
     redeem_join_token(tmp_path, old_token)
     write_node_facts(folder, {REMOVED_FACT: True})

@@ -24,9 +24,9 @@ from p2p.membership.peer_calls import PeerError
 from p2p.net.node_key import NodeKey
 from p2p.net.refusal import Refusal
 from ringrift_core.errors import StorageError
-from tests.admitting import admission_of
-from tests.commanded import Commanded
-from tests.mesh_nodes import key_of
+from tests.admitting import build_admission
+from tests.commanded import StateBuilder
+from tests.mesh_nodes import node_key
 from tests.virtual_time import run_virtual
 
 WALL = 1_700_000_000.0
@@ -48,7 +48,7 @@ class Net:
     full: set[str] = field(default_factory=set)  # nodes whose disk refuses
     hidden: set[str] = field(default_factory=set)  # nodes that nobody reaches
 
-    async def who(self, address: str) -> NodeInfo:
+    async def fetch_node_info(self, address: str) -> NodeInfo:
         await asyncio.sleep(0.01)
         if address in self.members:
             return self.members[address].node_info()
@@ -56,12 +56,12 @@ class Net:
             raise PeerError(f"{address} is down")
         return self.services[address]._core.node_info
 
-    async def adopt(self, address: str, adoption: AdoptedClusterId, own: str) -> NodeInfo:
+    async def propose_cluster_id(self, address: str, adoption: AdoptedClusterId, own: str) -> NodeInfo:
         if address not in self.services or address[:-2] in self.hidden:
-            return await self.who(address)
+            return await self.fetch_node_info(address)
         return await self.services[address].handle_proposal(adoption, own)
 
-    async def join(self, address: str, form: JoinRequest) -> JoinResponse:
+    async def request_join(self, address: str, form: JoinRequest) -> JoinResponse:
         if address not in self.members:
             raise PeerError(f"{address} is down")
         if self.refusals:
@@ -71,19 +71,19 @@ class Net:
         except JoinRefusedError as error:
             raise refused(address, error.refusal) from None
 
-    def member(self, name: str) -> Commanded:
+    def member(self, name: str) -> StateBuilder:
         """A member of a cluster, at its address."""
-        cluster = Commanded()
+        cluster = StateBuilder()
         cluster.do(FoundCluster(cluster_id="c" * 32))
-        cluster.do(Join(node=name, session=1, cores=1, public_key=key_of(name).text, addresses=(f"{name}:1",)))
-        self.members[f"{name}:1"] = admission_of(cluster, name, lambda: WALL)
+        cluster.do(Join(node=name, session=1, cores=1, public_key=node_key(name).text, addresses=(f"{name}:1",)))
+        self.members[f"{name}:1"] = build_admission(cluster, name, lambda: WALL)
         return cluster
 
     async def enter(
         self, name: str, *peers: str, expect: int = 2, session: int = 1, hindered: str = ""
     ) -> BootstrapResult:
         """One node until it is in."""
-        key: NodeKey = key_of(name)
+        key: NodeKey = node_key(name)
 
         async def record(number: int) -> Join:
             return Join(
@@ -171,7 +171,7 @@ def test_a_node_is_let_in_by_the_cluster_that_it_finds():
         assert entry == BootstrapResult(BootstrapRole.FOLLOWER, "c" * 32, (contact,), 1)
         assert net.disks["a"].cluster_id == "c" * 32
         assert net.admitted["a"] == ((contact,), 1)
-        assert cluster.state.members["a"].public_key == key_of("a").text
+        assert cluster.state.members["a"].public_key == node_key("a").text
 
     run_virtual(run())
 
@@ -180,7 +180,7 @@ def test_a_session_that_is_over_is_replaced_by_the_next_one():
     async def run() -> None:
         net = Net()
         cluster = net.member("m")
-        cluster.do(Join(node="a", session=41, cores=1, public_key=key_of("a").text))
+        cluster.do(Join(node="a", session=41, cores=1, public_key=node_key("a").text))
         assert (await net.enter("a", "m:1")).session == 42
         assert cluster.state.members["a"].session == 42
 

@@ -17,7 +17,7 @@ from managers.state.members import LEADER
 from p2p.membership.member_orders import MemberAdmin, MemberResponse
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import CallRefusedError, UnreachableError
-from tests.commanded import GAME, Commanded, training, training_outcome
+from tests.commanded import GAME, StateBuilder, training, training_outcome
 
 T = TypeVar("T")
 FILE = FileRef(kind="net", game=GAME, sha256="a" * 64, size_bytes=2_000_000, chunks="a" * 64, at=1, own=True)
@@ -27,14 +27,14 @@ class Leader:
     """A cluster led by its first node, as the orders see it."""
 
     def __init__(self, nodes: str, voters: str = "") -> None:
-        self.cluster = Commanded()
+        self.cluster = StateBuilder()
         for node in nodes:
             self.cluster.join(node)
         self.cluster.do(TakeRole(role=LEADER, node=nodes[0], session=1, lease_s=60))
         if voters:
             self.cluster.do(SetVoters(voters=tuple(voters)))
         self.voting = set(voters)
-        self.silent: dict[str, str] = {}
+        self.silent_nodes: dict[str, str] = {}
         self.files: dict[str, tuple[FileRef, ...] | None] = {}
         self.told: list[tuple[str, object]] = []
         self.withdrawn: list[str] = []
@@ -49,7 +49,7 @@ class Leader:
     async def write(self, body: CommandPayload) -> CommandResult:
         return self.cluster.submit(body)
 
-    async def only_at(self, node: str) -> tuple[FileRef, ...] | None:
+    async def list_unreplicated(self, node: str) -> tuple[FileRef, ...] | None:
         return self.files.get(node, ())
 
     async def request(
@@ -64,7 +64,9 @@ class Leader:
 
     def policy(self) -> None:
         """One pass of what chooses the voters, and of what changes their group."""
-        voters = choose_voters(self.cluster.state, dict.fromkeys(self.silent, 40.0), self.cluster.state.members.keys())
+        voters = choose_voters(
+            self.cluster.state, dict.fromkeys(self.silent_nodes, 40.0), self.cluster.state.members.keys()
+        )
         if voters != self.cluster.state.voters:
             self.cluster.do(SetVoters(voters=voters))
         self.voting = set(self.cluster.state.voters)
@@ -76,8 +78,8 @@ def do(work: Coroutine[None, None, T]) -> T:
 
 def test_a_node_is_drained_once_its_jobs_have_ended_and_others_have_its_files():
     leader = Leader("abc")
-    job = leader.cluster.queued(training())
-    fence = leader.cluster.leased(job, "b")
+    job = leader.cluster.enqueue(training())
+    fence = leader.cluster.lease(job, "b")
     leader.files["b"] = None
     first = do(leader.orders.drain("b"))
     assert (first.done, first.waits) == (False, (f"{job} must finish",))
@@ -107,7 +109,7 @@ def test_a_drained_voter_gives_its_vote_to_another_node_or_keeps_it():
 
 def test_a_silent_node_keeps_what_only_it_has():
     leader = Leader("abc")
-    leader.silent["b"] = "silent for 40 s"
+    leader.silent_nodes["b"] = "silent for 40 s"
     assert do(leader.orders.drain("b")).waits == (
         "b is silent for 40 s: cannot copy the files that exist only on that node",
     )
@@ -156,7 +158,7 @@ def test_what_would_end_the_cluster_is_refused(
     order: str, nodes: str, voters: str, silent: str, node: str, code: str, words: str
 ):
     leader = Leader(nodes, voters)
-    leader.silent = dict.fromkeys(silent, "silent for 40 s")
+    leader.silent_nodes = dict.fromkeys(silent, "silent for 40 s")
     before = leader.cluster.state
     with pytest.raises(RequestError, match=words) as refused:
         do(getattr(leader.orders, order)(node))
@@ -166,7 +168,7 @@ def test_what_would_end_the_cluster_is_refused(
 
 def test_a_silent_voter_can_be_removed():
     leader = Leader("abc", "abc")
-    leader.silent["c"] = "silent for 40 s"
+    leader.silent_nodes["c"] = "silent for 40 s"
     assert not do(leader.orders.remove("c")).done
     assert not do(leader.orders.remove("c")).done
     leader.policy()

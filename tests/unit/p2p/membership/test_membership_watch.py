@@ -9,7 +9,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Leave, SetVoters
 from p2p.membership.membership_watch import MembershipStatus, RemovalDetector
 from p2p.net.node_calls import CallRefusedError, UnreachableError
-from tests.commanded import Commanded
+from tests.commanded import StateBuilder
 
 HOUR_S = 3600.0
 UNKNOWN = "unknown_sender"
@@ -36,7 +36,7 @@ class Others:
 
 
 def state(*, member: bool = True) -> ClusterState:
-    cluster = Commanded()
+    cluster = StateBuilder()
     for node in "abcn":
         cluster.join(node)
     cluster.do(SetVoters(voters=("a", "b", "c")))

@@ -7,8 +7,8 @@ from p2p.membership.peer_calls import PeerError
 from p2p.membership.peer_finder import MovedVoterFinder
 from p2p.membership.reach import KeyProof, KeyProofRequest, sign_key_proof
 from p2p.node.voter_sync import build_raft_peers
-from tests.commanded import Commanded
-from tests.mesh_nodes import key_of
+from tests.commanded import StateBuilder
+from tests.mesh_nodes import node_key
 
 PEERS = ("x:8770", "y:8770", "b:8770", "down:8770")
 THERE = {"x:8770": "b", "y:8770": "stranger", "b:8770": "b"}
@@ -18,15 +18,15 @@ class Network:
     def __init__(self) -> None:
         self.dialled: list[str] = []
 
-    async def prove(self, address: str, asked: KeyProofRequest) -> KeyProof:
+    async def request_key_proof(self, address: str, asked: KeyProofRequest) -> KeyProof:
         self.dialled.append(address)
         if address not in THERE:
             raise PeerError(f"{address} is down")
-        return sign_key_proof(key_of(THERE[address]), asked)
+        return sign_key_proof(node_key(THERE[address]), asked)
 
 
-def joined(cluster: Commanded, name: str, session: int, host: str) -> None:
-    key = key_of(name).text
+def joined(cluster: StateBuilder, name: str, session: int, host: str) -> None:
+    key = node_key(name).text
     cluster.do(
         Join(
             node=name,
@@ -40,7 +40,7 @@ def joined(cluster: Commanded, name: str, session: int, host: str) -> None:
 
 
 def test_a_voter_is_found_by_its_key_and_counts_as_there_until_its_record_names_other_addresses():
-    cluster, network = Commanded(), Network()
+    cluster, network = StateBuilder(), Network()
     joined(cluster, "a", 1, "a")
     joined(cluster, "b", 1, "b")
     finder = MovedVoterFinder(PEERS, network, cluster)

@@ -14,22 +14,22 @@ class Peers:
     """Peers by address, and who was asked."""
 
     def __init__(self, **clusters: str | None) -> None:
-        self.clusters = clusters
+        self.cluster_ids = clusters
         self.asked: list[str] = []
 
-    async def who(self, address: str) -> NodeInfo:
+    async def fetch_node_info(self, address: str) -> NodeInfo:
         self.asked.append(address)
-        return NodeInfo(node=address, life="0" * 16, cluster_id=self.clusters[address])
+        return NodeInfo(node=address, life="0" * 16, cluster_id=self.cluster_ids[address])
 
 
 def test_a_peer_of_this_cluster_is_asked_again_after_a_while_and_any_other_at_each_look():
     peers = Peers(here=OWN, there=OTHER, new=None)
-    watch = ForeignPeerMonitor("me", tuple(peers.clusters), SimpleNamespace(state=ClusterState(cluster_id=OWN)))
+    watch = ForeignPeerMonitor("me", tuple(peers.cluster_ids), SimpleNamespace(state=ClusterState(cluster_id=OWN)))
     for _ in range(SETTLED_POLLS):
         asyncio.run(watch.check_peers(peers))
         (remark,) = (condition.summary for condition in watch.conditions)
         assert "the peer there (there) is in the cluster bbb" in remark
-    assert [peers.asked.count(it) for it in peers.clusters] == [1, SETTLED_POLLS, SETTLED_POLLS]
-    peers.clusters["here"] = OTHER
+    assert [peers.asked.count(it) for it in peers.cluster_ids] == [1, SETTLED_POLLS, SETTLED_POLLS]
+    peers.cluster_ids["here"] = OTHER
     asyncio.run(watch.check_peers(peers))
     assert len(watch.conditions) == 2

@@ -19,10 +19,10 @@ from p2p.membership.reach import (
     rank_by_frequency,
     sign_key_proof,
 )
-from tests.mesh_nodes import key_of
+from tests.mesh_nodes import node_key
 
 NONCE = KeyProofRequest(nonce="ab" * 16)
-KEY = key_of("a").text
+KEY = node_key("a").text
 
 
 def form(*addresses: str, port: int = 8770) -> DialBackRequest:
@@ -36,11 +36,11 @@ class Network:
         self.nodes = {address.replace("_", "."): node for address, node in nodes.items()}
         self.dialled: list[str] = []
 
-    async def prove(self, address: str, asked: KeyProofRequest, _public_key: str = "") -> KeyProof:
+    async def request_key_proof(self, address: str, asked: KeyProofRequest, _public_key: str = "") -> KeyProof:
         self.dialled.append(address)
         if address not in self.nodes:
             raise PeerError(f"{address} is down")
-        return sign_key_proof(key_of(self.nodes[address]), asked)
+        return sign_key_proof(node_key(self.nodes[address]), asked)
 
 
 def trials(network: Network, *known: str) -> DialBackService:
@@ -68,10 +68,10 @@ def test_nobody_is_sent_elsewhere_than_to_the_caller_and_to_known_addresses(
 
 
 def test_a_proof_is_good_for_one_nonce_and_one_key():
-    proof = sign_key_proof(key_of("a"), NONCE)
+    proof = sign_key_proof(node_key("a"), NONCE)
     assert is_valid_proof(KEY, NONCE, proof)
     assert not is_valid_proof(KEY, KeyProofRequest(nonce="ac" * 16), proof)
-    assert not is_valid_proof(key_of("b").text, NONCE, proof)
+    assert not is_valid_proof(node_key("b").text, NONCE, proof)
     assert not is_valid_proof(KEY, NONCE, KeyProof(signature="no base64url!"))
 
 

@@ -37,26 +37,26 @@ from p2p.membership.recovery import LOST, SEQ_LEAP, prepare_recovery, recover_as
 from p2p.membership.resting import NAME_FACT, NON_VOTER_FACT, read_node_facts, write_node_facts
 from p2p.node.data_folder import ConsensusMode, detect_consensus_mode
 from ringrift_core.errors import RingriftError, StorageError
-from tests.commanded import GAME, Commanded, digest
+from tests.commanded import GAME, StateBuilder, digest
 
 OLD = "0" * 32
 AT = datetime(2026, 1, 31, 12, 0, 5, tzinfo=UTC)
 NET = digest(7)
 
 
-def led() -> Commanded:
+def led() -> StateBuilder:
     """Three voters, one of whom leads, and a champion."""
-    cluster = Commanded()
+    cluster = StateBuilder()
     cluster.do(FoundCluster(cluster_id=OLD))
     for node in "abc":
         cluster.join(node)
     cluster.do(SetVoters(voters=("a", "b", "c")))
     cluster.do(TakeRole(role=LEADER, node="a", session=1, lease_s=60.0, term=9))
-    cluster.sealed(NET)
+    cluster.force_promote(NET)
     return cluster
 
 
-def body(cluster: Commanded, number: int, wish: CommandPayload) -> bytes:
+def body(cluster: StateBuilder, number: int, wish: CommandPayload) -> bytes:
     return bytes(TAG_BYTES) + encode(cluster.command(wish, "late", number))
 
 

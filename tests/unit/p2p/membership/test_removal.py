@@ -13,7 +13,7 @@ from p2p.membership.bootstrap import NodeContact
 from p2p.membership.removal import LEADERLESS_S, PAUSE_S, DemotionDetector, proves_demotion
 from p2p.membership.voter_report import VoterReport, merge_voter_reports
 from p2p.net.node_calls import UnreachableError
-from tests.commanded import Commanded
+from tests.commanded import StateBuilder
 
 OLD = "0" * 32
 
@@ -57,7 +57,7 @@ class Others:
     standings: dict[str, VoterReport]
     codes: dict[str, str] = field(default_factory=dict)  # of what refuses at the addresses of the others
     asked: list[str] = field(default_factory=list)
-    merged_with: list[NodeContact] = field(default_factory=list)
+    apply_page: list[NodeContact] = field(default_factory=list)
     now: float = 100.0
 
     async def request(
@@ -69,15 +69,17 @@ class Others:
             raise UnreachableError(node, "it is down", frozenset({self.codes.get(node, "")}))
         return self.standings[node].model_dump_json().encode()
 
-    def learn(self, contacts: Iterable[NodeContact]) -> None:
-        self.merged_with += contacts
+    def learn_addresses(self, contacts: Iterable[NodeContact]) -> None:
+        self.apply_page += contacts
 
     def removal(self, own: VoterReport = C) -> DemotionDetector:
-        return DemotionDetector("c", self, SimpleNamespace(own_report=lambda: own), self.learn, lambda: self.now)
+        return DemotionDetector(
+            "c", self, SimpleNamespace(own_report=lambda: own), self.learn_addresses, lambda: self.now
+        )
 
 
 def state() -> ClusterState:
-    cluster = Commanded()
+    cluster = StateBuilder()
     for node in "abcw":
         cluster.join(node)
     cluster.do(SetVoters(voters=("a", "b", "c")))
@@ -111,7 +113,7 @@ def test_one_of_the_present_voters_says_it_and_where_they_are():
     looks(others, removal)
     assert looks(others, removal, later_s=LEADERLESS_S)
     assert "b reports that the voters are a, b, d" in removal.message
-    assert where[0] in others.merged_with
+    assert where[0] in others.apply_page
 
 
 def test_voters_that_are_new_to_it_are_named_by_another_member_and_asked_themselves():
@@ -122,7 +124,7 @@ def test_voters_that_are_new_to_it_are_named_by_another_member_and_asked_themsel
     looks(others, removal)
     assert looks(others, removal, later_s=LEADERLESS_S)
     assert sorted(others.asked) == ["a", "b", "d", "e", "f", "w"]
-    assert others.merged_with[:3] == [*where]
+    assert others.apply_page[:3] == [*where]
     liar = Others({"w": worker})
     removal = liar.removal()
     looks(liar, removal)

@@ -8,12 +8,12 @@ from managers.state.members import LEADER
 from p2p.membership import state_dangers as state_dangers_module
 from p2p.membership.state_dangers import check_state_limits, find_state_risks
 from p2p.net.view_token import make_view_token
-from tests.commanded import GAME, Commanded
+from tests.commanded import GAME, StateBuilder
 
 
-def cluster_of(nodes: str, *, voters: str = "", spot: str = "", hidden: str = "") -> Commanded:
+def cluster_of(nodes: str, *, voters: str = "", spot: str = "", hidden: str = "") -> StateBuilder:
     """A cluster led by its first node."""
-    cluster = Commanded("a")
+    cluster = StateBuilder("a")
     for node in nodes:
         addresses = () if node in hidden else (f"{node}:1",)
         raft = "".join(addresses)
@@ -24,7 +24,7 @@ def cluster_of(nodes: str, *, voters: str = "", spot: str = "", hidden: str = ""
     return cluster
 
 
-def with_lies() -> Commanded:
+def with_lies() -> StateBuilder:
     """One whose member b has counted 2^60 games."""
     cluster = cluster_of("ab")
     cluster.do(ReportDataCount(game=GAME, node="b", count=DataCount(games=1 << 60)))
@@ -49,7 +49,7 @@ def with_lies() -> Commanded:
     ],
 )
 def test_the_leader_says_what_endangers_the_state_and_what_to_do(
-    cluster: Commanded, copies: str, peers: tuple[str, ...], found: list[str]
+    cluster: StateBuilder, copies: str, peers: tuple[str, ...], found: list[str]
 ):
     cluster.do(make_view_token(until=2e9)[0])
     texts = [it.summary for it in find_state_risks(cluster.state, "a", {*copies}, peers)]

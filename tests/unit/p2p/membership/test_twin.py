@@ -11,7 +11,7 @@ from p2p.membership.peer_calls import KeyProofClient
 from p2p.membership.reach import DialBackService
 from p2p.membership.twin import ADDRESSES_FACT, last_run_addresses, require_no_running_clone
 from ringrift_core.errors import RingriftError
-from tests.mesh_nodes import Mesh, key_of
+from tests.mesh_nodes import InProcessMesh, node_key
 from tests.unit.p2p.membership.test_reach import KEY, Network
 
 
@@ -32,7 +32,7 @@ def test_where_nobody_or_another_node_answers_it_starts():
 
 
 def test_a_node_that_calls_itself_is_no_twin(monkeypatch: pytest.MonkeyPatch):
-    mesh, key = Mesh(), key_of("a")
+    mesh, key = InProcessMesh(), node_key("a")
 
     async def look() -> None:
         trials = DialBackService(KeyProofClient(), lambda _key: (), lambda: 0.0)

@@ -16,11 +16,11 @@ from p2p.net.errors import RequestError
 from p2p.net.node_calls import CallRefusedError, UnreachableError
 from p2p.net.schema_fence import SCHEMA_HEADER, SCHEMA_TOO_OLD, SchemaFence, parse_schema_header
 from ringrift_core.errors import RingriftError
-from tests.commanded import Commanded
+from tests.commanded import StateBuilder
 
 
 def build_cluster(*nodes):
-    cluster = Commanded(schema=1)
+    cluster = StateBuilder(schema=1)
     for node in nodes:
         cluster.do(Join(node=node, session=1, cores=1))
     return cluster

@@ -9,8 +9,8 @@ from managers.state.commands import Join
 from p2p.membership.reach import DialBackRequest, DialBackResponse
 from p2p.membership.whereabouts import FAILURES_NEEDED, HEALTHY_SKIPS, AddressMonitor
 from p2p.net.node_calls import CallRefusedError, UnreachableError
-from tests.commanded import Commanded
-from tests.mesh_nodes import key_of
+from tests.commanded import StateBuilder
+from tests.mesh_nodes import node_key
 
 OLD, NEW = "10.0.0.1:8770", "10.0.0.9:8770"
 
@@ -19,15 +19,15 @@ class Others:
     """Members that reach a node at some addresses; None: of a version that cannot try."""
 
     def __init__(self, *members: str, recorded: Sequence[str] = (OLD,)) -> None:
-        self.cluster = Commanded()
-        self.cluster.do(Join(node="a", session=1, cores=1, public_key=key_of("a").text, addresses=tuple(recorded)))
+        self.cluster = StateBuilder()
+        self.cluster.do(Join(node="a", session=1, cores=1, public_key=node_key("a").text, addresses=tuple(recorded)))
         for name in members:
             self.cluster.do(Join(node=name, session=1, cores=1, addresses=(f"{name}:8770",)))
         self.reach: dict[str, tuple[str, ...] | None] = {}
         self.asked: list[str] = []
         self.kept: list[tuple[str, ...]] = []
         node = NodeSettings(host="0.0.0.0", node_id="a")
-        self.watch = AddressMonitor(node, key_of("a").text, self, self.cluster, self.keep, SimpleNamespace(parked=0))
+        self.watch = AddressMonitor(node, node_key("a").text, self, self.cluster, self.keep, SimpleNamespace(parked=0))
 
     async def keep(self, addresses: tuple[str, ...]) -> None:
         self.kept.append(addresses)

@@ -16,8 +16,8 @@ from p2p.membership.peer_calls import KeyProofClient
 from p2p.membership.reach import DialBackService, is_member_at_address
 from p2p.net.address_proofs import PAUSE_MAX_S, TRIES_MAX, AddressVerifier
 from p2p.net.node_calls import CallerIdentity, SignedClient, UnreachableError
-from tests.commanded import named_origin
-from tests.mesh_nodes import CLUSTER, WALL, Mesh, key_of
+from tests.commanded import origin_from_name
+from tests.mesh_nodes import CLUSTER, WALL, InProcessMesh, node_key
 
 GUEST = "guest.0123abcd"
 HOUR_S = 3600
@@ -28,10 +28,10 @@ class World:
 
     def __init__(self, node: str = "b", others: int = 2) -> None:
         self.now, self.session, self.node = 0.0, CLOCK_SESSION_MIN, node
-        self.right: set[str] = set()
+        self.solutions: set[str] = set()
         self.asked: list[tuple[float, str]] = []
         self.others = {f"n{number}": self.member(f"n{number}") for number in range(others)}
-        self.proofs = AddressVerifier(self.prove, self, lambda: self.now, Random(1))
+        self.proofs = AddressVerifier(self.request_key_proof, self, lambda: self.now, Random(1))
 
     @property
     def state(self) -> SimpleNamespace:
@@ -45,13 +45,13 @@ class World:
             gpus=0,
             memory_bytes=0,
             joined_at=0.0,
-            origin=named_origin(node),
-            public_key=key_of(node).text,
+            origin=origin_from_name(node),
+            public_key=node_key(node).text,
         )
 
-    async def prove(self, _member: Member, address: str) -> bool:
+    async def request_key_proof(self, _member: Member, address: str) -> bool:
         self.asked.append((self.now, address))
-        return address in self.right
+        return address in self.solutions
 
     def call(self, *addresses: str) -> list[bool]:
         async def inside() -> list[bool]:
@@ -62,7 +62,7 @@ class World:
 
 def test_an_address_is_proven_once_in_each_session():
     world = World()
-    world.right = {"b:1"}
+    world.solutions = {"b:1"}
     assert [world.call("b:1") for _ in range(3)] == [[True]] * 3
     assert len(world.asked) == 1
     world.session += 1
@@ -83,7 +83,7 @@ def test_a_wrong_address_is_tried_a_few_times_and_then_seldom():
 def test_new_sessions_and_addresses_do_not_make_a_node_try_more_often():
     """Also when the member answers at one address of its own."""
     world = World()
-    world.right = {"b:1"}
+    world.solutions = {"b:1"}
     for second in range(HOUR_S):
         world.now, world.session = float(second), world.session + 1
         world.call("b:1", f"stranger:{second}")
@@ -104,18 +104,18 @@ def test_in_a_large_cluster_a_guest_is_tried_by_one_node_after_the_other():
 
 def test_a_node_that_restarts_is_found_at_once_where_it_was():
     world = World()
-    world.right = {"b:1"}
+    world.solutions = {"b:1"}
     world.call("b:1")
-    world.right, world.session = set(), world.session + 1
+    world.solutions, world.session = set(), world.session + 1
     assert world.call(*["b:1"] * 3) == [False] * 3
-    world.right = {"b:1"}
+    world.solutions = {"b:1"}
     assert world.call("b:1") == [True]
 
 
 @pytest.mark.parametrize("release", ["this", "0.1.0"])
 def test_a_stranger_gets_nothing_but_the_question_and_the_member_its_call(release: str):
     async def test() -> None:
-        mesh, seen = Mesh(), list[tuple[str, str | None]]()
+        mesh, seen = InProcessMesh(), list[tuple[str, str | None]]()
         mesh.join("a", "b", GUEST)
 
         async def stranger(request: web.Request) -> web.Response:
@@ -128,10 +128,10 @@ def test_a_stranger_gets_nothing_but_the_question_and_the_member_its_call(releas
         app, dialling = web.Application(), KeyProofClient()
         app.router.add_route("*", "/{path:.*}", stranger)
         known = {} if release == "0.1.0" else reachability_handlers(
-            key_of("b"), DialBackService(dialling, lambda _: (), lambda: 0.0)
+            node_key("b"), DialBackService(dialling, lambda _: (), lambda: 0.0)
         )  # fmt: skip
         proofs = AddressVerifier(partial(is_member_at_address, dialling), mesh, lambda: 0.0, Random(1))
-        caller = CallerIdentity("a", lambda: CLUSTER, key_of("a"), lambda: 0, lambda: WALL)
+        caller = CallerIdentity("a", lambda: CLUSTER, node_key("a"), lambda: 0, lambda: WALL)
         async with TestServer(app) as server, mesh.serving("b", {"GET /jobs": jobs, **known}):
             there = f"127.0.0.1:{server.port}"
             addresses = {"b": (there, *mesh.addresses["b"]), GUEST: (there, *mesh.addresses["b"])}
@@ -148,12 +148,12 @@ def test_a_stranger_gets_nothing_but_the_question_and_the_member_its_call(releas
 
 def test_a_configured_peer_is_found_soon_after_its_name_resolves():
     world = World()
-    world.proofs = AddressVerifier(world.prove, world, lambda: world.now, Random(1), peers=("b:1",))
+    world.proofs = AddressVerifier(world.request_key_proof, world, lambda: world.now, Random(1), peers=("b:1",))
     for tick in range(600):
         world.now = tick / 10
         assert world.call("b:1", "old-address:1") == [False, False]
     addresses = [address for _, address in world.asked]
     assert addresses.count("b:1") <= 60
     assert addresses.count("old-address:1") <= TRIES_MAX
-    world.now, world.right = world.now + 5, {"b:1"}
+    world.now, world.solutions = world.now + 5, {"b:1"}
     assert world.call("b:1") == [True]

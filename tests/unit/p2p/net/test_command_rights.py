@@ -27,14 +27,14 @@ from managers.state.learners import DataCount
 from managers.state.members import LEADER, RENTER
 from p2p.net.command_rights import RIGHTS, authorize_command
 from p2p.net.refusal import Refusal
-from tests.commanded import GAME, Commanded, selfplay, selfplay_outcome
+from tests.commanded import GAME, StateBuilder, selfplay, selfplay_outcome
 
 NOW = 1000.0
 COUNT = DataCount(games=1, rows=1, evaluations=1)
 
 
-def joined() -> Commanded:
-    cluster = Commanded()
+def joined() -> StateBuilder:
+    cluster = StateBuilder()
     for node in ("w", "o", GUEST):
         cluster.join(node)
     return cluster
@@ -42,7 +42,7 @@ def joined() -> Commanded:
 
 def refused(
     body: CommandPayload,
-    cluster: Commanded | None = None,
+    cluster: StateBuilder | None = None,
     *,
     client: str = "w/1/X",
     at: float = NOW,
@@ -54,12 +54,12 @@ def refused(
     return "" if found is None else found.code
 
 
-def working() -> tuple[Commanded, str, str]:
+def working() -> tuple[StateBuilder, str, str]:
     """A job of w, a job of another node."""
-    cluster = Commanded()
-    mine, other = cluster.queued(selfplay()), cluster.queued(selfplay())
-    cluster.leased(mine, "w")
-    cluster.leased(other, "o")
+    cluster = StateBuilder()
+    mine, other = cluster.enqueue(selfplay()), cluster.enqueue(selfplay())
+    cluster.lease(mine, "w")
+    cluster.lease(other, "o")
     return cluster, mine, other
 
 
@@ -192,9 +192,9 @@ def test_the_games_of_a_guest_are_counted_by_others():
     ],
 )
 def test_an_audited_guest_counts_its_own_games_at_a_plausible_rate(whose, rows, ahead_s, code):
-    guest, cluster = "guest.1000000a", Commanded()
+    guest, cluster = "guest.1000000a", StateBuilder()
     cluster.join(guest)
-    now = cluster.later(60)
+    now = cluster.advance(60)
     body = ReportDataCount(
         game=GAME, node=guest[:-1] + whose, count=DataCount(games=1, rows=rows, newest_at=now + ahead_s)
     )
@@ -226,7 +226,7 @@ def test_what_no_real_node_writes_is_refused_as_for_good():
     ],
 )
 def test_only_a_trusted_member_changes_settings_and_only_to_valid_ones(node, changes, code):
-    cluster = Commanded()
+    cluster = StateBuilder()
     cluster.join(node)
     cluster.do(ChangeSettings(expected=0, values={"selfplay.previous_share": 0.6}, by="a", source="seed"))
     body = ChangeSettings(**{"expected": 1, "values": {"seed": 2}, "by": node, "source": "restart", **changes})

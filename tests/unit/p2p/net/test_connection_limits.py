@@ -25,7 +25,7 @@ from p2p.net.principals import Principal
 from p2p.net.refusal_log import RefusalLog
 from p2p.net.tls import create_server_context
 from tests.certificates import write_certificate
-from tests.guarded_node import ADMIN_TOKEN, LIMITS, Node, guarded_node, tokens
+from tests.guarded_node import ADMIN_TOKEN, LIMITS, GuardedNode, build_credentials, guarded_node
 from tests.slow_reader import read_slowly
 
 LIMIT = ClientTimeout(total=20)
@@ -232,7 +232,7 @@ def test_an_error_of_the_block_stays_what_it_is():
 
 def test_whoever_reaches_the_unix_socket_is_admin_unless_it_is_forwarded(tmp_path: Path):
     async def run() -> None:
-        node = Node(tokens())
+        node = GuardedNode(build_credentials())
         app = web.Application(middlewares=[error_middleware, auth_middleware(node.gate())])
         app.add_routes([web.post("/admin/halt", node.handle)])
         runner = web.AppRunner(app, access_log=None)
@@ -265,7 +265,7 @@ def test_members_behind_one_address_keep_their_connections_while_strangers_fill_
         async with guarded_node(limits=ConnectionLimits(total=2, per_site=2)) as node:
 
             async def ask(connection: tuple[asyncio.StreamReader, asyncio.StreamWriter]) -> None:
-                signed = "".join(f"{name}: {value}\r\n" for name, value in node.envelope("GET", "/status").items())
+                signed = "".join(f"{name}: {value}\r\n" for name, value in node.signed_header("GET", "/status").items())
                 connection[1].write(f"GET /status HTTP/1.1\r\nHost: localhost\r\n{signed}\r\n".encode())
                 assert (await connection[0].readuntil(b"}")).startswith(b"HTTP/1.1 200")
 

@@ -19,8 +19,8 @@ from p2p.net.pin_file import PINS_NAME, load_pins
 from p2p.net.tls import create_client_context, create_server_context
 from ringrift_core.errors import StorageError
 from tests.certificates import write_certificate
-from tests.mesh_nodes import WALL, Mesh, key_of
-from tests.unit.p2p.net.test_relay import Net, three
+from tests.mesh_nodes import WALL, InProcessMesh, node_key
+from tests.unit.p2p.net.test_relay import RelayNetwork, three
 
 
 @pytest.mark.parametrize("target", ["b", "l"], ids=["direct", "relayed"])
@@ -43,14 +43,14 @@ from tests.unit.p2p.net.test_relay import Net, three
 def test_which_certificates_are_accepted(tmp_path: Path, monkeypatch, *, target, caller, server, pinned, is_accepted):
     files = write_certificate(tmp_path, "127.0.0.1")
     (tmp_path / IDENTITY_FOLDER).mkdir()
-    monkeypatch.setattr(key_pins, "load_or_create_key", lambda _: key_of(target))
+    monkeypatch.setattr(key_pins, "load_or_create_key", lambda _: node_key(target))
     configured = None if server == "rented" else create_server_context(*files)
     served = configured if server == "released" else create_node_key_context(tmp_path, configured)
     trust = create_client_context(files[0]) if caller == "own" else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    net = Net({"a": files} if caller == "own" else {})
+    net = RelayNetwork({"a": files} if caller == "own" else {})
     net.contexts = dict.fromkeys("abl", (served, trust))
     if pinned != "nothing":
-        net.pins[target] = KeyPin(key_of(target if pinned == "its key" else "other").text)
+        net.pins[target] = KeyPin(node_key(target if pinned == "its key" else "other").text)
 
     async def run() -> None:
         async with three(net) as (node, _, _):
@@ -65,14 +65,14 @@ def test_which_certificates_are_accepted(tmp_path: Path, monkeypatch, *, target,
 
 
 def create_token(*, tls: bool) -> str:
-    mesh = Mesh()
+    mesh = InProcessMesh()
     mesh.join("a")
     return create_join_token(mesh.state, [NodeContact(node="a", address="a:8770")], WALL, rented=True, tls=tls)[1]
 
 
 def test_a_token_with_pins_turns_tls_on_and_trusts_no_ca(tmp_path: Path):
     redeem_join_token(tmp_path, create_token(tls=True))
-    assert load_pins(tmp_path) == {"a": key_of("a").text}
+    assert load_pins(tmp_path) == {"a": node_key("a").text}
     access = load_listener_security(NodeSettings(data_dir=tmp_path), {})
     assert access.tls is not None
     assert (access.client_tls.verify_mode, access.client_tls.cert_store_stats()["x509"]) == (ssl.CERT_REQUIRED, 0)

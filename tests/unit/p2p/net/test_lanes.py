@@ -23,9 +23,9 @@ from p2p.net.member_keys import MemberKeys
 from p2p.net.node_calls import CONNECTIONS_PER_NODE_MAX, CallTimeoutError, UnreachableError
 from p2p.net.relay import STREAMS_PER_NODE_MAX, find_rented_relays
 from p2p.node.cluster_link import FAILURES
-from tests.mesh_nodes import CLUSTER, WALL, Mesh, key_of
-from tests.node_parts import resting_node
-from tests.unit.p2p.net.test_relay import HANDLERS, WAIT_S, Net, pair, park, until, working
+from tests.mesh_nodes import CLUSTER, WALL, InProcessMesh, node_key
+from tests.node_parts import unstarted_node
+from tests.unit.p2p.net.test_relay import HANDLERS, WAIT_S, RelayNetwork, pair, park, until, working
 
 HIDDEN, RENTED, INVITED = "guest.aaaaaaaa", "guest.bbbbbbbb", "guest.00cccccc"
 
@@ -45,7 +45,7 @@ def test_a_node_sends_commands_while_its_file_calls_hang_and_after_they_have_fai
 
         app = web.Application()
         app.router.add_post("/cluster/{route}", handle)
-        async with TestServer(app) as server, resting_node(Settings(node=NodeSettings(data_dir=tmp_path))) as node:
+        async with TestServer(app) as server, unstarted_node(Settings(node=NodeSettings(data_dir=tmp_path))) as node:
             owner = Join(node="owner", session=1, cores=1, addresses=(f"127.0.0.1:{server.port}",))
             for body in (FoundCluster(cluster_id=CLUSTER), owner):
                 await node.local.proposer("test").propose(body)
@@ -69,14 +69,14 @@ def test_a_node_sends_commands_while_its_file_calls_hang_and_after_they_have_fai
 
 @pytest.mark.parametrize("target", ["/blobs/1", "/manifest?kind=net", "/cluster/shards", "/cluster/relay/l?lane=file"])
 def test_file_calls_do_not_use_up_the_allowance_for_control_calls(target: str):
-    mesh = Mesh()
+    mesh = InProcessMesh()
     mesh.join("a", "b")
     verifier = RequestVerifier(CLUSTER, "a", MemberKeys(lambda: mesh.state, "a"), since=0.0, limits=NonceLimits(each=3))
 
     def is_accepted(path: str) -> bool:
         call = SignedRequestParts.of("GET", path, b"")
         header = sign_request(
-            call, "b", Recipient("a", CLUSTER, 0), key_of("b"), now=WALL, nonce=secrets.token_bytes(12)
+            call, "b", Recipient("a", CLUSTER, 0), node_key("b"), now=WALL, nonce=secrets.token_bytes(12)
         )
         return isinstance(verifier.check(call, header, now=WALL, epoch=0), VerifiedSender)
 
@@ -120,10 +120,10 @@ def test_files_of_a_guest_without_an_address_bypass_the_owner(monkeypatch: pytes
     monkeypatch.setattr(relays, "POLL_S", 0.05)
 
     async def run() -> None:
-        net = Net()
+        net = RelayNetwork()
         net.join(RENTED, INVITED)
         net.cluster.do(
-            Join(node=HIDDEN, origin="rented", session=CLOCK_SESSION_MIN, cores=1, public_key=key_of(HIDDEN).text)
+            Join(node=HIDDEN, origin="rented", session=CLOCK_SESSION_MIN, cores=1, public_key=node_key(HIDDEN).text)
         )
         assert find_rented_relays(HIDDEN, net.state) == [RENTED]
         assert find_rented_relays("l", net.state) == []

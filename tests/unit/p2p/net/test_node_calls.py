@@ -20,7 +20,7 @@ from p2p.net.node_calls import (
     SignedClient,
     UnreachableError,
 )
-from tests.mesh_nodes import WALL, Mesh
+from tests.mesh_nodes import WALL, InProcessMesh
 
 NOBODY = "127.0.0.1:1"  # a port that nobody listens at
 
@@ -30,8 +30,8 @@ async def who(request: web.Request) -> web.StreamResponse:
     return web.json_response({"from": request[SENDER], "query": request.query_string})
 
 
-def mesh(**ahead_s: float) -> Mesh:
-    made = Mesh(ahead_s=ahead_s)
+def mesh(**ahead_s: float) -> InProcessMesh:
+    made = InProcessMesh(ahead_s=ahead_s)
     made.join("a", "b", "c")
     return made
 
@@ -42,7 +42,9 @@ async def ask(
     return await calls.request("b", "GET", path, timeout_s=timeout_s, bytes_max=bytes_max)
 
 
-def run(made: Mesh, test: Callable[[SignedClient], Awaitable[None]], breaker: CircuitBreaker | None = None) -> None:
+def run(
+    made: InProcessMesh, test: Callable[[SignedClient], Awaitable[None]], breaker: CircuitBreaker | None = None
+) -> None:
     """A test with the calls of `a` to `b`, behind the real guard."""
 
     async def inside() -> None:
@@ -144,7 +146,7 @@ def test_a_server_time_that_is_none_moves_no_clock(told: str):
     async def inside() -> None:
         app = web.Application()
         app.add_routes([web.get("/jobs", liar)])
-        async with made.raw("b", app), made.calls("a") as calls:
+        async with made.serving_app("b", app), made.calls("a") as calls:
             with pytest.raises(CallRefusedError):
                 await ask(calls)
 
@@ -232,7 +234,7 @@ def strange(handler: Callable[[web.Request], Awaitable[web.StreamResponse]], err
         app = web.Application()
         app.add_routes([web.get("/{path:.*}", any_path)])
         breaker = CircuitBreaker(failure_threshold=1)
-        async with made.raw("b", app), made.calls("a", breaker) as calls:
+        async with made.serving_app("b", app), made.calls("a", breaker) as calls:
             with pytest.raises(error):
                 await ask(calls, "/jobs", timeout_s=0.3)
 
@@ -306,7 +308,7 @@ def test_an_order_that_may_have_been_taken_is_not_sent_to_another_address():
     async def inside() -> None:
         app = web.Application()
         app.add_routes([web.post("/admin/halt", take)])
-        async with made.raw("b", app), made.calls("a") as calls:
+        async with made.serving_app("b", app), made.calls("a") as calls:
             made.addresses["b"] *= 2
             with pytest.raises(UnreachableError):
                 await calls.request("b", "POST", "/admin/halt", b"{}", timeout_s=5.0, bytes_max=100)
@@ -348,7 +350,7 @@ def test_what_aiohttp_repeats_has_its_whole_body_again():
     async def inside() -> None:
         app = web.Application(client_max_size=2 * len(body))
         app.add_routes([web.put("/jobs", breaking_at(2, taken))])
-        async with made.raw("b", app), made.calls("a") as calls:
+        async with made.serving_app("b", app), made.calls("a") as calls:
             for _ in range(2):
                 assert await calls.request("b", "PUT", "/jobs", body, timeout_s=5, bytes_max=100) == b"there"
 
@@ -366,7 +368,7 @@ def test_the_errors_of_whoever_reads_an_answer_are_not_taken_for_those_of_the_no
         made = mesh()
         app = web.Application()
         app.add_routes([web.get("/blob", ranged)])
-        async with made.raw("b", app), made.calls("a", breaker) as calls:
+        async with made.serving_app("b", app), made.calls("a", breaker) as calls:
             for error in (OSError("disk"), TimeoutError()):
                 with pytest.raises(type(error)):
                     async with calls.fetch_range("b", "/blob", 0, 4, timeout_s=5.0, silence_s=1.0):
@@ -385,7 +387,7 @@ def test_a_part_is_no_longer_than_what_was_asked():
         made = mesh()
         app = web.Application()
         app.add_routes([web.get("/blob", ranged)])
-        async with made.raw("b", app), made.calls("a") as calls:
+        async with made.serving_app("b", app), made.calls("a") as calls:
             with pytest.raises(ResponseTooLargeError):
                 async with calls.fetch_range("b", "/blob", 2, 6, timeout_s=5.0, silence_s=1.0) as parts:
                     assert [part async for part in parts]

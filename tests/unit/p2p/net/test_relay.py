@@ -29,7 +29,7 @@ from p2p.net.relays import PARKED_EACH, RelayClient
 from p2p.net.tls import RelayedNodeVerifier, create_client_context, create_server_context
 from tests import waiting
 from tests.certificates import write_certificate
-from tests.mesh_nodes import CLUSTER, Mesh, key_of
+from tests.mesh_nodes import CLUSTER, InProcessMesh, node_key
 
 WAIT_S = 20.0
 LIMITS = ConnectionLimits()
@@ -53,7 +53,7 @@ class Node:
         return 0 if found is None else sum(found.parked.values())
 
 
-class Net(Mesh):
+class RelayNetwork(InProcessMesh):
     """Members `a` and `b` on loopback behind the real guard, and `l`, which has no address."""
 
     def __init__(self, certs: Mapping[str, Files] | None = None) -> None:
@@ -63,13 +63,13 @@ class Net(Mesh):
         self.pins = {}
         self.ports: dict[str, int] = {}
         self.join("a", "b")
-        self.cluster.do(Join(node="l", session=1, cores=1, public_key=key_of("l").text))
+        self.cluster.do(Join(node="l", session=1, cores=1, public_key=node_key("l").text))
 
     @asynccontextmanager
     async def node(self, name: str, handlers: Mapping[str, Handler], *, relays_too: bool = True) -> AsyncIterator[Node]:
         """A node that serves, calls, relays, and parks connections where it has no address."""
         gate, cert = self.gate(name), self.certs.get(name)
-        caller = CallerIdentity(name, lambda: CLUSTER, key_of(name), lambda: self.epoch, lambda: self.wall(name))
+        caller = CallerIdentity(name, lambda: CLUSTER, node_key(name), lambda: self.epoch, lambda: self.wall(name))
         addresses = lambda node: self.addresses.get(node, ())  # noqa: E731
         relays = RelayClient(caller, addresses, self, cert and RelayedNodeVerifier(cert[0]))
         more = relay_handlers(relays.relay) if relays_too else {}
@@ -118,7 +118,7 @@ until = partial(waiting.until, limit_s=WAIT_S)
 
 
 @asynccontextmanager
-async def three(net: Net, more: Mapping[str, Handler] | None = None) -> AsyncIterator[tuple[Node, Node, Node]]:
+async def three(net: RelayNetwork, more: Mapping[str, Handler] | None = None) -> AsyncIterator[tuple[Node, Node, Node]]:
     """All nodes, with `l` parked at the other two."""
     async with AsyncExitStack() as stack:
         a, b, hidden = [await stack.enter_async_context(net.node(it, {**HANDLERS, **(more or {})})) for it in "abl"]
@@ -130,7 +130,7 @@ def test_a_relayed_connection_never_counts_as_local():
     """The relay is on the same machine, and the node has no admin token: a local program could give orders."""
 
     async def run() -> None:
-        async with three(Net()) as (a, _, _hidden):
+        async with three(RelayNetwork()) as (a, _, _hidden):
             reader, writer = await asyncio.open_connection(sock=await a.relays.relay.claim_connection("l"))
             for line in ("GET /jobs", "POST /admin/halt"):
                 writer.write(f"{line} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n".encode())
@@ -144,7 +144,7 @@ def test_a_relayed_connection_never_counts_as_local():
 
 def test_a_removed_node_loses_its_parked_connections():
     async def run() -> None:
-        net = Net()
+        net = RelayNetwork()
         async with three(net) as (a, b, _hidden):
             net.cluster.do(Leave(node="l"))
             await until(lambda: not a.parked("l") and not b.parked("l"))
@@ -157,7 +157,7 @@ def test_a_node_without_an_address_is_called_through_others_and_by_them(tmp_path
     shared = write_certificate(tmp_path, "127.0.0.1")
 
     async def run() -> None:
-        async with three(Net(dict.fromkeys("abl", shared) if over_tls else None)) as (a, b, hidden):
+        async with three(RelayNetwork(dict.fromkeys("abl", shared) if over_tls else None)) as (a, b, hidden):
             for name, node in (("a", a), ("b", b)):
                 sender, principal, kind, address = json.loads(await node.ask("l"))
                 assert (sender, principal, kind) == (name, "worker", ConnectionKind.OUTSIDE)
@@ -176,7 +176,7 @@ def test_over_tls_the_certificate_is_the_shared_one_or_has_the_name_of_the_node(
     known = (bundle, shared[1])
 
     async def ask(cert: Files) -> bytes:
-        async with three(Net({"a": known, "b": known, "l": cert})) as (a, _, _hidden):
+        async with three(RelayNetwork({"a": known, "b": known, "l": cert})) as (a, _, _hidden):
             return await a.ask("l")
 
     assert asyncio.run(ask(named))
@@ -195,7 +195,7 @@ def test_much_is_sent_both_ways_at_once_and_arrives_whole():
 
     async def run() -> None:
         more = {"GET /metrics": blob, "POST /cluster/propose": echo}
-        async with three(Net(), more) as (a, b, _hidden):
+        async with three(RelayNetwork(), more) as (a, b, _hidden):
             text = json.dumps("x" * 900_000).encode()
             calls = [it.ask("l", "/metrics") for it in (a, b) for _ in range(4)]
             calls += [it.ask("l", "/cluster/propose", "POST", text) for it in (a, b) for _ in range(4)]
@@ -215,7 +215,7 @@ def test_a_websocket_works_through_a_relay():
         return answer
 
     async def run() -> None:
-        async with three(Net(), {"GET /cluster/gossip": echo}) as (a, _, _hidden):
+        async with three(RelayNetwork(), {"GET /cluster/gossip": echo}) as (a, _, _hidden):
             opened = await a.calls.open_websocket("l", "/cluster/gossip", timeout_s=WAIT_S, bytes_max=100)
             await opened.send_bytes(b"frame")
             assert await opened.receive_bytes(timeout=WAIT_S) == b"frame"
@@ -226,7 +226,7 @@ def test_a_websocket_works_through_a_relay():
 
 def test_a_relay_that_is_gone_or_of_an_older_version_is_passed_by():
     async def run() -> None:
-        net = Net()
+        net = RelayNetwork()
         first, second = find_own_relays("l", net.state)
         async with net.node(second, HANDLERS) as other, net.node("l", HANDLERS):
             async with net.node(first, HANDLERS, relays_too=False) as old:
@@ -242,7 +242,7 @@ def test_a_node_that_some_can_dial_is_called_directly_where_that_works(monkeypat
     monkeypatch.setattr(node_calls, "RELAYED_S", 0.3)
 
     async def run() -> None:
-        net = Net()
+        net = RelayNetwork()
         async with three(net) as (a, _, _hidden):
             net.addresses["l"] = (NOBODY,)
             assert json.loads(await a.ask("l"))[3].startswith("relay")
@@ -256,7 +256,7 @@ def test_a_node_that_some_can_dial_is_called_directly_where_that_works(monkeypat
 
 def test_without_a_relay_the_call_fails_and_says_so():
     async def run() -> None:
-        net = Net()
+        net = RelayNetwork()
         async with net.node("a", HANDLERS) as a:
             with pytest.raises(UnreachableError, match="l: through other nodes: it has no relay connection at"):
                 await a.ask("l")
@@ -266,7 +266,7 @@ def test_without_a_relay_the_call_fails_and_says_so():
 
 def test_only_members_may_park_and_only_as_themselves():
     async def run() -> None:
-        net = Net()
+        net = RelayNetwork()
         async with net.node("a", HANDLERS) as a, net.node("b", HANDLERS) as b:
             reader, writer = await asyncio.open_connection(*net.addresses["a"][0].split(":"))
             writer.write(
@@ -425,7 +425,7 @@ def test_a_relay_reads_no_faster_than_the_other_end():
 
 
 def test_every_member_computes_the_same_relays_and_each_node_has_others():
-    net = Net()
+    net = RelayNetwork()
     assert sorted(find_own_relays("l", net.state)) == ["a", "b"]
     assert find_own_relays("a", net.state) == ["b"]
     net.join("guest.0123abcd")

@@ -23,15 +23,15 @@ from p2p.net.reloader import STALLED_S, SecretReloader
 from p2p.net.tls_files import ReloadingTlsContexts
 from p2p.net.view_token import make_view_token
 from p2p.node.coordination_log import NAME, hide_secrets, log_to_folder
-from tests.certificates import Issued, mount_secret
-from tests.commanded import Commanded
+from tests.certificates import IssuedCertificate, mount_secret
+from tests.commanded import StateBuilder
 
 OLD, NEW = "old-token-0123456789", "new-token-0123456789"
 
 
 @pytest.fixture
 def ca(tmp_path, monkeypatch):
-    authority = Issued("ca", days=1000)
+    authority = IssuedCertificate("ca", days=1000)
     monkeypatch.setenv("SSL_CERT_FILE", str(authority.mount(tmp_path / "ca")[0]))
     return authority
 
@@ -61,7 +61,10 @@ def settle(access) -> list[str]:
 
 
 def test_a_renewal_is_presented_and_the_pinned_node_key_stays(tmp_path, ca):
-    access, new = load_listener_security(node_settings(tmp_path, Issued("node", ca, days=3)), {}), Issued("node", ca)
+    access, new = (
+        load_listener_security(node_settings(tmp_path, IssuedCertificate("node", ca, days=3)), {}),
+        IssuedCertificate("node", ca),
+    )
     pinned = handshake(unverified_tls_context(), access.tls, SERVER_NAME).getpeercert(binary_form=True)
     assert settle(access) == ["CertificateExpiring"]
     new.mount(tmp_path)
@@ -71,7 +74,11 @@ def test_a_renewal_is_presented_and_the_pinned_node_key_stays(tmp_path, ca):
 
 @pytest.mark.parametrize("fault", ["half", "half chain", "empty", "half key", "old key", "missing", "expired", "open"])
 def test_a_faulty_renewal_keeps_the_last_good_certificate(tmp_path, ca, fault):
-    old, new, expired = Issued("node", ca), Issued("node", ca), Issued("node", ca, days=-1)
+    old, new, expired = (
+        IssuedCertificate("node", ca),
+        IssuedCertificate("node", ca),
+        IssuedCertificate("node", ca, days=-1),
+    )
     access = load_listener_security(node_settings(tmp_path, old), {})
     contents = {
         "half": (new.pem[:300], new.key_pem), "half chain": (new.pem + ca.pem[:300], new.key_pem),
@@ -88,8 +95,8 @@ def test_a_faulty_renewal_keeps_the_last_good_certificate(tmp_path, ca, fault):
 
 def test_a_renewal_from_the_future_is_loaded_when_its_time_comes(tmp_path, ca):
     reloader, now = SecretReloader(), datetime.now(UTC).timestamp()
-    files = ReloadingTlsContexts(reloader, Issued("node", ca).mount(tmp_path), wall=lambda: now)
-    (new := Issued("node", ca, days=200, begins_days=1)).mount(tmp_path)
+    files = ReloadingTlsContexts(reloader, IssuedCertificate("node", ca).mount(tmp_path), wall=lambda: now)
+    (new := IssuedCertificate("node", ca, days=200, begins_days=1)).mount(tmp_path)
     reloader.poll(force=True)
     assert files.chain[0].not_after < new.expires.timestamp()
     now += 2 * DAY_S
@@ -98,13 +105,13 @@ def test_a_renewal_from_the_future_is_loaded_when_its_time_comes(tmp_path, ca):
 
 
 def test_a_new_ca_file_replaces_the_old_one_unless_it_is_truncated(tmp_path, ca):
-    new_ca = Issued("new ca")
+    new_ca = IssuedCertificate("new ca")
     access, old_peer, new_peer = (
-        load_listener_security(node_settings(tmp_path / name, Issued(name, issuer)), {})
+        load_listener_security(node_settings(tmp_path / name, IssuedCertificate(name, issuer)), {})
         for name, issuer in (("own", ca), ("old", ca), ("new", new_ca))
     )
     mount_secret(tmp_path / "ca", {"tls.crt": new_ca.pem[:300]})
-    (renewed := Issued("own", ca)).mount(tmp_path / "own")
+    (renewed := IssuedCertificate("own", ca)).mount(tmp_path / "own")
     assert (settle(access), presented(access)) == (["ReloadFailed"], renewed.der)
     handshake(access.client_tls, old_peer.tls)
     new_ca.mount(tmp_path / "ca")
@@ -116,7 +123,7 @@ def test_a_new_ca_file_replaces_the_old_one_unless_it_is_truncated(tmp_path, ca)
 
 
 def test_a_shared_self_signed_certificate_is_replaced_one_node_at_a_time(tmp_path, ca):
-    old, new = Issued("ringrift", days=3), Issued("ringrift")
+    old, new = IssuedCertificate("ringrift", days=3), IssuedCertificate("ringrift")
     nodes = {name: load_listener_security(node_settings(tmp_path / name, old), {}) for name in "ab"}
     for first, *appended in ((old, new), (new, old), (new,)):
         for name, access in nodes.items():
@@ -126,7 +133,7 @@ def test_a_shared_self_signed_certificate_is_replaced_one_node_at_a_time(tmp_pat
                 trust = nodes[client].client_tls
                 handshake(trust, nodes[server].tls)
                 assert trust.relayed.is_valid_for_node(handshake(trust.relayed.context, nodes[server].tls), server)
-    stranger = load_listener_security(node_settings(tmp_path / "c", Issued("stranger", ca)), {})
+    stranger = load_listener_security(node_settings(tmp_path / "c", IssuedCertificate("stranger", ca)), {})
     assert not trust.relayed.is_valid_for_node(handshake(trust.relayed.context, stranger.tls), "a")
 
 
@@ -142,8 +149,8 @@ def test_a_shared_self_signed_certificate_is_replaced_one_node_at_a_time(tmp_pat
 def test_expiry_anywhere_in_the_chain_is_announced_14_days_ahead(tmp_path, ca, link, days, types, level):
     chain = [None]
     for name in ("root", "intermediate", "node"):
-        chain.append(Issued(name, chain[-1], days if name == link else 90))
-    chain[1].mount(tmp_path / "ca", ca, Issued("unrelated", days=-1))
+        chain.append(IssuedCertificate(name, chain[-1], days if name == link else 90))
+    chain[1].mount(tmp_path / "ca", ca, IssuedCertificate("unrelated", days=-1))
     node = node_settings(tmp_path, chain[3], chain[2])
     assert settle(load_listener_security(node, {})) == types
     result = check_tls(probe_host_and_tls(Settings(node=node)))
@@ -196,7 +203,7 @@ def test_a_reload_that_hangs_is_reported(tmp_path):
     ],
 )  # fmt: skip
 def test_only_long_lived_tokens_are_announced_and_all_in_one_condition(kind, days, left_days, severities):
-    cluster = Commanded()
+    cluster = StateBuilder()
     cluster.do(FoundCluster(cluster_id="c" * 32))
     until = cluster.now + days * DAY_S
     for _ in range(3):

@@ -17,7 +17,7 @@ from p2p.net import resolver
 from p2p.net.http_client import HttpClient
 from p2p.net.node_calls import UnreachableError
 from p2p.net.segments import connect_with_safe_mss
-from tests.mesh_nodes import Mesh
+from tests.mesh_nodes import InProcessMesh
 from tests.waiting import until
 
 
@@ -108,7 +108,7 @@ def test_a_connection_to_the_wrong_node_is_not_reused(dns, by_name):
         return web.Response()
 
     async def test():
-        mesh = Mesh()
+        mesh = InProcessMesh()
         mesh.join("a", "b", "c")
         async with mesh.serving("c", {"GET /jobs": jobs}) as server, mesh.calls("a") as calls:
             mesh.addresses["b"] = (f"{dns.name if by_name else '127.0.0.1'}:{server.port}",)

@@ -9,14 +9,14 @@ from p2p.net.cluster_tokens import ClusterTokenVerifier
 from p2p.net.connection_places import ConnectionLimits
 from p2p.net.principals import Principal
 from p2p.net.view_token import VIEW_TOKEN_PREFIX, is_valid_view_token, make_view_token
-from tests.commanded import Commanded
-from tests.guarded_node import bearer, guarded_node, tokens
+from tests.commanded import StateBuilder
+from tests.guarded_node import bearer_header, build_credentials, guarded_node
 
 FAR = {"Via": "1.1 x"}  # as from another machine
 
 
 def test_the_state_knows_a_token_without_its_secret():
-    cluster = Commanded()
+    cluster = StateBuilder()
     record, token = make_view_token(until=cluster.now + 60)
     _, other = make_view_token(until=cluster.now + 60)
     assert not is_valid_view_token(cluster.state, token, cluster.now)
@@ -41,16 +41,16 @@ def test_the_state_knows_a_token_without_its_secret():
 
 
 def test_it_reads_changes_nothing_and_ends_with_its_open_connections():
-    cluster = Commanded()
+    cluster = StateBuilder()
     record, token = make_view_token(until=cluster.now + 60)
     cluster.do(record)
 
     async def run() -> None:
-        known = ClusterTokenVerifier(tokens(), "a", cluster, lambda: cluster.now)
+        known = ClusterTokenVerifier(build_credentials(), "a", cluster, lambda: cluster.now)
         async with guarded_node(cluster=known, limits=ConnectionLimits(headers_s=600)) as node:
             begun = await node.request("POST", "/session", body=json.dumps({"token": token}).encode())
             session = {"Cookie": begun.headers["Set-Cookie"].partition(";")[0]}
-            for shown in (bearer(token), session):
+            for shown in (bearer_header(token), session):
                 assert json.loads((await node.request("GET", "/status", FAR | shown)).body) == {"principal": "viewer"}
                 assert (await node.request("GET", "/admin/promote", FAR | shown)).code == "not_allowed"
                 assert (await node.request("POST", "/admin/halt", FAR | shown, b"{}")).code == "not_allowed"
@@ -59,7 +59,7 @@ def test_it_reads_changes_nothing_and_ends_with_its_open_connections():
             writer.write(f"GET /status HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n\r\n".encode())
             assert (await reader.readline()).startswith(b"HTTP/1.1 200")
             cluster.do(Leave(node=record.name))
-            assert (await node.request("GET", "/status", FAR | bearer(token))).code == "wrong_token"
+            assert (await node.request("GET", "/status", FAR | bearer_header(token))).code == "wrong_token"
             assert (await node.request("GET", "/status", FAR | session)).code == "session_over"
             async with asyncio.timeout(60):
                 await reader.read()

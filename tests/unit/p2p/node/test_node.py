@@ -19,7 +19,7 @@ from managers.state.tally import count_promotions
 from p2p.node.node_server import log_outcome
 from p2p.node.running import running_node
 from p2p.node.stop import ShutdownState, preemption_signals
-from tests.commanded import GAME, alone, digest, rollback
+from tests.commanded import GAME, digest, rollback, single_node
 
 
 class FakeDisplay:
@@ -76,10 +76,10 @@ def test_some_signals_announce_that_the_machine_is_taken_away(number: signal.Sig
 
 
 def test_champions_are_counted_however_they_became_it_and_also_when_they_were_taken_back():
-    loop = alone()
+    loop = single_node()
     assert count_promotions(loop.state.learner(GAME)) == 0
-    loop.crowned(digest(1), elo=1400)
-    loop.crowned(digest(2), elo=1400)
+    loop.add_champion(digest(1), elo=1400)
+    loop.add_champion(digest(2), elo=1400)
     loop.do(rollback(expected=digest(2), to=digest(1)))
     loop.train_and_gate(digest(3), "failed", elo=1400)
     loop.do(Promote(game=GAME, candidate=digest(3), expected=digest(1), how="manual", reason="a person"))

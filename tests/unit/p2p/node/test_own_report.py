@@ -7,14 +7,14 @@ from types import SimpleNamespace
 from p2p.gossip.member import MemberHealth, NodeMetadata
 from p2p.membership.heartbeat import HeartbeatTimes
 from p2p.node.own_report import SelfReporter
-from tests.commanded import Commanded
+from tests.commanded import StateBuilder
 from tests.unit.managers.test_pipeline import FULL, pipeline_of
 
 ROOT = "ab" * 32
 
 
 def test_files_and_health_travel_by_gossip_and_the_machine_by_heartbeat(tmp_path: Path):
-    pipeline = pipeline_of(Commanded("a"), tmp_path)
+    pipeline = pipeline_of(StateBuilder("a"), tmp_path)
     pipeline.node.machine.resources = FULL
     own = SelfReporter(pipeline, SimpleNamespace(manifest_root=ROOT), lambda: 100.0)
 

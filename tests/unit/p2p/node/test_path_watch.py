@@ -17,11 +17,11 @@ class Paths:
     def __init__(self, watch):
         self.watch, self.lossy, self.failed, self.probed = watch, set(), set(), []
 
-    async def of(self, address, _tls):
+    async def from_address(self, address, _tls):
         self.probed.append(address)
         return Probe(address, address in self.lossy)
 
-    def take_failed(self):
+    def pop_failed_nodes(self):
         failed, self.failed = self.failed, set()
         return failed
 
@@ -39,14 +39,14 @@ class Probe:
     async def drops_large_packets(self):
         return self.drops
 
-    async def measure(self):
+    async def measure_mtu(self):
         return MtuBlackHole(self.ip, 1260, 1300, outward=True, inward=True)
 
 
 @pytest.fixture
 def paths(monkeypatch):
     made = Paths(PathMtuMonitor((), None))
-    made.watch.members_by_address, made.watch.pop_failed_nodes = MEMBERS.copy, made.take_failed
+    made.watch.members_by_address, made.watch.pop_failed_nodes = MEMBERS.copy, made.pop_failed_nodes
     monkeypatch.setattr(path_watch, "PathMtuProbe", made)
     assert made.rounds(FIRST_MAX) == [*MEMBERS]
     return made

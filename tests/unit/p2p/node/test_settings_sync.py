@@ -15,13 +15,13 @@ from p2p.backup.restore import build_new_cluster_state
 from p2p.node.settings_conflicts import SettingsConflictMonitor
 from p2p.node.settings_sync import SettingsSync
 from ringrift_core.errors import StorageError
-from tests.commanded import Commanded
-from tests.lone_node import StandIn
+from tests.commanded import StateBuilder
+from tests.lone_node import StubNode
 
 STEPS = "training.steps"
 
 
-class Nodes(Commanded):
+class Nodes(StateBuilder):
     """A cluster that `a` founds and leads."""
 
     def __init__(self, root, schema=2):
@@ -35,7 +35,7 @@ class Nodes(Commanded):
         folder = NodeFolder(self.root / name)
         folder.started_settings.parent.mkdir(parents=True, exist_ok=True)
         consensus = SimpleNamespace(on_applied=lambda _: None, on_snapshot=lambda _: None)
-        local = StandIn(self, name, self.starts, folder=folder, consensus=consensus, leads=name == "a", **more)
+        local = StubNode(self, name, self.starts, folder=folder, consensus=consensus, leads=name == "a", **more)
         return local, SettingsSync(local, explicit, lambda: name == "a", may_write=may_write)
 
     def start(self, name, explicit, **more):
@@ -201,7 +201,7 @@ def test_before_finalization_explicit_values_and_the_defaults_of_voters_conflict
         )
         checks[name] = (
             local,
-            SettingsConflictMonitor(local, sync, SimpleNamespace(request=ask), lambda: cluster.later(1000)),
+            SettingsConflictMonitor(local, sync, SimpleNamespace(request=ask), lambda: cluster.advance(1000)),
         )
     cluster.do(TakeRole(role="LEADER", node="a", session=1, lease_s=60))
     cluster.do(SetVoters(voters=("a", "voter")))

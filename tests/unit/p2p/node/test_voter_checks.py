@@ -25,36 +25,36 @@ class Node:
 
     def __init__(self, connected: str = "bc") -> None:
         self.now = 100.0
-        self.leads = True
+        self.is_leader = True
         self.gossiped: set[str] = set()
         self.responses: dict[str, Exception] = {}
         self.engine = FakeRaft(connected)
         self.sightings = HeartbeatTable()
         observed = SimpleNamespace(observations=lambda: dict.fromkeys(self.gossiped, SimpleNamespace(is_alive=True)))
         self.others = SimpleNamespace(sightings=self.sightings, problems={}, gossip=observed)
-        self.heartbeat = SimpleNamespace(answer=None, trouble="")
+        self.build_heartbeat = SimpleNamespace(answer=None, trouble="")
         consensus = SimpleNamespace(engine=self.engine, state=state_of("abc"))
         self.published: list[tuple[str, str]] = []
         self.name, self.membership = "a", self.others
         self.settings = SimpleNamespace(jobs=SimpleNamespace(lease_seconds=LEASE_S))
         self.events = SimpleNamespace(publish_state_replaced=lambda node, why: self.published.append((node, why)))
-        given: Any = (self, self, consensus, self.heartbeat)
+        given: Any = (self, self, consensus, self.build_heartbeat)
         self.checks = VoterHealthMonitor(*given, lambda: self.now)
 
     async def request(self, node: str, *_: object, **__: object) -> bytes:
         raise self.responses.get(node, CallTimeoutError(node, "no complete response within 3 s"))
 
-    def hear(self, *nodes: str, ahead_s: float = 0.0) -> None:
+    def record_heartbeat(self, *nodes: str, ahead_s: float = 0.0) -> None:
         for node in nodes:
             report = NodeReport(session=1, versions=OWN_VERSIONS, clock_ahead_s=ahead_s)
             self.sightings.heard(node, report, self.now)
 
     def judged(self, *heard: str, leads: bool = True) -> bool:
         """Whether it should lead a lease later, when these have sent heartbeats."""
-        self.leads = leads
+        self.is_leader = leads
         self.checks.update_may_lead()
         self.now += LEASE_S
-        self.hear(*heard)
+        self.record_heartbeat(*heard)
         self.checks.update_may_lead()
         return self.engine.may_lead
 
@@ -82,7 +82,7 @@ def test_a_leader_whom_no_voter_calls_hands_over_until_the_next_one_hears_it():
     assert node.judged("c"), "one of two may have its own trouble"
     assert not node.judged()
     assert not node.judged(leads=False)
-    node.heartbeat.answer = object()
+    node.build_heartbeat.answer = object()
     assert node.judged(leads=False)
 
 
@@ -121,10 +121,10 @@ def test_a_clock_is_wrong_when_most_others_agree_on_another_time(ahead_s: list[f
 def test_a_leader_with_another_time_than_most_hands_over_and_says_so():
     node = Node()
     node.checks.update_may_lead()
-    node.hear("b", "c", ahead_s=300.0)
+    node.record_heartbeat("b", "c", ahead_s=300.0)
     assert node.looked().keys() == {"b", "c"}, "those are the seconds to the clock of the leader before"
     node.now += LEASE_S
-    node.hear("b", "c", ahead_s=300.0)
+    node.record_heartbeat("b", "c", ahead_s=300.0)
     assert node.looked() == {"a": SET_CLOCK}
     node.checks.update_may_lead()
     assert not node.engine.may_lead
@@ -153,7 +153,7 @@ def test_a_voter_that_came_back_with_an_old_copy_is_named_by_the_leader_and_by_i
         for name in "ab":
             node.engine.outdated.record(name, DivergenceKind.FORGOT)
         for leads, named in ((True, {"a", "b"}), (False, {"a"})):
-            node.leads = leads
+            node.is_leader = leads
             node.checks.update_may_lead()
             await node.checks.update_node_problems()
             assert node.others.problems.keys() == named
@@ -165,7 +165,7 @@ def test_a_voter_that_came_back_with_an_old_copy_is_named_by_the_leader_and_by_i
 
 def test_another_node_says_why_the_leader_does_not_hear_it():
     node = Node()
-    node.leads = False
+    node.is_leader = False
     assert node.looked() == {}
-    node.heartbeat.trouble = "b: no connection"
+    node.build_heartbeat.trouble = "b: no connection"
     assert node.looked() == {"a": "its heartbeats are not reaching the leader: b: no connection"}

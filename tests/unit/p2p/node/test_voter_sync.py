@@ -21,7 +21,7 @@ from p2p.membership.resting import NON_VOTER_FACT
 from p2p.net.node_key import NodeKey
 from p2p.node.voter_sync import VoterReconciler, build_raft_peers, delete_raft_log, delete_single_node_log
 from ringrift_core.errors import RulesError
-from tests.commanded import Commanded
+from tests.commanded import StateBuilder
 
 KEYS = {node: NodeKey(node.encode() * 32) for node in "abcd"}
 
@@ -30,7 +30,7 @@ class Raft(RaftConsensus[ClusterState, CommandResult]):
     """A voter that notes what it is asked."""
 
     def __init__(self, voters: str, connected: str = "", refusal: str = "") -> None:
-        self.stands = VoterStatus(RaftRole.LEADER, "a", 3, True, tuple(voters), 1)
+        self.is_valid = VoterStatus(RaftRole.LEADER, "a", 3, True, tuple(voters), 1)
         self.reached = tuple(connected)
         self.refusal = refusal
         self.asked: list[str] = []
@@ -38,7 +38,7 @@ class Raft(RaftConsensus[ClusterState, CommandResult]):
 
     @property
     def voter_status(self) -> VoterStatus | None:
-        return self.stands
+        return self.is_valid
 
     @property
     def connected_peers(self) -> tuple[str, ...]:
@@ -68,7 +68,9 @@ class FakeSeat:
     problem_hint: str = ""
     changes: list[str] = field(default_factory=list)
 
-    async def change(self, make: Callable[[int, ClusterState], Any], ready: Callable[[], Awaitable[None]]) -> None:
+    async def switch_engine(
+        self, make: Callable[[int, ClusterState], Any], ready: Callable[[], Awaitable[None]]
+    ) -> None:
         self.changes.append(make(7, self.state))
         await ready()
 
@@ -76,10 +78,10 @@ class FakeSeat:
 class Made:
     """Engines by name."""
 
-    def founder(self, version: int, state: ClusterState) -> Any:
+    def create_founding_voter(self, version: int, state: ClusterState) -> Any:
         return f"founder of {version} {len(state.members)}"
 
-    def joiner(self, version: int, state: ClusterState) -> Any:
+    def create_joining_voter(self, version: int, state: ClusterState) -> Any:
         return f"joiner of {version} {len(state.members)}"
 
     def create_non_voter(self, version: int, state: ClusterState) -> Any:
@@ -88,7 +90,7 @@ class Made:
 
 def state_of(voters: str) -> ClusterState:
     """Four members, some of them voters."""
-    cluster = Commanded()
+    cluster = StateBuilder()
     for node, key in KEYS.items():
         cluster.do(Join(node=node, session=1, cores=1, public_key=key.text, raft_address=f"127.0.0.1:{ord(node)}"))
     if voters:
@@ -103,7 +105,7 @@ class Removed:
     removed: bool
     message: str
 
-    async def check(self, state: ClusterState, *, lonely: bool) -> bool:
+    async def check_demoted(self, state: ClusterState, *, lonely: bool) -> bool:
         return self.removed and lonely and bool(state.voters)
 
 
@@ -164,7 +166,7 @@ def test_a_voter_that_is_none_any_more_follows_the_others_and_keeps_that_it_does
 def test_a_voter_without_a_leader_follows_when_the_others_have_gone_on_without_it(tmp_path: Path):
     engine = Raft("abc")
     assert looked(tmp_path, state_of("abc"), engine, node="c", leads=False, removed=True) == []
-    engine.stands = replace(engine.stands, leader=None)
+    engine.is_valid = replace(engine.is_valid, leader=None)
     assert looked(tmp_path, state_of("abc"), engine, node="c", leads=False) == []
     changed = looked(tmp_path, state_of("abc"), engine, node="c", leads=False, removed=True)
     assert changed == ["follower of 7 a,b,c", "follows"]
@@ -222,7 +224,7 @@ def test_the_raft_process_hears_of_voters_and_of_those_that_should_be(tmp_path: 
 
 
 def test_who_has_no_key_is_no_peer_and_who_has_no_address_can_only_dial():
-    cluster = Commanded()
+    cluster = StateBuilder()
     cluster.do(Join(node="a", session=1, cores=1, public_key=KEYS["a"].text))
     cluster.do(Join(node="b", session=1, cores=1, raft_address="h:1"))
     cluster.do(Join(node="c", session=1, cores=1, public_key=KEYS["c"].text, raft_address="[::1]:5"))
@@ -231,7 +233,7 @@ def test_who_has_no_key_is_no_peer_and_who_has_no_address_can_only_dial():
 
 
 def test_a_voter_is_dialled_where_it_was_found_and_one_of_the_released_version_also_at_the_next_port():
-    cluster = Commanded()
+    cluster = StateBuilder()
     for node, raft in (("b", "b:8770"), ("c", "c:8771")):
         cluster.do(
             Join(

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from p2p.notify import webhook
-from tests.webhook_receiver import SECRET, receiving
+from tests.webhook_receiver import SECRET, running_receiver
 
 
 def post(url):
@@ -24,7 +24,7 @@ def post(url):
     ],
 )
 def test_only_a_2xx_status_counts_as_delivered(response, delivered, detail):
-    with receiving(response) as receiver:
+    with running_receiver(response) as receiver:
         delivery = post(receiver.url)
     assert receiver.payloads == [{"text": "hello"}]
     assert delivery.delivered == delivered
@@ -33,11 +33,11 @@ def test_only_a_2xx_status_counts_as_delivered(response, delivered, detail):
 
 def test_a_hanging_receiver_times_out(monkeypatch):
     monkeypatch.setattr(webhook, "TIMEOUT_S", 0.1)
-    with receiving(None) as receiver:
+    with running_receiver(None) as receiver:
         assert post(receiver.url).detail == "has not responded within 0.1 s"
 
 
 def test_a_closed_port_is_reported():
-    with receiving() as receiver:
+    with running_receiver() as receiver:
         pass
     assert post(receiver.url).detail.startswith("cannot be reached")

@@ -8,7 +8,7 @@ from config.rental import MachineRequest, RentalSettings
 from managers.rental.costs import CostReport, build_cost_report
 from p2p.cli.rent_view import format_forecast
 from p2p.rental.forecast import fetch_forecast
-from tests.unit.managers.rental.renting import WISH, Renting
+from tests.unit.managers.rental.renting import WISH, LedgerHarness
 
 REQUEST = MachineRequest(provider="runpod", max_dollars_per_hour=0.4, max_nodes=100)
 
@@ -34,7 +34,7 @@ def test_the_forecast_names_its_assumptions_and_what_limits_the_plan(changes, ex
 
 
 def test_machines_that_are_already_rented_are_part_of_the_forecast():
-    renting = Renting()
+    renting = LedgerHarness()
     renting.join("aa")
     costs = build_cost_report(renting.ledger, "", (), renting.now, nothing_left=False)
     forecast = asyncio.run(fetch_forecast(RentalSettings(machines=(WISH,), max_nodes=2), 1, {}, costs))

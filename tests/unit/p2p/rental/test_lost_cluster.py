@@ -7,7 +7,7 @@ import pytest
 
 from managers.cluster.observation import GossipObservation
 from p2p.rental.lost_cluster import POLL_S, OrphanWatchdog, orphan_watchdog_services
-from tests.commanded import Commanded
+from tests.commanded import StateBuilder
 
 VAST = {"CONTAINER_ID": "7", "CONTAINER_API_KEY": "key", "RENTAL_LOST_MINUTES": "30"}
 OWNERS, RENTED = "gpu-1", "guest.0123abcd"
@@ -22,7 +22,7 @@ class Machine:
         self.write_problem = "no voter has responded"
         self.faults = [*faults]
         self.done: list[str] = []
-        cluster = Commanded()
+        cluster = StateBuilder()
         cluster.join(OWNERS)
         cluster.join(RENTED)
         node = SimpleNamespace(state=cluster.state, membership=SimpleNamespace(gossip=self), consensus=self)

@@ -9,7 +9,7 @@ from managers.rental.ledger import Ledger, Rental, RentalPhase
 from managers.runtime.live_settings import LiveSettings
 from managers.state.members import RENTER
 from p2p.rental.rental_confirmation import confirm_rented_guests
-from tests.lone_node import StandIn
+from tests.lone_node import StubNode
 from tests.unit.managers.state.test_identity import FINALIZE, INVITED_BY_0_2, RENTED, SESSION, start_cluster
 
 
@@ -21,7 +21,7 @@ def test_a_guest_that_is_not_in_the_ledger_is_barred_and_after_finalization_invi
     ledger = Ledger(cluster="c" * 8, node="owner", grant=cluster.state.roles[RENTER].seq).with_rentals(rental)
 
     def confirm(name="owner", **changes):
-        node = StandIn(cluster, name, settings=Settings(), membership=SimpleNamespace(reliability=reliance))
+        node = StubNode(cluster, name, settings=Settings(), membership=SimpleNamespace(reliability=reliance))
         asyncio.run(confirm_rented_guests(node, ledger.model_copy(update=changes), ["vast"]))
         return set(filter(cluster.state.is_rented, cluster.state.members))
 

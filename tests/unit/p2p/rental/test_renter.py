@@ -21,7 +21,7 @@ from p2p.rental.traffic_poller import TrafficPoller
 from p2p.rental.without_node import OfflineCluster
 from ringrift_core.errors import StorageError
 from tests.clouds.account import RateLimitedAccount
-from tests.clouds.market import HOUR, Host, Market, Start
+from tests.clouds.market import HOUR, Host, Market, StartBehavior
 from tests.virtual_time import run_virtual
 
 CENT = TrafficPrice(download=0.01, upload=0.01)
@@ -71,7 +71,9 @@ class Fleet(OfflineCluster):
         self._running = {machine_node_name(machine.order.name): machine for machine in self.market.computing()}
         size = self.gb_per_hour * GB * POLL_S / HOUR
         for machine in self._running.values():
-            self.market.transfer(machine.machine_id, size if machine.received_bytes else INSTALL_GB * GB, size)
+            self.market.transfer_leadership(
+                machine.machine_id, size if machine.received_bytes else INSTALL_GB * GB, size
+            )
 
     @asynccontextmanager
     async def running(self):
@@ -147,7 +149,7 @@ def test_some_broken_hosts_are_replaced_but_a_total_failure_is_only_probed(broke
     async def run():
         async with Fleet(12, budget=100).running() as fleet:
             for number in range(broken):
-                fleet.market.hosts[f"h{number}"].start = Start.HANGS
+                fleet.market.hosts[f"h{number}"].start = StartBehavior.HANGS
             await asyncio.sleep(60 * (35 if joined else 100))
             assert (fleet.count(RentalPhase.JOINED), len(fleet.market.every)) == (joined, orders)
 
@@ -177,7 +179,7 @@ def test_a_provider_from_which_nothing_can_be_rented_is_a_condition_until_it_rec
 
     async def run():
         fleet = Fleet(1, 100)
-        monkeypatch.setattr(fleet.account, "machines", fail)
+        monkeypatch.setattr(fleet.account, "list_machines", fail)
         await fleet.renter.manage_machines()
         assert [condition.detail for condition in fleet.renter.conditions()] == ["invalid key"]
         monkeypatch.undo()
@@ -194,7 +196,7 @@ def test_a_fault_that_keeps_a_budget_unspent_is_reported_if_it_lasts(fault, budg
         fleet, reported = Fleet(2, budget), []
         with {
             "address": patch.object(fleet, "view", return_value=ClusterView({}, "selfplay", join_problem=fault)),
-            "offers": patch.object(fleet.account, "offers", side_effect=ProviderError(fault)),
+            "offers": patch.object(fleet.account, "search_offers", side_effect=ProviderError(fault)),
             "disk": patch.object(fleet.renter, "_save", side_effect=StorageError(fault)),
             "invitation": patch.object(fleet, "invite", side_effect=StorageError(fault)),
         }[fault]:

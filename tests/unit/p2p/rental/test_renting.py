@@ -21,8 +21,8 @@ from p2p.rental.own_package import SourcePackage
 from p2p.rental.reachability import is_reachable
 from p2p.rental.renting import RentalService
 from p2p.rental.without_node import store_plan
-from tests.commanded import Commanded
-from tests.lone_node import StandIn
+from tests.commanded import StateBuilder
+from tests.lone_node import StubNode
 
 KEYS = {"vast": SecretToken("account-key-0123456789", "test")}
 RENTAL = RentalSettings(
@@ -34,7 +34,7 @@ class Nodes:
     """Nodes of one cluster that have keys, and can ask each other for their ledgers."""
 
     def __init__(self, folder, names: str) -> None:
-        self.cluster = Commanded()
+        self.cluster = StateBuilder()
         self.folder = folder
         self.running: dict[str, RentalService] = {}
         for name in names:
@@ -42,7 +42,7 @@ class Nodes:
 
     async def start(self, name: str, session: int = 1) -> RentalService:
         folder = SimpleNamespace(rental=self.folder / f"{name}.json")
-        node = StandIn(self.cluster, name, session, settings=Settings(rental=RENTAL), folder=folder)
+        node = StubNode(self.cluster, name, session, settings=Settings(rental=RENTAL), folder=folder)
         self.running[name] = renting = RentalService(node, None, KEYS, self)
         await renting.__aenter__()
         return renting
@@ -185,11 +185,11 @@ def test_rented_machines_get_only_addresses_that_they_may_reach(address: str, re
     ],
 )
 def test_nothing_is_rented_that_could_not_join(voter: str, own: str, settings: dict, obstacle: str):
-    cluster = Commanded()
+    cluster = StateBuilder()
     cluster.do(Join(node="a", session=1, cores=1, addresses=(own,)))
     cluster.do(Join(node="v", session=1, cores=1, addresses=(voter,), raft_address="v:1"))
     cluster.do(SetVoters(voters=("v",)))
-    node = StandIn(cluster, settings=Settings(**settings))
+    node = StubNode(cluster, settings=Settings(**settings))
     view = LiveClusterAdapter(node, None, [RentalSettings().vast_url], SourcePackage(b"", "0" * 64)).view()
     assert view.join_problem.partition(":")[0] == obstacle.partition(":")[0]
 

@@ -18,7 +18,7 @@ class Recorder:
     steps: list[str]
     fails: str = ""  # the step that fails
     is_new: bool = False
-    leads: str = "c"
+    is_leader: str = "c"
     told: list[str] = field(default_factory=list)
 
     def _do(self, step: str) -> None:
@@ -30,14 +30,14 @@ class Recorder:
         self._do("install")
         return self.is_new
 
-    async def leader(self) -> str:
-        return self.leads
+    async def query_leader(self) -> str:
+        return self.is_leader
 
     async def start(self, coordinator: str) -> None:
         self.told.append(coordinator)
         self._do("start")
 
-    async def go_back(self) -> None:
+    async def roll_back(self) -> None:
         self._do("back")
 
 

@@ -29,7 +29,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry.model_files import ModelFiles
-from tests.commanded import GAME, Commanded
+from tests.commanded import GAME, StateBuilder
 from tests.games_node import games_node
 from tests.ports import free_ports
 
@@ -37,10 +37,10 @@ EXPERT = expert_net_path(ConfigKey.parse(GAME))
 MOVE = {"game": GAME, "sims": 2}
 
 
-class Workers:
+class FakeWorkers:
     """Loads every net but b"bad"."""
 
-    async def load(self, file: ChampionFile) -> PlayResponse:
+    async def load_champion(self, file: ChampionFile) -> PlayResponse:
         if file.content == b"bad":
             return PlayResponse(503, b'{"message": "its outputs are not finite", "code": ""}')
         return PlayResponse(200, json.dumps({"name": "champion", "sha256": file.sha256}).encode())
@@ -52,7 +52,7 @@ class Server:
     def __init__(self, source: ChampionUpstream, cache: Path) -> None:
         self.now = 0.0
         self.conditions = ConditionRegistry(lambda: self.now)
-        self.champions = ChampionCache(cache, Workers())
+        self.champions = ChampionCache(cache, FakeWorkers())
         self.conditions.add_source(self.champions.conditions)
         self.create_non_voter = ChampionUpdater(
             [source], self.champions, DutyRegistry(self.conditions, lambda: self.now)
@@ -98,7 +98,7 @@ class Node:
 
 
 def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    cluster, files = Commanded(), ModelFiles(NodeFolder(tmp_path / "node").models)
+    cluster, files = StateBuilder(), ModelFiles(NodeFolder(tmp_path / "node").models)
     create_net_file(tmp_path / "new.pth", GAME, None, 0, EXPERT)
     nets = {hashlib.sha256(it.read_bytes()).hexdigest(): it.read_bytes() for it in (EXPERT, tmp_path / "new.pth")}
     first, second = nets
@@ -123,11 +123,11 @@ def test_a_node_plays_with_its_champion_and_a_follower_copies_each_one(tmp_path:
             assert await playing() == (None, None)
             refused = await node.request("POST", "/move", {**MOVE, "player": "champion"}, 409)
             assert refused["error"]["code"] == "no_champion"
-            cluster.crowned(first)
+            cluster.add_champion(first)
             await node.request("POST", "/move", MOVE, 503)  # its file has not come yet
             files.add_blob(first, nets[first])
             assert (await playing(), follower.problem) == ((first, first), "")
-            cluster.crowned(second)
+            cluster.add_champion(second)
             assert await playing() == (first, first)
             assert "has not received its champion's net yet" in follower.problem
             files.add_blob(second, nets[second])

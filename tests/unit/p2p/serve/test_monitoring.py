@@ -14,7 +14,7 @@ from p2p.notify import notifier
 from p2p.serve import follower
 from p2p.serve.options import ServeOptions
 from p2p.serve.server import NOTIFY_VARIABLE, MoveServer
-from tests.webhook_receiver import SECRET, receiving
+from tests.webhook_receiver import SECRET, running_receiver
 
 
 def build_server(folder: Path, url: str) -> MoveServer:
@@ -40,7 +40,7 @@ def test_a_stalled_duty_is_reported_everywhere(tmp_path: Path, monkeypatch: pyte
                 await asyncio.sleep(0.05)
         return json.loads((await server._handle_health(None)).text)
 
-    with receiving() as receiver:
+    with running_receiver() as receiver:
         server = build_server(tmp_path, receiver.url)
         tmp_path.rmdir()
         health = asyncio.run(run())
