@@ -20,7 +20,7 @@ from typing import Any
 import numba
 import numpy as np
 
-from config.environment import process_environment
+from ringrift_core.config.environment import process_environment
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.selfplay import selfplay_settings

@@ -26,13 +26,13 @@ from benchmarks.selfplay_sides import (
     register_random_net,
     start,
 )
-from config.loading import load_settings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import AddNet, CommandPayload, Promote
 from managers.state.jobs import Job
 from managers.state.ports import JobMessage
 from p2p.node.running import running_node
 from ringrift_core.commands.bench_engine import cpu_name
+from ringrift_core.config.loading import load_settings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.admission import to_admitted_net

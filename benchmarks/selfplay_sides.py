@@ -19,11 +19,11 @@ from time import perf_counter
 
 import psutil
 
-from config.net_sizes import NET_VERSION
 from managers.runtime.node_folder import NodeFolder
 from managers.state.jobs import Job
 from managers.state.ports import JobMessage
 from managers.state.tasks import SelfplayTask
+from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry

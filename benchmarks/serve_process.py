@@ -14,7 +14,7 @@ from typing import Any, Self
 
 import psutil
 
-from config.environment import cache_dir, process_environment
+from ringrift_core.config.environment import cache_dir, process_environment
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
 WAIT_S = 240.0

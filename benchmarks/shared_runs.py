@@ -18,7 +18,7 @@ import numba
 import numpy as np
 import torch
 
-from config.net_sizes import NET_VERSION
+from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.helper import WARMUP_STEPS
 from ringrift_core.nn.net import Net

@@ -18,7 +18,7 @@ import numpy as np
 import torch
 from pydantic import BaseModel
 
-from config.net_sizes import NET_VERSION
+from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointMetadata

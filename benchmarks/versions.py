@@ -21,7 +21,7 @@ from typing import Any
 from scipy.stats import t as student
 
 from benchmarks.node_process import running_node
-from config.environment import process_environment
+from ringrift_core.config.environment import process_environment
 
 COMMAND = "import sys; from p2p.cli.main import main; sys.argv[0] = 'ringrift'; main()"
 START = "start"

@@ -15,11 +15,11 @@ import asyncio
 import sys
 from pathlib import Path
 
-from config.addresses import NODE_PORT
-from config.environment import ConfigError, process_environment, read_secret
-from config.hosts_file import read_hosts
 from p2p.rollout.release import Release, SshMachine
 from p2p.rollout.rollout import roll_back_all, roll_out
+from ringrift_core.config.addresses import NODE_PORT
+from ringrift_core.config.environment import ConfigError, process_environment, read_secret
+from ringrift_core.config.readers.hosts_file import read_hosts
 
 CHECKOUT = Path(__file__).resolve().parent.parent
 TOKENS = ("RINGRIFT_CLUSTER_AUTH_TOKEN", "RINGRIFT_ADMIN_TOKEN")

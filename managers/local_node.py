@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
-from config.schema import Settings
 from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.member_conditions import collect_member_conditions
 from managers.cluster.membership import Membership
@@ -44,6 +43,7 @@ from managers.state.jobs import Job
 from managers.state.leadership import Leadership
 from managers.state.ports import JobMessage, Launcher, LeaderAwareConsensus
 from managers.state.proposer import Clock, Proposer
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
 
 WRITE_TIMEOUT_S = 2.5  # for an order; the user gets an answer within 3 s even if there is no majority

@@ -16,7 +16,6 @@ from functools import partial
 from types import TracebackType
 from typing import Protocol, Self
 
-from config.schema import Settings
 from managers.cluster.learning_duties import LearningSnapshot, LearningWatchdog
 from managers.cluster.net_reports import NetReports, PendingNetDownload, Receipts
 from managers.cluster.own_record import build_join_command
@@ -58,6 +57,7 @@ from managers.state.jobs import JobStatus
 from managers.state.members import DISTILLATION_LEADER
 from managers.state.ports import JobInputs
 from managers.state.proposer import Proposer
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError, StorageError
 
 PASS_S = 1.0  # between two passes of a controller while the state does not change

@@ -11,7 +11,7 @@ from ringrift_core.own_packages import release_config_name
 
 release_config_name()
 
-from config.version import VERSION  # noqa: E402 - before the call above, `config` may be the program's own
+from ringrift_core.config.version import VERSION  # noqa: E402 - before the call above, `config` may be the program's own
 
 __version__ = VERSION
 

@@ -5,13 +5,13 @@ from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from config.environment import process_environment
 from managers.report.status_records import NodeStatus
 from p2p.api.scheduling_records import ExportResponse
 from p2p.cli.node_target import TOKEN, call_node, choose_node, parse_json
 from p2p.client.experiments import ExperimentClient
 from p2p.client.pipeline_actions import EXPORT_S
 from p2p.net.node_client import fetch_blocking
+from ringrift_core.config.environment import process_environment
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 

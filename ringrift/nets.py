@@ -7,7 +7,7 @@ from pathlib import Path
 import numpy as np
 import torch
 
-from config.net_sizes import NET_VERSION
+from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game import Board, Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey

@@ -25,7 +25,7 @@ from pathlib import Path
 
 import psutil
 
-from config.environment import FALLBACK_CACHE, cache_dir, fallback_cache_dir
+from ringrift_core.config.environment import FALLBACK_CACHE, cache_dir, fallback_cache_dir
 from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.game import batch  # noqa: F401 - this import and the next ones register all entries
 from ringrift_core.game.rules import jit, kernel_folder

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from hypothesis import settings
 
-from config.environment import disable_openmp_spinning
+from ringrift_core.config.environment import disable_openmp_spinning
 from tests.skips import summarize_skips
 
 TESTS = Path(__file__).parent

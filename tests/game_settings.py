@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from config.schema import Settings
+from ringrift_core.config.schema import Settings
 from tests.commanded import GAME
 
 

@@ -11,13 +11,13 @@ from typing import Any
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
-from config.node_section import NodeSettings
-from config.schema import Settings
 from p2p.api.access import load_listener_security
 from p2p.api.node_api import build_node_app
 from p2p.api.request_metrics import RequestMetrics
 from p2p.net.credentials import ADMIN_VARIABLE
 from p2p.node.node_server import NodeServer
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from tests.node_parts import unstarted_node
 from tests.unit.p2p.node.test_node import FakeDisplay
 

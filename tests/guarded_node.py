@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 
 from aiohttp import web
 
-from config.node_section import NodeSettings
 from p2p.api.access import list_allowed_hosts
 from p2p.api.forms import EmptyBody
 from p2p.api.guard import PRINCIPAL, SENDER, AuthContext, auth_middleware
@@ -36,6 +35,7 @@ from p2p.net.node_key import NodeKey
 from p2p.net.principals import Principal
 from p2p.net.refusal_log import RefusalLog
 from p2p.net.sessions import BrowserSessions
+from ringrift_core.config.node_section import NodeSettings
 
 ADMIN_TOKEN = "admin-token-of-a-test"
 CLUSTER_TOKEN = "cluster-token-of-a-test"

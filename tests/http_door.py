@@ -10,8 +10,6 @@ from types import SimpleNamespace
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.cluster.sightings import EMPTY_SNAPSHOT, NodesSnapshot
 from managers.deciders.room import ReportedCapacity
 from managers.events.event_journal import EventJournal
@@ -47,6 +45,8 @@ from p2p.api.status_api import status_handlers
 from p2p.net.credentials import Credentials
 from p2p.net.json_answer import Handlers
 from p2p.net.node_calls import CallRefusedError, UnreachableError
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError
 from ringrift_core.registry import ModelRegistry
 from tests.commanded import GAME, NODE, StateBuilder, single_node

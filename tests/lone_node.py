@@ -3,7 +3,6 @@
 from types import SimpleNamespace
 from typing import Any
 
-from config.schema import Settings
 from managers.cluster.silence import NoGossip
 from managers.files.shard_table import ShardTable
 from managers.jobs.data_counter import GameCounter
@@ -18,6 +17,7 @@ from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import CommandPayload
 from managers.state.ports import NO_INPUTS, Launcher, LeaderAwareConsensus
 from p2p.api.node_facade import NodeFacade
+from ringrift_core.config.schema import Settings
 
 
 class NoSharedFiles:

@@ -3,7 +3,6 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from config.schema import Settings
 from managers.cluster.own_record import OwnMemberFields
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher
@@ -18,6 +17,7 @@ from p2p.net.node_key import NodeKey
 from p2p.node.cluster_link import ClusterLink, wall_clock
 from p2p.node.data_folder import NodeContext
 from p2p.node.orchestrator import Node
+from ringrift_core.config.schema import Settings
 
 
 @asynccontextmanager

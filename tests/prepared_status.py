@@ -1,9 +1,9 @@
 """Statuses of a cluster as a test wants them, without a cluster."""
 
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import ChampionStatus, GameStatus, NodeRow, NodeStatus
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, digest, single_node
 
 HOUR_S = 3600.0

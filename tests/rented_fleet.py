@@ -1,6 +1,5 @@
 """Rented machines that play, count and train through real commands, while an EfficiencyMeter polls them."""
 
-from config.schema import Settings
 from managers.cluster.gpu_efficiency import POLL_S, EfficiencyMeter, GpuEfficiency
 from managers.cluster.machine_records import GpuReport, NodeGpus
 from managers.cluster.sightings import NodeReport, RunningJob
@@ -11,6 +10,7 @@ from managers.report.status_records import NodeStatus
 from managers.state.commands import ReportDataCount
 from managers.state.learners import DataCount
 from managers.state.members import CLOCK_SESSION_MIN
+from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, A, StateBuilder, digest, selfplay, training, training_outcome
 
 GAMES_PER_S, SAMPLES_PER_GAME = 2.0, 10

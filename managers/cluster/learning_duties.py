@@ -8,7 +8,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import takewhile
 
-from config.schema import Settings
 from managers.cluster.stalled import is_playing_games
 from managers.deciders.decision import INSUFFICIENT_MEMORY
 from managers.deciders.feedback_loop_controller import FeedbackLoopController, newest_candidate
@@ -24,6 +23,7 @@ from managers.state.jobs import Job, JobEndCause, JobStatus
 from managers.state.learners import NetStatus
 from managers.state.tasks import GauntletTask
 from managers.state.wording import job_reason
+from ringrift_core.config.schema import Settings
 
 JOB_DEADLINE_S = 2400.0  # a job may take 30 minutes to fetch its inputs
 HANG_PERIODS = 8  # of `jobs.hang_seconds`, if that is longer

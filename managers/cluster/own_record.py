@@ -2,11 +2,11 @@
 
 from dataclasses import asdict, dataclass
 
-from config.schema import Settings
 from managers.runtime.resource_watch import ResourceMonitor
 from managers.state.commands import Join
 from managers.state.members import NodeOrigin
 from ringrift_core.capacity import usable_cores
+from ringrift_core.config.schema import Settings
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,8 +2,8 @@
 
 import platform
 
-from config.version import full_version
 from managers.cluster.machine_records import NodeVersions
+from ringrift_core.config.version import full_version
 from ringrift_core.game.rules_digest import RULES_DIGEST
 
 PROTOCOL = 2  # what nodes say to each other

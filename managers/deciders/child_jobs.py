@@ -6,7 +6,6 @@ can do without either, so each is tried once. The state ends them with their run
 
 from collections.abc import Mapping
 
-from config.schema import Settings
 from managers.deciders.decision import Decision, build_wait
 from managers.deciders.net_growth import RETRY_S, RivalNet, find_rival
 from managers.deciders.training_coordinator import TrainingCoordinator
@@ -17,6 +16,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
 from managers.state.jobs import ASSIGNED, Job, JobStatus
 from managers.state.tasks import HelperTask, RivalTask
+from ringrift_core.config.schema import Settings
 
 CHILD_PRIORITY = 60  # above selfplay, below all jobs that the loop waits for
 EXCLUDED_S = 600.0  # a node whose helper job failed gets no other for this long

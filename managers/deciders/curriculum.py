@@ -6,9 +6,9 @@ moves the weight towards its largest value (promoted, passed) or its smallest on
 
 from collections.abc import Mapping
 
-from config.schema import Settings
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner, NetStatus
+from ringrift_core.config.schema import Settings
 
 IMPROVING = frozenset({NetStatus.PASSED, NetStatus.PROMOTED})
 STAGNANT = frozenset({NetStatus.NOT_PASSED, NetStatus.ROLLED_BACK})

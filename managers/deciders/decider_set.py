@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Mapping
 
-from config.schema import Settings
 from managers.deciders.dispatcher import Dispatcher
 from managers.deciders.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.gauntlet_splitter import GauntletSplitter
@@ -12,6 +11,7 @@ from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.shadow_tournament import ShadowTournament
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.state.learners import Learner, NetRecord
+from ringrift_core.config.schema import Settings
 
 
 class DeciderSet:

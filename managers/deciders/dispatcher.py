@@ -21,7 +21,6 @@ from dataclasses import dataclass, field
 from itertools import islice, takewhile
 from types import MappingProxyType
 
-from config.schema import Settings
 from managers.deciders.child_jobs import rank_child_nodes
 from managers.deciders.decision import Decision, build_wait, describe_retry
 from managers.deciders.experiments import trial_slots
@@ -42,6 +41,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, Release
 from managers.state.jobs import Job, JobStatus
 from managers.state.tasks import CHILD_KINDS, GauntletPartTask, GauntletTask, is_child_task, required_nets
+from ringrift_core.config.schema import Settings
 
 AGEING_S = 600.0  # a job that has waited this long has risen by AGEING, and smaller jobs no longer overtake it
 AGEING = 10

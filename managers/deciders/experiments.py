@@ -8,7 +8,6 @@ from functools import partial
 from math import floor
 from statistics import fmean
 
-from config.schema import Settings
 from managers.deciders.decision import Decision
 from managers.deciders.training_machines import GUEST_GPUS_MAX
 from managers.deciders.trust import TrustPolicy
@@ -20,6 +19,7 @@ from managers.state.jobs import ASSIGNED, Job, JobStatus
 from managers.state.members import Member
 from managers.state.tasks import TrialTask
 from managers.state.wording import job_reason
+from ringrift_core.config.schema import Settings
 
 TRIAL_PRIORITY = 55  # above selfplay, below all other work of the learning loop
 TRIAL_ATTEMPTS = 6  # with their backoff they outlast the restart of a node that has the only copy of a net

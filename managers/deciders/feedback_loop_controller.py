@@ -6,7 +6,6 @@ share of the time. Gauntlets that ended without a verdict or met a former champi
 
 from collections.abc import Callable, Iterator
 
-from config.schema import Settings
 from managers.deciders.decision import Decision, build_wait, failure_backoff
 from managers.deciders.gauntlet_pace import gauntlet_cooldown_s, gauntlet_time_share
 from managers.deciders.training_coordinator import gate_options
@@ -17,6 +16,7 @@ from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner, NetRecord, NetStatus
 from managers.state.tasks import GauntletTask
 from managers.state.wording import net_status_reason
+from ringrift_core.config.schema import Settings
 
 
 class FeedbackLoopController:

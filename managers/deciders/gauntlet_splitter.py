@@ -7,7 +7,6 @@ when the judge no longer needs it.
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from config.schema import Settings
 from managers.deciders.decision import Decision, failure_backoff
 from managers.deciders.gauntlet_parts import PendingChunk, find_parts, part_chunk
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
@@ -18,6 +17,7 @@ from managers.state.commands import Cancel, CommandPayload, Enqueue
 from managers.state.jobs import ASSIGNED, Job, JobStatus
 from managers.state.members import Member
 from managers.state.tasks import GauntletPartTask, GauntletTask
+from ringrift_core.config.schema import Settings
 
 ChunksByGauntlet = Mapping[str, tuple[PendingChunk, ...]]  # by gauntlet job: chunks that its judge has yet to play
 

@@ -4,9 +4,9 @@ The leader counts slots when it chooses a node. Which device a job gets is decid
 because only the node sees how much memory each device has left.
 """
 
-from config.schema import Settings
-from config.sections import GPU_SLOTS_MAX
 from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, Task, TrainingTask, effective_task
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.sections import GPU_SLOTS_MAX
 
 SAMPLES_PER_DEVICE = 1024  # of a batch: with fewer, several devices are not faster than one
 GPU_WAIT_S = 600.0  # for a GPU to recover or its machine to restart, before learning continues on CPUs

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 
-from config.schema import Settings
 from managers.deciders.training_groups import plan_group
 from managers.deciders.training_machines import diloco_machines_max, trainers_max
 from managers.deciders.trusted_network import SLOW_PAUSE_S, DdpNetwork
@@ -13,6 +12,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.schema import FINALIZE_COMMAND
 from managers.state.tasks import ChildTask
+from ringrift_core.config.schema import Settings
 
 ENGINE_NAMES = {"ddp": "torch.distributed", "diloco": "DiLoCo"}
 REPORT_S = 30.0  # after joining, in which a member reports its address

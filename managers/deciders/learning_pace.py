@@ -12,8 +12,6 @@ from dataclasses import dataclass, replace
 from itertools import chain, takewhile
 from typing import NamedTuple
 
-from config.schema import Settings
-from config.sections import MACHINES_MAX
 from managers.deciders.gpu_slots import SAMPLES_PER_DEVICE, usable_devices
 from managers.deciders.net_traffic import net_interval_s
 from managers.deciders.training_machines import RUN_S, SHARE_S, concurrent_runs_max, training_gpus
@@ -21,6 +19,8 @@ from managers.deciders.trusted_network import DDP_SHARE_S, DdpNetwork
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus, JobTable
 from managers.state.tasks import NET_FREE_EVALUATORS, TrainingOutcome, TrainingTask
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.sections import MACHINES_MAX
 from ringrift_core.jobs.spec import resolve_playout_cap
 from ringrift_core.nn.net_size import inference_cost
 from ringrift_core.training.window_size import replay_window_size

@@ -6,11 +6,11 @@ needed for a majority.
 
 from collections.abc import Mapping
 
-from config.schema import Settings
 from managers.deciders.decision import Decision
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Leave
+from ringrift_core.config.schema import Settings
 
 HOUR_S = 3600.0
 

@@ -12,14 +12,14 @@ from dataclasses import dataclass
 from math import ceil
 from typing import NamedTuple
 
-from config.net_sizes import NAMED_SIZES, can_grow, list_larger_sizes, normalize_size
-from config.schema import Settings
 from managers.deciders.training_machines import concurrent_runs_max, trainers_max
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.learners import Learner, NetRecord
 from managers.state.schema import require_schema
 from managers.state.tasks import RivalTask, is_size_contest
+from ringrift_core.config.net_sizes import NAMED_SIZES, can_grow, list_larger_sizes, normalize_size
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.nn.net_size import count_parameters, inference_cost
 

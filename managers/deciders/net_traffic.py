@@ -8,9 +8,9 @@ gauntlet or an audit needs; what is limited is how often a net is made.
 from itertools import chain
 from math import inf
 
-from config.sections import MACHINES_MAX
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner
+from ringrift_core.config.sections import MACHINES_MAX
 from ringrift_core.nn.net_size import ROUNDED_WEIGHTS_MIN, WEIGHT_BYTES
 from ringrift_core.training.round_files import DILOCO_ROUNDS
 

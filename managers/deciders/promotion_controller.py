@@ -10,7 +10,6 @@ every leader knows.
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from config.schema import Settings
 from managers.deciders.decision import Decision, build_wait
 from managers.deciders.feedback_loop_controller import newest_candidate
 from managers.runtime.condition_type import ConditionType
@@ -19,6 +18,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Promote
 from managers.state.learners import Learner, NetRecord, NetStatus
 from managers.state.tasks import GauntletTask
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gauntlet_result import GauntletResult
 from ringrift_core.evaluation.thresholds import GateThresholds

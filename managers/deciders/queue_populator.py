@@ -13,7 +13,6 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from math import ceil
 
-from config.schema import Settings
 from managers.deciders.decision import Decision, build_wait
 from managers.deciders.dispatcher import NO_HEARTBEATS, NO_UNFIT
 from managers.deciders.game_assignment import GameAssignment
@@ -32,6 +31,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
 from managers.state.jobs import QUEUED_MAX, Job, JobStatus
 from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask
+from ringrift_core.config.schema import Settings
 
 SELFPLAY_PRIORITY = 50
 OUTDATED_JOBS = 4  # times the length of a job, after which one ends that was queued with another net

@@ -10,7 +10,6 @@ from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 from datetime import UTC, datetime
 
-from config.schema import Settings
 from managers.deciders.decision import Decision, build_wait
 from managers.deciders.trust import TrustPolicy
 from managers.deciders.witnesses import GetWithdrawn, exclude_guest_games, leave_one_guest_out
@@ -19,6 +18,7 @@ from managers.state.commands import HoldRollbacks, RollBack
 from managers.state.learners import Learner
 from managers.state.learners import RollbackRecord as StateRollback
 from managers.state.ratings import promotion_elo
+from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import (
     Action,

@@ -11,7 +11,6 @@ from dataclasses import dataclass, replace
 from itertools import takewhile
 from math import ceil
 
-from config.schema import Settings
 from managers.deciders.curriculum import curriculum_weight
 from managers.deciders.decision import build_wait, failure_backoff, failure_streak
 from managers.deciders.game_assignment import GameAssignment, assign_games
@@ -25,6 +24,7 @@ from managers.state.jobs import Job
 from managers.state.learners import Learner
 from managers.state.members import Member
 from managers.state.tasks import SelfplayOpponent, SelfplayTask
+from ringrift_core.config.schema import Settings
 
 STALE_H = 6.0  # age of the newest games at which staleness reaches 1
 VELOCITY_ELO_PER_H = 100.0  # gain at which the Elo part reaches 1

@@ -2,12 +2,12 @@
 
 from typing import Literal
 
-from config.changes import SettingsPatch, Values, cluster_values, find_differences
-from config.environment import ConfigError
-from config.schema import Settings
-from config.scope import MACHINE_OVERRIDES
 from managers.state.cluster_state import ClusterState
 from managers.state.settings import ChangeSource, ClusterSettings
+from ringrift_core.config.cluster_patch import SettingsPatch, Values, cluster_values, find_differences
+from ringrift_core.config.cluster_scope import MACHINE_OVERRIDES
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.schema import Settings
 
 GameAction = Literal["add", "pause", "resume", "remove"]
 

@@ -6,7 +6,6 @@ one does not wait for them. When the results of a guest are withdrawn, the champ
 plays the first batch again.
 """
 
-from config.schema import Settings
 from managers.deciders.decision import Decision, build_wait, failure_backoff
 from managers.deciders.witnesses import GetWithdrawn
 from managers.state.apply import derive_seed
@@ -14,6 +13,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
 from managers.state.learners import Learner
 from managers.state.tasks import CanaryTask
+from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
 
 CANARY_PRIORITY = 90

@@ -3,10 +3,10 @@
 from dataclasses import dataclass
 from enum import StrEnum
 
-from config.schema import Settings
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner, NetStatus
+from ringrift_core.config.schema import Settings
 from ringrift_core.training.budget import spent_sample_budget
 
 STALE_H = 24.0  # age of the newest games at which selfplay seems to have stopped

@@ -1,10 +1,10 @@
 """Decides by which sync strategy a node gets a net and has its games copied (docs/guide/sync.md). Pure."""
 
-from config.schema import Settings
-from config.sections import SyncStrategyName
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner
 from managers.state.members import LEADER
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.sections import SyncStrategyName
 
 AUTO_MEMBERS_MAX = 12  # beyond this, ephemeral guests would flood their trainers with tiny shards
 

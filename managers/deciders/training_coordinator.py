@@ -7,7 +7,6 @@ net has a gauntlet (`evaluation.time_share` is 1) the next run waits for the las
 
 from collections.abc import Collection
 
-from config.schema import Settings
 from managers.deciders.decision import Decision, build_wait, failure_backoff, failure_streak
 from managers.deciders.gauntlet_pace import FULL_TIME_SHARE
 from managers.deciders.learning_pace import BATCH_MIN, LearningPace, RunSize
@@ -30,6 +29,7 @@ from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner, NetRecord, NetStatus
 from managers.state.schema import NotFinalizedError
 from managers.state.tasks import GateOptions, RivalTask, TrainingTask
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError
 from ringrift_core.training.budget import plan_training_steps
 from ringrift_core.training.window_size import WINDOW_MIN, replay_window_size

@@ -2,7 +2,6 @@
 
 from collections.abc import Collection, Mapping
 
-from config.schema import Settings
 from managers.deciders.decision import Decision, build_wait
 from managers.deciders.gpu_slots import GPU_WAIT_S
 from managers.deciders.room import FreeCapacity, ReportedCapacity, usable_gpus
@@ -11,6 +10,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel
 from managers.state.jobs import Job, JobStatus
 from managers.state.tasks import TrainingTask
+from ringrift_core.config.schema import Settings
 
 RESIZED = "it was sized for a GPU, but none is usable; learning continues with shorter runs on CPUs"
 ADVICE = "run `ringrift-p2p doctor --gpu` on the machines that have one"

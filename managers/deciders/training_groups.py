@@ -8,7 +8,6 @@ from collections.abc import Collection, Iterator
 from math import ceil
 from typing import NamedTuple
 
-from config.schema import Settings
 from managers.deciders.child_jobs import CHILD_PRIORITY, FAILURES
 from managers.deciders.decision import Decision, build_wait
 from managers.deciders.training_machines import diloco_group_size, exclude_silent
@@ -18,6 +17,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
 from managers.state.jobs import Job, JobEndCause, TrainingPace
 from managers.state.tasks import HelperTask, TrainingEngine, TrainingTask
+from ringrift_core.config.schema import Settings
 
 HELPERS_MAX = 32  # for one net of a run, replacements included
 

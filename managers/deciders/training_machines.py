@@ -3,8 +3,6 @@
 from collections.abc import Collection
 from math import ceil
 
-from config.schema import Settings
-from config.sections import MACHINES_MAX
 from managers.deciders.gpu_slots import usable_devices
 from managers.deciders.net_traffic import affordable_helpers, net_interval_s
 from managers.deciders.trust import TrustPolicy
@@ -12,6 +10,8 @@ from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.members import Member
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.sections import MACHINES_MAX
 
 GPUS_PER_SHARE = 5  # one in this many may train: enough to draw each row twice at 32 simulations
 GPUS_PER_RUN = 2  # for each concurrent run, so that at least half of the GPUs only play

@@ -7,9 +7,9 @@ machines that someone is accountable for: your own, and those that the cluster p
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from config.schema import Settings
 from managers.state.cluster_state import ClusterState
 from managers.state.members import NodeOrigin
+from ringrift_core.config.schema import Settings
 
 ORIGINS = tuple(NodeOrigin)  # the most trusted first
 TRUST_SETTINGS = {  # job kinds that not every machine gets, and the setting that names the least trusted machines allowed

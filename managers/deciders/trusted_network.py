@@ -10,14 +10,14 @@ from functools import cached_property
 from math import ceil, inf
 from typing import NamedTuple
 
-from config.networks import is_in_network
-from config.schema import Settings
-from config.sections import MACHINES_MAX
 from managers.deciders.gpu_slots import SAMPLES_PER_DEVICE
 from managers.deciders.training_machines import active_run_count
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import JobEndCause
 from managers.state.members import Member
+from ringrift_core.config.addresses import is_in_network
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.sections import MACHINES_MAX
 
 DDP_SHARE_S = 60.0  # of work for each machine; helpers must fetch the window, and the run restarts to admit them
 SAMPLES_PER_CPU_RANK = 64  # of a batch; with fewer, exchanging gradients takes too much of a step

@@ -3,11 +3,6 @@
 import re
 from dataclasses import dataclass
 
-from config.catalog import format_yaml
-from config.changes import Values, cluster_values, explicit_values, parse_patch, validate_patch
-from config.hyperparameters import Hyperparameters
-from config.schema import Settings
-from config.scope import validate_cluster_values
 from managers.deciders.learning_pace import BATCH_MIN, RunSize
 from managers.deciders.net_growth import FIRST_SIZE
 from managers.deciders.training_coordinator import TrainingCoordinator
@@ -19,6 +14,11 @@ from managers.state.jobs import JobStatus
 from managers.state.learners import Learner, NetRecord
 from managers.state.net_labels import find_named_net
 from managers.state.tasks import NET_FREE_EVALUATORS, TrainingTask, TrialPlayer
+from ringrift_core.config.catalog import format_yaml
+from ringrift_core.config.cluster_patch import Values, cluster_values, explicit_values, parse_patch, validate_patch
+from ringrift_core.config.cluster_scope import validate_cluster_values
+from ringrift_core.config.hyperparameters import Hyperparameters
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.arch import NetArch

@@ -3,7 +3,6 @@
 from collections.abc import Collection, Sequence
 from math import ceil
 
-from config.schema import Settings
 from managers.deciders.experiments import count_trial_slots
 from managers.deciders.learning_pace import LearningPace
 from managers.deciders.net_growth import FIRST_SIZE
@@ -14,6 +13,7 @@ from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.experiments import ExperimentPlan
 from managers.state.tasks import TRIALS_MAX, TrialDesign
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import EXPERT, parse_player

@@ -11,7 +11,6 @@ import time
 from collections.abc import Callable, Iterable
 from math import inf
 
-from config.schema import Settings
 from managers.deciders.gpu_slots import GPU_WAIT_S, slots_per_device, usable_devices
 from managers.jobs.gpu_ledger import COOLDOWN_S, GpuGrant, GpuLedger
 from managers.jobs.gpu_memory import GIB as GIB  # noqa: PLC0414 - released under this module
@@ -23,6 +22,7 @@ from managers.state.line import one_line
 from managers.state.ports import JobMessage
 from managers.state.tasks import Task, TrainingTask, effective_task
 from ringrift_core.capacity import usable_cores
+from ringrift_core.config.schema import Settings
 from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT
 
 CPU = "cpu"  # the device that a job reports when its net computes on cores

@@ -2,10 +2,10 @@
 
 from collections import Counter
 
-from config.schema import Settings
 from managers.jobs.job_manager import JobManager
 from managers.runtime.gpu_monitor import GpuUse
 from ringrift_core.capacity import usable_cores
+from ringrift_core.config.schema import Settings
 
 
 def count_jobs_per_gpu(jobs: JobManager, settings: Settings) -> GpuUse:

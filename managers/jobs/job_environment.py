@@ -2,9 +2,9 @@
 
 from collections.abc import Mapping
 
-from config.environment import BACKGROUND_JOB, GPU_LEASES, SECRETS
 from managers.jobs.process_group import JOB_MARK_VAR
 from managers.state.ports import LaunchRequest
+from ringrift_core.config.environment import BACKGROUND_JOB, GPU_LEASES, SECRETS
 
 THREAD_VARS = ("OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS", "NUMEXPR_NUM_THREADS", "NUMBA_NUM_THREADS")
 DEVICES_VAR = "CUDA_VISIBLE_DEVICES"

@@ -18,7 +18,6 @@ from itertools import count
 
 from pydantic import ValidationError
 
-from config.schema import Settings
 from managers.deciders.gpu_slots import uses_gpu
 from managers.deciders.selfplay_teams import is_open_ended
 from managers.jobs.gpu_grants import (
@@ -63,6 +62,7 @@ from managers.state.ports import (
 from managers.state.proposer import PROPOSE_S, Proposer
 from managers.state.tasks import CanaryTask, TrainingTask, effective_task, is_child_task
 from ringrift_core.backoff import backoff_s
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvariantError, RingriftError, StorageError
 from ringrift_core.jobs.spec import GauntletSpec, RecordingSpec, SelfplaySpec
 from ringrift_core.storage import make_folder

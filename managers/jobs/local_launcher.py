@@ -22,8 +22,6 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self, TypeVar
 
-from config.environment import process_environment
-from config.schema import Settings
 from managers.jobs.job_environment import build_job_environment
 from managers.jobs.job_log import RotatingJobLog, prune_old_logs
 from managers.jobs.leftovers import (
@@ -40,6 +38,8 @@ from managers.jobs.process_ending import hang_message, memory_limit_message
 from managers.jobs.process_group import ProcessGroup, ProcessUsage, sample_job_usage
 from managers.runtime.hardware import read_boot_id
 from managers.state.ports import ExitCause, LaunchError, LaunchRequest, LeftoverJob
+from ringrift_core.config.environment import process_environment
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvariantError, PreconditionError, StorageError
 from ringrift_core.storage import make_folder, write_atomic
 

@@ -2,9 +2,9 @@
 
 from dataclasses import dataclass
 
-from config.schema import Settings
 from managers.runtime.resource_watch import SLURM_CORE_BYTES
 from ringrift_core.capacity import usable_cores, usable_memory
+from ringrift_core.config.schema import Settings
 
 GIB = 1 << 30
 BYTES_MIN = {"training": 8 * GIB}  # that a job may use on any machine

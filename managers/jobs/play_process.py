@@ -14,11 +14,11 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from config.schema import Settings
 from managers.jobs.connected_process import open_socket_process
 from managers.jobs.job_environment import DEVICES_VAR
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
 from ringrift_core.play.game_file import KINDS
 

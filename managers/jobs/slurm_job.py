@@ -18,8 +18,8 @@ from contextlib import suppress
 from pathlib import Path
 from time import monotonic, sleep
 
-from config.environment import process_environment
 from managers.jobs.slurm_files import SlurmSharedFiles
+from ringrift_core.config.environment import process_environment
 from ringrift_core.errors import RingriftError
 from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT
 from ringrift_core.jobs.parent import exit_with_parent

@@ -5,7 +5,6 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from config.schema import Settings
 from managers.deciders.training_coordinator import gate_options
 from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
@@ -16,6 +15,7 @@ from managers.state.record import Digest, Elo, Game, SearchVersion, StateRecord,
 from managers.state.schema import added_in
 from managers.state.tasks import GateOptions, GauntletMatchup, GauntletOutcome, GauntletTask, OpponentResult, Share
 from managers.state.wording import net_status_reason
+from ringrift_core.config.schema import Settings
 
 REQUESTED_PRIORITY = 90  # of a gauntlet that a person waits for: above those of the loop
 DIGEST_CHARS = 10  # that tell one anchor from another

@@ -12,7 +12,6 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from config.rental import MachineRequest, RentalPlan, RentalSettings
 from managers.rental.cluster_view import ClusterView
 from managers.rental.demand import PROBES
 from managers.rental.ledger import HOUR_S, Ledger, Rental, RentalPhase
@@ -21,6 +20,7 @@ from managers.rental.limits import MINUTE_S, budget_runway_s, exceeds_limit, shu
 from managers.rental.provider import MachineOffer
 from managers.rental.traffic import TrafficMeter
 from ringrift_core.backoff import backoff_s
+from ringrift_core.config.rental_section import MachineRequest, RentalPlan, RentalSettings
 
 USEFUL_STARTS = 2  # times the longest start for which there must be money when a machine is rented
 LISTED_S = 180.0  # age of a list at most, where more is rented, plus the time for two listings

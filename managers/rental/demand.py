@@ -8,7 +8,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from math import ceil
 
-from config.schema import Settings
 from managers.cluster.backlogs import TRAINED_S
 from managers.cluster.gpu_efficiency import START_S, GpuEfficiency
 from managers.cluster.gpu_time import WasteCause
@@ -18,6 +17,7 @@ from managers.deciders.trust import TrustPolicy
 from managers.jobs.data_counter import COUNTS_PER_S_MAX
 from managers.state.cluster_state import ClusterState
 from managers.state.members import Member, NodeOrigin
+from ringrift_core.config.schema import Settings
 
 BOOTSTRAP_MAX = 100  # machines; ordering and starting this many takes about as long as making the first net
 SIMS_USEFUL = 256  # machines on order and larger nets deepen it further, until many games are never finished

@@ -7,12 +7,12 @@ limit.
 
 from collections.abc import Sequence
 
-from config.rental import RentalSettings
 from managers.rental.cluster_view import ClusterView, RentedNode
 from managers.rental.ledger import Ledger, Rental, RentalPhase
 from managers.rental.life_cycle import apply_traffic_costs, is_confirmed_gone, penalize_hosts, with_phase
 from managers.rental.limits import ALIVE
 from managers.rental.provider import MachineStatus
+from ringrift_core.config.rental_section import RentalSettings
 
 SILENT_LAGS = 2  # times `lag_seconds` for which a node may be silent while its machine runs or may come back
 MINUTE_S = 60.0

@@ -12,10 +12,10 @@ from typing import Annotated
 
 from pydantic import Field, field_validator
 
-from config.rental import RentalPlan
 from managers.rental.provider import MachineStatus
 from managers.rental.traffic import TrafficMeter
 from managers.state.record import Count, Elo, Name, StateRecord, Text, Time
+from ringrift_core.config.rental_section import RentalPlan
 
 FORMAT, FORMAT_1 = "ringrift.rental/2", "ringrift.rental/1"  # docs/formats/rental.md
 HOUR_S = 3600.0

@@ -13,10 +13,10 @@ Machines with other names are not touched.
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from config.rental import MachineRequest, RentalPlan
 from managers.rental.ledger import HOUR_S, AccountStatus, BadHost, Ledger, Rental, RentalPhase
 from managers.rental.provider import ListedMachine, MachineOffer
 from managers.rental.traffic import FREE, TrafficMeter
+from ringrift_core.config.rental_section import MachineRequest, RentalPlan
 
 FORGIVEN_S = 86_400.0  # after which a host counts like any other
 UNKNOWN_S_MAX = 30 * 86_400.0  # for which an adopted machine is charged at most

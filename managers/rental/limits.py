@@ -6,9 +6,9 @@ of them count at their full price with traffic, whatever their phase.
 
 from itertools import accumulate
 
-from config.rental import RentalSettings
 from managers.rental.ledger import HOUR_S, STAYING, Ledger, Rental, RentalPhase
 from managers.rental.life_cycle import record_failed_start, with_phase
+from ringrift_core.config.rental_section import RentalSettings
 
 ENDING_PROOFS = 10  # times `proof_seconds` for which the money must last when machines begin to end: providers fail
 RELEASE_S = 1.0  # by which each further machine delays the average end: providers limit listings and deletions

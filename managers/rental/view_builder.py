@@ -3,7 +3,6 @@
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from config.schema import Settings
 from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.sightings import NodeReport
 from managers.deciders.gpu_slots import uses_gpu
@@ -14,6 +13,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.members import Member
 from managers.state.ratings import search_adjusted_elo
+from ringrift_core.config.schema import Settings
 
 FIRST_ELO = 1200.0  # of what plays before there is a champion
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from config.schema import Settings
 from managers.cluster.machine_records import NodeVersions
 from managers.cluster.net_reports import NetReports, PendingNetDownload
 from managers.cluster.node_output import NodeThroughput
@@ -27,6 +26,7 @@ from managers.report.status_records import (
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner, NetStatus
 from managers.state.ratings import promotion_elo
+from ringrift_core.config.schema import Settings
 from ringrift_core.evaluation.odds import scale_win_rate
 from ringrift_core.game.config_key import ConfigKey
 

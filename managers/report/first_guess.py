@@ -6,13 +6,13 @@ board.
 
 from dataclasses import dataclass
 
-from config.schema import Settings
 from managers.deciders.learning_pace import BATCH_MIN, RUN_OVERHEAD_S
 from managers.jobs.job_meter import MatchupForecast, gauntlet_opponent_roles
 from managers.report.estimate import UNKNOWN, TimeEstimate
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.tasks import TrainingTask
+from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.geometry import SHAPES, list_cells
 

@@ -3,7 +3,6 @@
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
-from config.schema import Settings
 from managers.deciders.decision import describe_retry
 from managers.deciders.dispatcher import Dispatcher, describe_node_wait
 from managers.deciders.gauntlet_parts import count_chunks_by_node
@@ -30,6 +29,7 @@ from managers.state.tasks import (
     TrialTask,
 )
 from managers.state.wording import job_reason
+from ringrift_core.config.schema import Settings
 
 HISTORY_MAX = 100  # events of a job, the latest
 NAMES_MAX = 5  # nodes that a reason names

@@ -1,6 +1,5 @@
 """Says in a few sentences how a configuration learns, and why; pure."""
 
-from config.schema import Settings
 from managers.deciders.group_status import ENGINE_NAMES
 from managers.deciders.learning_pace import GROUP_BATCH_MAX, SIMS_MIN, LearningPace
 from managers.deciders.net_growth import find_rival
@@ -8,6 +7,7 @@ from managers.deciders.training_machines import diloco_machines_max
 from managers.deciders.trusted_network import DdpNetwork
 from managers.state.cluster_state import ClusterState
 from managers.state.tasks import ChildTask
+from ringrift_core.config.schema import Settings
 
 
 def describe_learning_pace(state: ClusterState, pace: LearningPace, game: str) -> str:

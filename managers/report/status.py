@@ -9,7 +9,6 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import islice
 
-from config.schema import Settings
 from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.machine_records import NodeVersions
 from managers.cluster.net_reports import NO_REPORTS, NetReports
@@ -88,6 +87,7 @@ from managers.state.tasks import (
     TrainingOutcome,
 )
 from managers.state.wording import job_reason, net_status_reason
+from ringrift_core.config.schema import Settings
 
 HEALTHY = Health(status="ok")
 LOOPS = {  # documented loop: the service that does its work; EloSyncLoop needs none

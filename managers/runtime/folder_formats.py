@@ -8,8 +8,8 @@ from collections.abc import Mapping
 
 from pydantic import BaseModel, ValidationError
 
-from config.version import VERSION
 from managers.runtime.node_folder import NodeFolder
+from ringrift_core.config.version import VERSION
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, read_bounded, write_atomic
 

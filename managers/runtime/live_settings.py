@@ -8,13 +8,18 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TypeVar, cast
 
-from config.schema import Settings
-from config.scope import MACHINE_OVERRIDES, apply_cluster_values, explicit_cluster_values, split_valid_values
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER
 from managers.state.ports import StateSource
+from ringrift_core.config.cluster_scope import (
+    MACHINE_OVERRIDES,
+    apply_cluster_values,
+    explicit_cluster_values,
+    split_valid_values,
+)
+from ringrift_core.config.schema import Settings
 
 PLAYED_RECENTLY_S = 3600.0
 

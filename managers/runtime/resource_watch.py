@@ -6,7 +6,6 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from config.schema import Settings
 from managers.runtime.condition import Condition
 from managers.runtime.gpu_monitor import NO_USE, GpuMonitor, GpuUse
 from managers.runtime.gpu_probe import GpuProbe, GpuSnapshot
@@ -16,6 +15,7 @@ from managers.runtime.machine_conditions import ConditionStartTimes, find_thrott
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.unschedulable import DISK_PRESSURE, MEMORY_PRESSURE, unschedulable_condition
 from ringrift_core.capacity import CpuMeter, usable_memory
+from ringrift_core.config.schema import Settings
 from ringrift_core.slowdown import ThrottlingMeter
 
 GB = 1e9

@@ -8,8 +8,6 @@ from typing import Annotated, Literal
 
 from pydantic import Field, TypeAdapter
 
-from config.net_types import NetSize
-from config.sections import SyncStrategyName
 from managers.state.experiments import ExperimentPlan, ExperimentStatus
 from managers.state.jobs import ReportedCause, TrainingPace
 from managers.state.learners import DataCount, UserBaseline
@@ -34,6 +32,8 @@ from managers.state.schema import SCHEMA_NEWEST, added_in
 from managers.state.settings import KEYS_MAX, ChangeSource, SettingKey, SettingValues
 from managers.state.tasks import GateOptions, JobOutcome, Task
 from managers.state.tokens import Expiry, GuestName, GuestOrigin, TokenDigest
+from ringrift_core.config.field_types import NetSize
+from ringrift_core.config.sections import SyncStrategyName
 
 VERSION = 1  # of a command that names none; a version is that of the schema in which the command is encoded
 AT_MAX = 1e11  # unix seconds; deadlines are computed from it and must still fit a `Time` (below 1e12)

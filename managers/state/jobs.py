@@ -12,7 +12,6 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from config.net_types import NetSize
 from managers.state.record import Count, Name, StateRecord, Text, Time, append_bounded
 from managers.state.refusal import CommandRefused, RefusalCode
 from managers.state.schema import added_in
@@ -29,6 +28,7 @@ from managers.state.tasks import (
     TrialTask,
     effective_task,
 )
+from ringrift_core.config.field_types import NetSize
 
 FINISHED_MAX = 10_000  # ended jobs that the state remembers
 QUEUED_MAX = 10_000  # jobs that have not ended

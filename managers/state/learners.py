@@ -11,8 +11,6 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from config.net_types import NetSize
-from config.sections import SyncStrategyName
 from managers.state.bounds import bounded_sum
 from managers.state.jobs import Job, JobEndCause, JobStatus
 from managers.state.record import (
@@ -42,6 +40,8 @@ from managers.state.tasks import (
     TrainingOutcome,
     TrainingTask,
 )
+from ringrift_core.config.field_types import NetSize
+from ringrift_core.config.sections import SyncStrategyName
 from ringrift_core.evaluation.odds import elo_to_win_rate
 from ringrift_core.game.config_key import ConfigKey
 

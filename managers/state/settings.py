@@ -1,7 +1,7 @@
 """The cluster-wide settings in the replicated state, and their history.
 
 Values are plain JSON here. Which settings and values exist differs between releases, and all replicas must compute the
-same state, so a change is validated before it is proposed (config/changes.py).
+same state, so a change is validated before it is proposed (ringrift_core/config/cluster_patch.py).
 """
 
 from collections.abc import Collection, Mapping
@@ -10,9 +10,9 @@ from typing import Annotated
 
 from pydantic import Field, StrictBool, StrictFloat, StrictInt, StrictStr
 
-from config.catalog import format_yaml
 from managers.state.record import Count, Name, StateRecord, Text, Time
 from managers.state.refusal import CommandRefused, RefusalCode
+from ringrift_core.config.catalog import format_yaml
 
 KEYS_MAX = 512
 VALUES_BYTES_MAX = 16 << 10  # of all values as JSON: about three times what setting everything takes

@@ -7,10 +7,10 @@ from typing import Annotated, Literal, TypeGuard
 
 from pydantic import Field
 
-from config.hyperparameters import Hyperparameters
-from config.net_types import NetSize, NetVersion
 from managers.state.record import Count, Digest, Elo, Game, Name, Saturated, SearchVersion, StateRecord, Stem, Text
 from managers.state.schema import added_in
+from ringrift_core.config.field_types import NetSize, NetVersion
+from ringrift_core.config.hyperparameters import Hyperparameters
 
 ATTEMPTS_MAX = 3  # default for gauntlets
 NET_FREE_EVALUATORS = ("heuristic", "random")  # players that need no net

@@ -4,8 +4,6 @@ import ssl
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from config.environment import ConfigError
-from config.node_section import NodeSettings, default_node_id
 from managers.runtime.condition import Condition
 from p2p.api.guard import AuthContext
 from p2p.net.cluster_tokens import ClusterTokenVerifier
@@ -22,6 +20,8 @@ from p2p.net.schema_fence import SchemaFence
 from p2p.net.sessions import BrowserSessions
 from p2p.net.tls import is_loopback_host, plain_http_warning
 from p2p.net.tls_files import ReloadingTlsContexts
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.node_section import NodeSettings, default_node_id
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,13 +10,13 @@ from typing import TypeVar
 from aiohttp import web
 from pydantic import BaseModel
 
-from config.lenient import match_choice
 from managers.report.model_rows import list_elo_rows
 from managers.runtime.live_settings import list_cluster_games
 from p2p.api.answers import ConfigResponse, EloResponse
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers, get_query_param, raw_json_response
+from ringrift_core.config.input_coercion import match_choice
 from ringrift_core.game.config_key import ConfigKey
 
 CACHE_TTL_S = 1.0  # how long a list of nets or ratings is cached

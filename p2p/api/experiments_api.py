@@ -6,8 +6,6 @@ from functools import partial
 
 from aiohttp import web
 
-from config.changes import SettingsPatch
-from config.environment import ConfigError
 from managers.deciders.settings_changes import plan_undo
 from managers.experiments.arms import TESTABLE
 from managers.experiments.planner import plan_experiment
@@ -29,6 +27,8 @@ from p2p.api.settings_api import SettingsApi
 from p2p.api.settings_records import SettingsWriteRequest
 from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response
+from ringrift_core.config.cluster_patch import SettingsPatch
+from ringrift_core.config.environment import ConfigError
 from ringrift_core.errors import RulesError
 
 

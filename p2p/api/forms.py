@@ -4,12 +4,12 @@ from typing import Literal
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from config.net_types import NetSize
-from config.sections import SyncStrategyName
 from managers.events.event import Reason
 from managers.promotion.promotion_ticket import ModelPath
 from managers.state.record import Name, StateRecord, Text
 from p2p.net.credentials import CHARS_MAX
+from ringrift_core.config.field_types import NetSize
+from ringrift_core.config.sections import SyncStrategyName
 from ringrift_core.evaluation.record import Label
 
 NO_REASON = "no reason given"

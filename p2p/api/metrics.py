@@ -12,7 +12,6 @@ from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 
-from config.schema import BOARD_TYPES
 from managers.cluster.gpu_time import WasteCause
 from managers.report.advice import MEMBER_ROW, build_advice_rows
 from managers.report.condition_rows import CANONICAL
@@ -24,6 +23,7 @@ from managers.state.jobs import JobStatus
 from p2p.api.condition_metric import build_condition_gauge
 from p2p.api.duty_metrics import collect_duty_metrics
 from p2p.api.request_metrics import NO_REQUESTS, RequestCounts
+from ringrift_core.config.schema import BOARD_TYPES
 
 GAMES = tuple(f"{board}_{players}p" for board in BOARD_TYPES for players in (2, 3, 4))
 RUN_OUTCOMES = ("succeeded", "failed", "cancelled", "lost")  # of training runs

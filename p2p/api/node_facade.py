@@ -6,7 +6,6 @@ A handler that serves a single part, such as gossip or the relay, gets that part
 import asyncio
 from collections.abc import Mapping
 
-from config.schema import Settings
 from managers.cluster.net_reports import NetReports
 from managers.deciders.room import usable_gpus
 from managers.pipeline import Pipeline
@@ -16,6 +15,7 @@ from managers.runtime.supervisor import Supervisor
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
 from p2p.api.setting_sources import describe_setting_sources
+from ringrift_core.config.schema import Settings
 
 SETTLE_S = 0.05  # after a service was started, before its state is reported
 SERVICE_S = 30.0  # for a service, and those that need it, to stop

@@ -11,7 +11,6 @@ from functools import cache, lru_cache
 
 from pydantic import BaseModel
 
-from config.sections import RollbackSettings
 from managers.cluster.sightings import NodeReport
 from managers.deciders.audit_schedule import AuditRequest, AuditResult
 from managers.experiments.records import AdoptRequest, ExperimentList, ExperimentReport, ExperimentRequest
@@ -53,6 +52,7 @@ from p2p.membership.upgrade_status import FinalizeRequest, FinalizeResponse, Sup
 from p2p.membership.voter_report import VoterReport, VotersResponse
 from p2p.net.principals import ADMINS, EVERYBODY, FETCHERS, NODES, READERS, VIEWERS, WATCHERS, Principal
 from p2p.notify.records import LOGS_BYTES_MAX, DeliveryReport, NotificationLogs
+from ringrift_core.config.sections import RollbackSettings
 from ringrift_core.play import records as play
 from ringrift_core.serving import records as serving
 

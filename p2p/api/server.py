@@ -16,7 +16,6 @@ from pathlib import Path
 
 from aiohttp import web
 
-from config.node_section import NodeSettings
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from p2p.api.access import ListenerSecurity
@@ -34,6 +33,7 @@ from p2p.net.connection_places import ConnectionLimits
 from p2p.net.json_answer import Handlers
 from p2p.net.node_socket import make_socket_path, remove_socket_record, write_socket_record
 from p2p.net.relays import RelayClient
+from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.errors import StorageError
 
 CLOSE_S = 2.0  # for responses in progress at shutdown

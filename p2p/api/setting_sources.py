@@ -2,12 +2,12 @@
 
 from collections.abc import Mapping
 
-from config.catalog import format_yaml
-from config.changes import cluster_values, explicit_values
-from config.loading import DEFAULT
-from config.schema import Settings
-from config.scope import MACHINE_OVERRIDES
 from managers.state.settings import ClusterSettings
+from ringrift_core.config.catalog import format_yaml
+from ringrift_core.config.cluster_patch import cluster_values, explicit_values
+from ringrift_core.config.cluster_scope import MACHINE_OVERRIDES
+from ringrift_core.config.loading import DEFAULT
+from ringrift_core.config.schema import Settings
 
 
 def describe_setting_sources(

@@ -13,19 +13,6 @@ from typing import Protocol
 
 from aiohttp import web
 
-from config.catalog import all_settings
-from config.changes import (
-    SettingsPatch,
-    Values,
-    cluster_values,
-    effective_values,
-    explicit_values,
-    parse_patch,
-    validate_patch,
-)
-from config.environment import ConfigError
-from config.loading import DEFAULT
-from config.schema import Settings
 from managers.deciders.settings_changes import drop_redundant, plan_game_change, plan_undo
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import ChangeSettings, CommandPayload
@@ -40,6 +27,19 @@ from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 from p2p.net.node_errors import parse_error_body
 from p2p.net.principals import Principal
+from ringrift_core.config.catalog import all_settings
+from ringrift_core.config.cluster_patch import (
+    SettingsPatch,
+    Values,
+    cluster_values,
+    effective_values,
+    explicit_values,
+    parse_patch,
+    validate_patch,
+)
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.loading import DEFAULT
+from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
 
 CONFLICT = "revision_conflict"

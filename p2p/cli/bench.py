@@ -91,7 +91,7 @@ def bench_train(
     as_json: JsonOption = False,
 ) -> None:
     """Compare the speed of training with a bare PyTorch loop; measure each precision and number of threads."""
-    from config.environment import disable_openmp_spinning
+    from ringrift_core.config.environment import disable_openmp_spinning
 
     disable_openmp_spinning()  # as in a job; torch reads the setting when it is imported
     from ringrift_core.commands.bench_train import bench_train as run

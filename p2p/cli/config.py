@@ -96,7 +96,7 @@ def apply(
     as_json: RawJsonOption = False,
 ) -> None:
     """Set all cluster-wide settings of a file in one step; its per-node settings are skipped."""
-    from config.changes import read_cluster_file
+    from ringrift_core.config.cluster_patch import read_cluster_file
 
     values, warnings = read_cluster_file(file)
     for warning in warnings:
@@ -160,8 +160,8 @@ def convert(
     ] = None,
 ) -> None:
     """Write a copy of a file of the original AI service in the current format; needs no node."""
-    from config.conversion import convert_file
-    from config.environment import process_environment
+    from ringrift_core.config.compat.convert import convert_file
+    from ringrift_core.config.environment import process_environment
 
     output = output or file.parent / f"{file.stem}.converted{file.suffix}"
     migration = convert_file(file, output, process_environment())
@@ -188,7 +188,7 @@ for action, summary in GAME_COMMANDS.items():
 
 def _parse_assignments(assignments: list[str]) -> dict[str, str]:
     """Values as typed, by key; `KEY VALUE` works for one setting. The node parses them, since it may be newer."""
-    from config.changes import reject_per_node_key
+    from ringrift_core.config.cluster_patch import reject_per_node_key
 
     if len(assignments) == 2 and "=" not in "".join(assignments):
         assignments = ["=".join(assignments)]

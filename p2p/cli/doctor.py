@@ -10,11 +10,11 @@ from p2p.cli.options import NodeConfOption, ProfileOption, SetOption, now_s, par
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from config.loading import LoadedSettings
-    from config.schema import Settings
-    from config.yaml_file import Plain
     from managers.runtime.condition import Condition
     from p2p.doctor.facts import SettingsFacts
+    from ringrift_core.config.loading import LoadedSettings
+    from ringrift_core.config.readers.yaml_file import Plain
+    from ringrift_core.config.schema import Settings
 
 JSON_FORMAT = "ringrift.doctor/1"
 GPU_JSON_FORMAT = "ringrift.doctor.gpu/1"
@@ -47,11 +47,11 @@ def doctor(
     """
     import json
 
-    from config.environment import process_environment
     from managers.runtime.condition import Severity
     from p2p.cli.loop import load_cli_settings
     from p2p.doctor.examination import collect_facts, run_checks
     from p2p.doctor.finding import result_to_dict
+    from ringrift_core.config.environment import process_environment
 
     settings, sources = load_settings_or_defaults(
         lambda overrides: load_cli_settings(config, profile, assignments or [], overrides, None, node_conf), data_dir
@@ -76,13 +76,13 @@ def run_gpu_benchmark(settings: "Settings", sources: "SettingsFacts", game: str,
     import tempfile
     import time
 
-    from config.environment import ConfigError, visible_gpus
-    from config.net_sizes import normalize_size
     from managers.runtime.condition import Severity
     from managers.runtime.gpu_probe import GpuProbe
     from p2p.doctor.finding import result_to_dict
     from p2p.doctor.gpu.checks import check_all_gpus, has_usable_gpu
     from p2p.doctor.gpu.trial import GpuBenchmark, GpuBenchmarkPlan, count_running_jobs
+    from ringrift_core.config.environment import ConfigError, visible_gpus
+    from ringrift_core.config.net_sizes import normalize_size
     from ringrift_core.errors import PreconditionError
     from ringrift_core.game.config_key import ConfigKey
 
@@ -120,10 +120,10 @@ def load_settings_or_defaults(
     """Load the settings, or the defaults if they cannot be read; returns them with the problems found."""
     from pydantic import ValidationError
 
-    from config.environment import ConfigError
-    from config.node_section import NodeSettings
-    from config.schema import Settings
     from p2p.doctor.facts import SettingsFacts
+    from ringrift_core.config.environment import ConfigError
+    from ringrift_core.config.node_section import NodeSettings
+    from ringrift_core.config.schema import Settings
 
     overrides: dict[str, Plain] = {} if data_dir is None else {"node.data_dir": str(data_dir)}
     try:

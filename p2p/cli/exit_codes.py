@@ -6,8 +6,8 @@ from typing import NoReturn
 
 import typer
 
-from config.environment import ConfigError
 from p2p.net.node_errors import NodeUnreachable
+from ringrift_core.config.environment import ConfigError
 from ringrift_core.errors import RingriftError
 
 BAD_INPUT = 2

@@ -13,8 +13,8 @@ def guard(context: typer.Context) -> None:
     """Run a node, and restart it when it exits or hangs; takes all options of ringrift-p2p."""
     import asyncio
 
-    from config.environment import ensure_temporary_folder, process_environment
     from p2p.local_cluster.guard import run_with_watchdog as keep_running
+    from ringrift_core.config.environment import ensure_temporary_folder, process_environment
 
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
     parser.add_argument("--data-dir", type=Path, default=Path())

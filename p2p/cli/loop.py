@@ -20,13 +20,13 @@ from p2p.cli.options import (
 )
 
 if TYPE_CHECKING:
-    from config.loading import LoadedSettings
-    from config.schema import Settings
-    from config.yaml_file import Plain
     from managers.report.status_records import NodeStatus
     from managers.state.cluster_state import CommandResult
     from managers.state.commands import CommandPayload
     from p2p.node.running import NodeRunOptions
+    from ringrift_core.config.loading import LoadedSettings
+    from ringrift_core.config.readers.yaml_file import Plain
+    from ringrift_core.config.schema import Settings
 
 DONE_MESSAGES = {"halt": "halted", "resume": "resumed"}
 T = TypeVar("T")
@@ -108,9 +108,9 @@ def load_cli_settings(
     node_conf: Path | None = None,
 ) -> "LoadedSettings":
     """Load the settings from all sources; ConfigError if one is wrong, or given twice on the command line."""
-    from config.environment import ConfigError, ensure_temporary_folder
-    from config.loading import load_settings, parse_override
-    from config.node_conf import NODE_CONF
+    from ringrift_core.config.environment import ConfigError, ensure_temporary_folder
+    from ringrift_core.config.loading import load_settings, parse_override
+    from ringrift_core.config.readers.node_conf import NODE_CONF
 
     overrides = dict(parse_override(text) for text in assignments)
     own = {**command_line, **({} if games is None else {"games": games})}
@@ -137,7 +137,6 @@ def run_in_foreground(
     """Run a node in the foreground; returns the exit code. Without `prepare` the first job compiles the kernels."""
     settings = loaded.settings
     require_no_running_loop(settings)
-    from config.environment import process_environment
     from managers.log.log_files import FolderInUseError
     from managers.runtime.node_folder import NodeFolder
     from managers.runtime.resource_watch import check_min_memory
@@ -147,6 +146,7 @@ def run_in_foreground(
     from p2p.net.credentials import load_credentials
     from p2p.node.coordination_log import log_to_folder
     from p2p.node.running import run_node
+    from ringrift_core.config.environment import process_environment
     from ringrift_core.errors import RingriftError
 
     if (refusal := check_min_memory(settings)) is not None:

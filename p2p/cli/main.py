@@ -6,7 +6,6 @@ from typing import Annotated, NoReturn
 
 import typer
 
-from config.net_sizes import NET_VERSION
 from p2p.cli.backup import backup, restore
 from p2p.cli.bench import bench
 from p2p.cli.daemons import daemons
@@ -32,6 +31,7 @@ from p2p.cli.serve import serve
 from p2p.cli.sync import sync
 from p2p.cli.tournament import tournament
 from p2p.cli.training_data import curve, shards, train
+from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.nn.arch import ARCHS
 
 SIZES = f"{', '.join(ARCHS)} or BLOCKSxCHANNELS"

@@ -27,7 +27,7 @@ from p2p.cli.upgrade import upgrade
 from p2p.cli.voters import voters
 
 if TYPE_CHECKING:
-    from config.yaml_file import Plain
+    from ringrift_core.config.readers.yaml_file import Plain
 
 app = typer.Typer(
     name="ringrift-p2p",

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
-from config.environment import (
+from ringrift_core.config.environment import (
     DEFAULT_URL,
     URL,
     URL_VARIABLES,

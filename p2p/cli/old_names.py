@@ -19,9 +19,9 @@ def old_names(
     """Show what replaces an older name, script or module."""
     import json
 
-    from config.environment import VARIABLES
     from managers.events.event import DataEventType
     from p2p.client.documented import CLASSES, DEPRECATED, IMPORTS, MODULES, SCRIPTS, Documented
+    from ringrift_core.config.environment import VARIABLES
     from ringrift_core.errors import InvalidArgumentError
 
     known = {row.documented_name for row in DEPRECATED}

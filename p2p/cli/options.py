@@ -39,7 +39,7 @@ NodeConfOption = Annotated[
 def print_version(requested: bool) -> None:
     """Print the installed version and exit, if `--version` was given."""
     if requested:
-        from config.version import full_version
+        from ringrift_core.config.version import full_version
 
         typer.echo(full_version())
         raise typer.Exit
@@ -80,8 +80,8 @@ def now_s() -> float:
 
 def parse_peers_option(text: str) -> tuple[str, ...]:
     """Parse peers into HOST:PORT, as the setting `node.peers` does; ConfigError if one is not an address."""
-    from config.addresses import parse_peers
-    from config.environment import ConfigError
+    from ringrift_core.config.addresses import parse_peers
+    from ringrift_core.config.environment import ConfigError
 
     try:
         return parse_peers((text,))

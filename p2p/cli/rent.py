@@ -9,10 +9,10 @@ import typer
 from p2p.cli.node_target import FolderOption, NodeTarget, RawJsonOption, UrlOption, call_node, choose_node, parse_json
 
 if TYPE_CHECKING:
-    from config.loading import LoadedSettings
     from managers.rental.costs import CostReport
     from managers.rental.ledger import Ledger
     from p2p.rental.ledger_file import LedgerFile
+    from ringrift_core.config.loading import LoadedSettings
 
 POLL_S = 5.0
 ALL_INTERFACES = "0.0.0.0"  # noqa: S104 - rented machines join from outside
@@ -83,10 +83,10 @@ def rent(
 
 def load_rental_settings(file: Path | None, data_dir: Path | None) -> "LoadedSettings":
     """The settings in the file, for a node that rented machines reach and that only people with its token change."""
-    from config.environment import process_environment, read_secret
-    from config.loading import DEFAULT, load_settings
-    from config.node_conf import NODE_CONF
     from p2p.net.credentials import ADMIN_VARIABLE
+    from ringrift_core.config.environment import process_environment, read_secret
+    from ringrift_core.config.loading import DEFAULT, load_settings
+    from ringrift_core.config.readers.node_conf import NODE_CONF
 
     folder = {} if data_dir is None else {"node.data_dir": str(data_dir)}
     loaded = load_settings(file, overrides=folder, node_conf=NODE_CONF)
@@ -139,10 +139,10 @@ def show_forecast(loaded: "LoadedSettings", costs: "CostReport", *, as_json: boo
     """Print what the plan in the settings is expected to cost."""
     import asyncio
 
-    from config.environment import process_environment
     from p2p.cli.rent_view import format_forecast
     from p2p.rental.forecast import fetch_forecast
     from p2p.rental.keys import read_api_keys
+    from ringrift_core.config.environment import process_environment
 
     settings = loaded.settings
     forecast = asyncio.run(
@@ -213,9 +213,9 @@ def destroy_all_without_node(loaded: "LoadedSettings") -> int:
     """Destroy all machines that the node in this folder has rented, without running it; returns the exit code."""
     import asyncio
 
-    from config.environment import process_environment
     from p2p.rental.keys import read_api_keys
     from p2p.rental.without_node import destroy_all_machines
+    from ringrift_core.config.environment import process_environment
 
     settings = loaded.settings
 

@@ -6,7 +6,6 @@ from urllib.parse import parse_qs, urlsplit
 
 from pydantic import BaseModel
 
-from config.schema import Settings
 from managers.deciders.training_coordinator import gate_options
 from managers.rental.spending import SpendingHistory, read_spending
 from managers.report.advice import build_advice
@@ -27,6 +26,7 @@ from p2p.cli.options import compile_kernels, now_s
 from p2p.membership.recovery import prepare_recovery
 from p2p.membership.resting import read_node_facts
 from p2p.node.data_folder import ConsensusMode, apply_stored_node_id, detect_consensus_mode, open_stopped_state
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
 from ringrift_core.play.games_query import GamesQuery
 from ringrift_core.play.shelf import GameArchive, GameFolders

@@ -12,11 +12,11 @@ import typer
 from p2p.cli.options import ProfileOption, SetOption
 
 if TYPE_CHECKING:
-    from config.loading import LoadedSettings
-    from config.node_section import NodeSettings
-    from config.yaml_file import Plain
     from p2p.local_cluster.nodes import LocalClusterResult, LocalClusterSpec
     from p2p.local_cluster.plan import NodePlan, SharedOptions
+    from ringrift_core.config.loading import LoadedSettings
+    from ringrift_core.config.node_section import NodeSettings
+    from ringrift_core.config.readers.yaml_file import Plain
 
 FOLDER = Path("out/cluster")
 END_S = 15.0  # for a node to stop, in addition to jobs.stop_seconds
@@ -87,7 +87,7 @@ def up(
 
 def reject_custom_certificate(node: "NodeSettings") -> None:
     """ConfigError if the settings name a certificate: it would not cover all addresses of a local cluster."""
-    from config.environment import ConfigError
+    from ringrift_core.config.environment import ConfigError
 
     if node.tls_cert is not None:
         raise ConfigError(
@@ -172,11 +172,11 @@ def build_cluster_spec(
     until_champion: bool,
 ) -> "LocalClusterSpec":
     """Put together what `run` needs."""
-    from config.environment import process_environment
     from p2p.local_cluster.child import node_environment
     from p2p.local_cluster.nodes import LocalClusterSpec
     from p2p.local_cluster.plan import build_node_arguments
     from p2p.net.tls import create_client_context
+    from ringrift_core.config.environment import process_environment
     from ringrift_core.kernel_cache import KernelSet, can_cache, is_compiled
 
     settings, folder = loaded.settings, plans[0].folder.parent

@@ -8,8 +8,8 @@ import typer
 from p2p.cli.node_target import RawJsonOption, UrlOption, call_node, choose_node, parse_json
 
 if TYPE_CHECKING:
-    from config.schema import Settings
     from p2p.membership.upgrade_status import FinalizeResponse, UpgradeStatus
+    from ringrift_core.config.schema import Settings
 
 TEXT_CHARS_MAX = 4000
 
@@ -68,10 +68,10 @@ def _find_stopped_node(url: str | None, data_dir: Path | None) -> "Settings | No
 
     Finalizing cannot be undone, so such a folder takes precedence over whichever node has the default port.
     """
-    from config.environment import URL_VARIABLES, process_environment
     from managers.runtime.node_folder import NodeFolder
     from p2p.cli.loop import load_cli_settings
     from p2p.net.node_client import NodeNotRunningError, fetch_blocking
+    from ringrift_core.config.environment import URL_VARIABLES, process_environment
 
     names_url = url is not None or (data_dir is None and any(map(process_environment().get, URL_VARIABLES)))
     root = (data_dir or Path()).absolute()

@@ -16,12 +16,12 @@ from urllib.parse import quote, urlencode, urlsplit
 
 from pydantic import BaseModel, ConfigDict, ValidationError
 
-from config.environment import ConfigError, p2p_url, process_environment, read_secret
 from managers.state.line import one_line
 from p2p.client.attached import attached
 from p2p.net.blocking_http import RequestBody, open_response, read_response_body
 from p2p.net.node_errors import NodeRefusal, NodeUnreachable, describe_connect_error, parse_error_body
 from p2p.net.tls import is_loopback_host
+from ringrift_core.config.environment import ConfigError, p2p_url, process_environment, read_secret
 from ringrift_core.errors import InvalidArgumentError, RingriftError
 
 TIMEOUT_S = 15.0  # for a whole response

@@ -9,12 +9,12 @@ On the thread of a node, call all methods except `should_rollback` with asyncio.
 from collections.abc import Mapping
 from dataclasses import asdict
 
-from config.sections import RollbackSettings
 from managers.promotion.manual_rollback import RollbackResult
 from p2p.api.answers import BaselineResponse, ConfigResponse, RollbacksResponse, ShouldRollbackResponse
 from p2p.client.attached import node_on_this_thread
 from p2p.client.node_http import node_http
 from p2p.net.node_errors import NodeRefusal
+from ringrift_core.config.sections import RollbackSettings
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry, RollbackEvent, RollbackThresholds

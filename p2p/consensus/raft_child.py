@@ -11,9 +11,9 @@ from collections.abc import AsyncGenerator
 from contextlib import suppress
 from typing import Self
 
-from config.environment import SECRETS, process_environment
 from managers.runtime.uncancelled import run_shielded
 from p2p.consensus.pipe import TO_CONTROL, PipeDecoder, StopRaft, ToControl, ToRaft, encode_message
+from ringrift_core.config.environment import SECRETS, process_environment
 from ringrift_core.errors import StorageError
 
 COMMAND = (sys.executable, "-P", "-m", "p2p.consensus")  # followed by the file descriptors of its two sockets

@@ -8,10 +8,10 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from config.version import full_version
 from managers.runtime.condition import Condition
 from p2p.doctor.facts import DataFolderFacts, LibraryFacts
 from p2p.doctor.finding import fail, warn
+from ringrift_core.config.version import full_version
 
 if TYPE_CHECKING:
     from managers.runtime.node_folder import NodeFolder

@@ -7,9 +7,6 @@ findings = run_checks(facts)
 import ssl
 from collections.abc import Callable, Mapping, Sequence
 
-from config.changes import explicit_values
-from config.environment import ConfigError
-from config.schema import Settings
 from managers.jobs.slurm_job import slurm_unavailable_reason
 from managers.runtime.condition import Condition
 from managers.runtime.node_folder import NodeFolder
@@ -20,6 +17,9 @@ from p2p.doctor.peer_probe import probe_peers
 from p2p.net.credentials import load_cluster_tokens
 from p2p.net.tls import create_client_context
 from ringrift_core.capacity import usable_cores
+from ringrift_core.config.cluster_patch import explicit_values
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
 
 

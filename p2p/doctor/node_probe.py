@@ -12,9 +12,6 @@ from pathlib import Path
 import psutil
 from pydantic import ValidationError
 
-from config.environment import ConfigError
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.log.log_files import LOCK
 from managers.report.condition_rows import FINDING_KINDS
 from managers.report.gpu_conditions import describe_gpu
@@ -28,6 +25,9 @@ from p2p.net.node_socket import read_socket_record
 from p2p.net.private_file import is_exposed_to_others, is_mode_repairable
 from p2p.net.reloader import SecretReloader
 from p2p.net.tls_files import ReloadingTlsContexts
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import read_bounded
 

@@ -9,7 +9,6 @@ from email.utils import parsedate_to_datetime
 import aiohttp
 from pydantic import ValidationError
 
-from config.changes import Values, describe_differences, find_ignored_values
 from managers.state.line import one_line
 from p2p.doctor.facts import PeerFacts
 from p2p.membership.bootstrap import NodeInfo
@@ -17,6 +16,7 @@ from p2p.net.http_client import HttpClient
 from p2p.net.node_errors import describe_connect_error, parse_error_body
 from p2p.net.path_probe import PathMtuProbe
 from p2p.node.settings_conflicts import parse_config_response
+from ringrift_core.config.cluster_patch import Values, describe_differences, find_ignored_values
 
 CONCURRENT_MAX = 16  # peers that are asked at once
 PEERS_MAX = 256

@@ -26,7 +26,6 @@ from weakref import WeakValueDictionary
 
 from pydantic import ValidationError
 
-from config.sections import SyncStrategyName
 from managers.cluster.net_reports import SENDERS_MAX, NetDownloadReceipt
 from managers.files.ref import SIZE_MAX, FileKind, FileRef
 from managers.runtime.machine_conditions import wall_time
@@ -48,6 +47,7 @@ from p2p.exchange.spread_plans import RelayChainPlanner
 from p2p.exchange.transfer_slots import TransferSlots
 from p2p.net.node_calls import CallError, CallRefusedError, SignedClient
 from ringrift_core.blob import CHUNK_BYTES
+from ringrift_core.config.sections import SyncStrategyName
 from ringrift_core.selfplay.manifest import MANIFEST_BYTES_MAX
 
 FETCHES_MAX = 4

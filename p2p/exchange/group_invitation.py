@@ -7,7 +7,6 @@ import asyncio
 
 from pydantic import ValidationError
 
-from config.networks import is_in_network
 from managers.files.ref import PeerMessage
 from managers.state.jobs import Job
 from managers.state.ports import LaunchError
@@ -15,6 +14,7 @@ from managers.state.tasks import HelperTask
 from p2p.exchange.node_files import RESPONSE_BYTES_MAX, NodeFiles
 from p2p.exchange.round_transfer import WeightsRef, fetch_weights, serve_weights
 from p2p.net.node_calls import CallError
+from ringrift_core.config.addresses import is_in_network
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.ddp.protocol import ENDPOINT_FILE, GroupEndpoint
 from ringrift_core.storage import make_folder, write_atomic

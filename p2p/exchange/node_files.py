@@ -4,7 +4,6 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterable
 
-from config.sections import SyncStrategyName
 from managers.cluster.size import is_large_cluster
 from managers.deciders.sync_strategy import choose_net_strategy
 from managers.deciders.trust import trainer_node
@@ -27,6 +26,7 @@ from p2p.exchange.send_speed import UploadSpeedMeter
 from p2p.exchange.spread_plans import RelayChainPlanner
 from p2p.exchange.withdrawn_guests import WithdrawnGuests
 from p2p.net.node_calls import CallError, SignedClient
+from ringrift_core.config.sections import SyncStrategyName
 from ringrift_core.selfplay.manifest import ShardManifest
 
 RESPONSE_BYTES_MAX = 1000

@@ -6,12 +6,12 @@ from typing import Annotated
 
 from pydantic import Field
 
-from config.net_types import NetSize
-from config.sections import MACHINES_MAX
 from managers.files.ref import PeerMessage
 from managers.state.record import Count, Digest, Name
 from p2p.exchange.node_files import NodeFiles
 from ringrift_core.blob import hash_file_chunks
+from ringrift_core.config.field_types import NetSize
+from ringrift_core.config.sections import MACHINES_MAX
 from ringrift_core.storage import move_atomic
 
 READY_S = 180.0  # for a helper to fetch its games and start

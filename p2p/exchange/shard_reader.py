@@ -11,10 +11,10 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from config.environment import SECRETS, process_environment
 from managers.jobs.job_environment import DEVICE_ORDER_VAR, DEVICES_VAR, THREAD_VARS
 from managers.jobs.process_group import OOM_SCORE
 from managers.runtime.service import Beat, Service
+from ringrift_core.config.environment import SECRETS, process_environment
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.reading import ShardReadRequest, ShardReadResponse
 from ringrift_core.storage import UnreadableError

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import psutil
 
-from config.environment import SECRETS
 from managers.jobs.job_log import RotatingJobLog
 from managers.state.line import one_line
+from ringrift_core.config.environment import SECRETS
 from ringrift_core.errors import RingriftError
 
 LOG_BYTES_MAX = 16 << 20  # of the log and its predecessor together

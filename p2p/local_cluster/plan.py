@@ -8,8 +8,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from config.environment import PORT_MAX, ConfigError
-from config.node_section import NodeSettings
+from ringrift_core.config.environment import PORT_MAX, ConfigError
+from ringrift_core.config.node_section import NodeSettings
 
 NODES_MAX = 64
 THREADS_MAX = 256  # of a training run, the limit of the setting

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable, Sequence
 
-from config.environment import provider_public_address
-from config.node_section import NodeSettings, default_node_id
 from managers.state.members import Member
+from ringrift_core.config.environment import provider_public_address
+from ringrift_core.config.node_section import NodeSettings, default_node_id
 
 WILDCARD_HOSTS = frozenset({"0.0.0.0", "::"})  # noqa: S104 - every address of the machine; nothing listens here
 LOOPBACK = ("localhost", "127.0.0.1", "[::1]")

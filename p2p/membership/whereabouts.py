@@ -11,7 +11,6 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from pydantic import ValidationError
 
-from config.node_section import NodeSettings
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.state.ports import StateSource
@@ -20,6 +19,7 @@ from p2p.membership.addresses import candidate_addresses
 from p2p.membership.reach import NAMED_MAX, DialBackRequest, DialBackResponse, gather_reached_addresses
 from p2p.net.node_calls import CallError
 from p2p.net.relays import RelayClient
+from ringrift_core.config.node_section import NodeSettings
 
 POLL_S = 5.0  # between two looks while anything is in doubt
 HEALTHY_SKIPS = 12  # that are left out after one that found nothing wrong

@@ -9,7 +9,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
-from config.environment import ConfigError
+from ringrift_core.config.environment import ConfigError
 
 PEM_BLOCK = re.compile(rb"-----BEGIN (?:X509 )?CERTIFICATE-----([^-]+)-----END")
 CHAIN_MAX = 10  # certificates; CAs that sign each other form a cycle

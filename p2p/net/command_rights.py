@@ -11,8 +11,6 @@ for a voter that proposes through another voter.
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from config.changes import SettingsPatch, validate_patch
-from config.environment import ConfigError
 from managers.state import commands as asked
 from managers.state.bounds import OUT_OF_BOUNDS, find_violation
 from managers.state.cluster_state import ClusterState
@@ -22,6 +20,8 @@ from managers.state.members import DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER, RE
 from managers.state.settings import ChangeSource, ClusterSettings
 from managers.state.tasks import HelperTask
 from p2p.net.refusal import Refusal
+from ringrift_core.config.cluster_patch import SettingsPatch, validate_patch
+from ringrift_core.config.environment import ConfigError
 
 ROLES = {RENTER, DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER}  # which every node may take
 CLOCK_SKEW_MAX_S = 60.0  # between a command's time and the voter's clock; the state's time never goes backward

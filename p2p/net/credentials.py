@@ -10,11 +10,11 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from config.environment import ConfigError, clean_env_value, read_secret
-from config.node_section import NodeSettings
-from config.text_file import decode_text
 from p2p.net.principals import Principal, always_valid
 from p2p.net.private_file import read_private_file, remove_group_access
+from ringrift_core.config.environment import ConfigError, clean_env_value, read_secret
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.readers.text_decoding import decode_text
 from ringrift_core.errors import StorageError
 
 ADMIN_VARIABLE = "RINGRIFT_ADMIN_TOKEN"

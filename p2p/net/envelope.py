@@ -16,11 +16,11 @@ from typing import NamedTuple, Protocol
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from config.node_section import NODE_NAME
 from p2p.net.lanes import Lane, classify_request
 from p2p.net.node_key import SIGNATURE_BYTES, NodeKey, decode_base64url, encode_base64url, verify_signature
 from p2p.net.principals import Principal
 from p2p.net.refusal import Refusal
+from ringrift_core.config.node_section import NODE_NAME
 
 ENVELOPE_HEADER = "X-RingRift-Envelope"
 HEADER_CHARS_MAX = 1024

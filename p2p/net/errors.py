@@ -11,9 +11,9 @@ from typing import TypeVar
 from aiohttp import web
 from pydantic import BaseModel, ValidationError
 
-from config.lenient import coerce_fields
 from managers.state.ports import BusyError
 from managers.state.schema import NotFinalizedError
+from ringrift_core.config.input_coercion import coerce_fields
 from ringrift_core.errors import InvariantError, RingriftError, RulesError, StorageError
 
 DETAILS_MAX = 10

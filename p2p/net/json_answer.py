@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from aiohttp import web
 from pydantic import BaseModel
 
-from config.lenient import coerce_value
 from p2p.net.errors import Handler, RequestError
+from ringrift_core.config.input_coercion import coerce_value
 
 Handlers = Mapping[str, Handler]  # by method and pattern, such as "GET /jobs/{id}"
 LIMIT_MAX = 1000  # rows in an answer

@@ -7,11 +7,11 @@ from contextlib import suppress
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
-from config.environment import process_environment, read_secret
 from p2p.net.blocking_http import RequestBody, open_response, read_response_body
 from p2p.net.credentials import ADMIN_VARIABLE
 from p2p.net.node_errors import parse_error_body
 from p2p.net.node_socket import read_socket_record
+from ringrift_core.config.environment import process_environment, read_secret
 from ringrift_core.errors import RingriftError
 
 TIMEOUT_S = 15.0

@@ -17,8 +17,8 @@ from pathlib import Path
 import psutil
 from pydantic import BaseModel, ConfigDict, ValidationError
 
-from config.environment import runtime_dir
 from p2p.net.private_file import remove_group_access
+from ringrift_core.config.environment import runtime_dir
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import read_bounded, write_atomic
 

@@ -15,12 +15,12 @@ from pathlib import Path
 
 import numpy as np
 
-from config.environment import ConfigError
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.runtime.supervisor import Supervisor
+from ringrift_core.config.environment import ConfigError
 
 POLL_S = 1.0
 STALLED_S = 60.0  # for one poll; a mount that hangs takes longer

@@ -13,8 +13,8 @@ from typing import Any
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from config.environment import ConfigError
 from p2p.net.private_file import EXPOSED_ADVICE
+from ringrift_core.config.environment import ConfigError
 
 EVERYBODY_READS = 0o004
 

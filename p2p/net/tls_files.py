@@ -11,11 +11,11 @@ from pathlib import Path
 
 from cryptography import x509
 
-from config.environment import ConfigError
 from p2p.net.certificate_chain import build_chain, parse_leaf, read_certificates
 from p2p.net.expiry import CertificateValidity, format_utc_time
 from p2p.net.reloader import SecretReloader
 from p2p.net.tls import RelayedNodeVerifier, RenewableContext, create_server_context, create_trusting_context
+from ringrift_core.config.environment import ConfigError
 
 NAME_CHARS_MAX = 100  # of a CA in a message
 

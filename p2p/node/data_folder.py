@@ -7,8 +7,6 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from enum import StrEnum
 
-from config.environment import ConfigError
-from config.schema import Settings
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus, LogSettings
 from managers.log.log_files import DiskFolder, FolderInUseError
@@ -23,6 +21,8 @@ from p2p.consensus.store import RaftStore
 from p2p.membership.recovery import RECOVERED
 from p2p.membership.resting import NON_VOTER_FACT
 from p2p.net.node_key import NodeKey
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, make_writable_folder
 

@@ -14,8 +14,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 
-from config.environment import ConfigError
-from config.node_section import NodeSettings
 from managers.cluster.own_record import OwnMemberFields, build_join_command
 from managers.cluster.versions import OWN_VERSIONS
 from managers.runtime.gpu_probe import create_gpu_probe
@@ -72,6 +70,8 @@ from p2p.node.data_folder import (
     NodeContext,
     has_single_node_log,
 )
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.node_section import NodeSettings
 
 PEERS_QUERIED_MAX = 8  # peers that are asked at which addresses they reach this node
 PAUSES_S = (0.0, 0.5, 1.0)  # before each round of asking; the first success ends it

@@ -6,8 +6,6 @@ import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 
-from config.environment import SECRETS, process_environment, read_secret
-from config.node_section import NodeSettings
 from managers.events.outcomes import ActivityLine
 from managers.jobs.log_tail_store import LogTailStore
 from managers.jobs.move_workers import MoveWorkerPool
@@ -93,6 +91,8 @@ from p2p.node.orchestrator import Node
 from p2p.node.screen import NodeDisplay
 from p2p.rental.costs_api import costs_handlers
 from p2p.rental.spending_sync import SpendingSync
+from ringrift_core.config.environment import SECRETS, process_environment, read_secret
+from ringrift_core.config.node_section import NodeSettings
 
 REFRESH_S = 5.0  # between two updates of the status that nobody asks for
 LIVE_REFRESH_S = 1.0  # the same while a live screen shows it

@@ -15,9 +15,6 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from functools import partial
 
-from config.changes import explicit_values
-from config.environment import process_environment
-from config.schema import Settings
 from managers.deciders.trust import is_trusted_net
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LauncherSettings, LocalLauncher, job_command
@@ -83,6 +80,9 @@ from p2p.node.voter_sync import VoterReconciler
 from p2p.rental.keys import read_api_keys
 from p2p.rental.lost_cluster import orphan_watchdog_services
 from p2p.rental.renting import RentalService
+from ringrift_core.config.cluster_patch import explicit_values
+from ringrift_core.config.environment import process_environment
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import make_writable_folder
 

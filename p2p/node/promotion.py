@@ -15,7 +15,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
-from config.schema import Settings
 from managers.events.outcomes import describe_transitions
 from managers.jobs.job_outcome import parse_outcome
 from managers.jobs.job_spec import build_job_spec
@@ -40,6 +39,7 @@ from p2p.node.coordination_log import log_to_folder
 from p2p.node.data_folder import open_stopped_state
 from p2p.node.node_server import log_outcome
 from p2p.node.orchestrator import open_node
+from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import EXPERT, expert_net_path, normalize_player, require_net_file
 from ringrift_core.registry.admission import admit_net, admit_verified

@@ -9,10 +9,6 @@ from pathlib import Path
 
 import typer
 
-from config.loading import load_settings
-from config.node_conf import NODE_CONF
-from config.schema import Settings
-from config.yaml_file import Plain
 from managers.promotion.net_intake import version_path
 from managers.promotion.promotion_result import PromotionResult
 from managers.promotion.promotion_ticket import PromotionRequest
@@ -29,6 +25,10 @@ from p2p.node.promotion import (
     wait_for_distribution,
 )
 from ringrift_core.commands.progress import progress_display
+from ringrift_core.config.loading import load_settings
+from ringrift_core.config.readers.node_conf import NODE_CONF
+from ringrift_core.config.readers.yaml_file import Plain
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError, RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint_head import parse_description, parse_zip_comment

@@ -14,11 +14,6 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
-from config.catalog import all_settings, get_setting
-from config.environment import process_environment
-from config.loading import DEFAULT
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.local_node import LocalNode
 from managers.pipeline import EVERYTHING, Pipeline
 from managers.state.commands import Join
@@ -39,6 +34,11 @@ from p2p.node.path_watch import PathMtuMonitor
 from p2p.node.screen import NodeDisplay, NullDisplay
 from p2p.node.stop import ShutdownState, handle_stop_signals, preemption_signals
 from p2p.node.systemd import report_to_systemd
+from ringrift_core.config.catalog import all_settings, get_setting
+from ringrift_core.config.environment import process_environment
+from ringrift_core.config.loading import DEFAULT
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 

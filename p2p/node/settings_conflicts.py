@@ -13,15 +13,6 @@ from dataclasses import dataclass
 
 from pydantic import TypeAdapter, ValidationError
 
-from config.changes import (
-    Values,
-    cluster_values,
-    describe_differences,
-    find_differences,
-    find_ignored_values,
-    flatten_cluster_values,
-)
-from config.loading import DEFAULT
 from managers.local_node import LocalNode
 from managers.report.words import join_names
 from managers.runtime.condition import Condition
@@ -37,6 +28,15 @@ from p2p.consensus.following import NodeRequester
 from p2p.net.node_calls import CallError
 from p2p.node.settings_sync import SettingsSync
 from ringrift_core.backoff import backoff_s
+from ringrift_core.config.cluster_patch import (
+    Values,
+    cluster_values,
+    describe_differences,
+    find_differences,
+    find_ignored_values,
+    flatten_cluster_values,
+)
+from ringrift_core.config.loading import DEFAULT
 
 POLL_S = 5.0
 BACKOFF_MAX_S = 300.0

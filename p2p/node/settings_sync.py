@@ -13,8 +13,6 @@ from typing import Literal
 
 from pydantic import ValidationError
 
-from config.changes import SettingsPatch, Values, effective_values, find_ignored_values, validate_patch
-from config.environment import ConfigError
 from managers.deciders.settings_changes import plan_restart
 from managers.local_node import LocalNode
 from managers.runtime.condition import Condition
@@ -24,6 +22,14 @@ from managers.runtime.service import Service
 from managers.state.commands import ChangeSettings
 from managers.state.record import Count, StateRecord
 from managers.state.settings import ChangeSource, ClusterSettings, SettingValues
+from ringrift_core.config.cluster_patch import (
+    SettingsPatch,
+    Values,
+    effective_values,
+    find_ignored_values,
+    validate_patch,
+)
+from ringrift_core.config.environment import ConfigError
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import write_atomic
 

@@ -8,7 +8,6 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from config.rental import MachineRequest, RentalSettings
 from managers.deciders.audit_schedule import OWN_DUTY
 from managers.deciders.net_traffic import LEADER_BYTES_S, PLAYER_BYTES_S
 from managers.promotion.verification_budget import DUTY
@@ -25,6 +24,7 @@ from p2p.net.credentials import SecretToken
 from p2p.rental import runpod, vast
 from p2p.rental.accounts import open_account
 from p2p.rental.renter import fetch_offers
+from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 
 OFFERS_S = 20.0  # for the offers of one entry
 # A response takes a second; at Runpod each machine needs two more calls under the same limit

@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping
 
-from config.environment import read_secret
 from p2p.net.credentials import SecretToken
+from ringrift_core.config.environment import read_secret
 
 API_KEY_VARIABLES = {"vast": "VAST_API_KEY", "runpod": "RUNPOD_API_KEY"}  # variables, by provider
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from importlib import metadata
 from pathlib import Path
 
-from config.version import COMMIT_FILE, ROOT, read_commit
+from ringrift_core.config.version import COMMIT_FILE, ROOT, read_commit
 from ringrift_core.errors import StorageError
 
 PROJECT = "pyproject.toml"

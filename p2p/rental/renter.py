@@ -11,7 +11,6 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Protocol
 
-from config.rental import MachineRequest, RentalSettings
 from managers.rental.auto_scaling import CLOSED_S, AutoScaler, MatchedOffer, count_useful_machines
 from managers.rental.cluster_view import ClusterView
 from managers.rental.duties import (
@@ -48,6 +47,7 @@ from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.state.line import one_line
 from p2p.rental.worker_pool import run_concurrently
+from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.errors import RingriftError, StorageError
 
 POLL_S = 30.0  # between two looks at all machines

@@ -14,7 +14,6 @@ from typing import Any, Self
 
 from pydantic import ValidationError
 
-from config.rental import MachineRequest, RentalSettings
 from managers.local_node import LocalNode
 from managers.rental.costs import BudgetRequest, CostReport, apply_budget_request, build_cost_report, is_all_destroyed
 from managers.rental.duties import find_upkeep_error
@@ -42,6 +41,7 @@ from p2p.rental.own_package import SourcePackage, build_source_package
 from p2p.rental.rental_confirmation import confirm_rented_guests
 from p2p.rental.renter import Renter, poll_interval_s
 from p2p.rental.traffic_poller import TrafficPoller
+from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.errors import StorageError
 
 ROLE_S = 20.0  # between two looks at the role, and two copies of the ledger

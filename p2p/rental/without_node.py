@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack, suppress
 
-from config.rental import MachineRequest, RentalPlan, RentalSettings
 from managers.rental.cluster_view import ClusterView
 from managers.rental.costs import is_all_destroyed
 from managers.rental.ledger import Ledger
@@ -15,6 +14,7 @@ from p2p.net.credentials import SecretToken
 from p2p.rental.accounts import open_account
 from p2p.rental.ledger_file import LedgerFile
 from p2p.rental.renter import Renter
+from ringrift_core.config.rental_section import MachineRequest, RentalPlan, RentalSettings
 from ringrift_core.errors import InvariantError, RingriftError, StorageError
 
 

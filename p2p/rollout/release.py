@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from config.hosts_file import SshHost
 from p2p.rental.own_package import build_archive
 from p2p.rollout.remote import run_as_root
+from ringrift_core.config.readers.hosts_file import SshHost
 
 PARTS = (
     "LICENSE", "README.md", "config", "constraints.txt", "deploy", "managers", "p2p", "pyproject.toml", "ringrift",

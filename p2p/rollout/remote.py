@@ -4,8 +4,8 @@ import shlex
 
 import asyncssh
 
-from config.environment import process_environment
-from config.hosts_file import SshHost
+from ringrift_core.config.environment import process_environment
+from ringrift_core.config.readers.hosts_file import SshHost
 from ringrift_core.errors import RingriftError
 
 CONNECT_S = 15

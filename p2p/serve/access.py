@@ -4,7 +4,6 @@ import ssl
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from config.environment import ConfigError
 from managers.runtime.condition import Condition
 from p2p.net.credentials import Credentials, load_cluster_tokens
 from p2p.net.expiry import check_certificate_expiry
@@ -14,6 +13,7 @@ from p2p.net.tls_files import ReloadingTlsContexts
 from p2p.serve.callers import CallerTokens
 from p2p.serve.door import ServeRequestGuard
 from p2p.serve.options import ServeOptions
+from ringrift_core.config.environment import ConfigError
 
 
 class ServeCredentials:

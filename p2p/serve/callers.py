@@ -7,12 +7,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from config.environment import ConfigError, strip_quotes
-from config.text_file import decode_text
 from p2p.net.credentials import CHARS_MAX, CHARS_MIN, is_well_formed_token
 from p2p.net.errors import RequestError
 from p2p.net.private_file import read_private_file
 from p2p.net.refusal_log import RateLimitBucket
+from ringrift_core.config.environment import ConfigError, strip_quotes
+from ringrift_core.config.readers.text_decoding import decode_text
 from ringrift_core.errors import StorageError
 
 FILE_BYTES_MAX = 1 << 20

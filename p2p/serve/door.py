@@ -9,7 +9,6 @@ from collections.abc import Collection, Sequence
 
 from aiohttp import web
 
-from config.networks import is_in_network
 from p2p.api.guard import BODY_S, CHALLENGE, NEEDS_TOKEN, NO_CREDENTIAL
 from p2p.api.routes import Route
 from p2p.net.connection_limits import mark_authenticated
@@ -24,6 +23,7 @@ from p2p.serve.callers import CallerRateLimiter, CallerTokens
 from p2p.serve.metrics import ServeMetrics
 from p2p.serve.options import ServeOptions
 from p2p.serve.web_game_api import reject_unsupported_route
+from ringrift_core.config.addresses import is_in_network
 
 ANY_ORIGIN = "*"
 CALLER = web.RequestKey("caller", str)  # the name of the request's token

@@ -9,10 +9,9 @@ from pathlib import Path
 
 from yarl import URL
 
-from config.addresses import split_list
-from config.environment import ConfigError, cache_dir, format_value
-from config.networks import parse_network
 from p2p.net.tls import is_loopback_host
+from ringrift_core.config.addresses import parse_network, split_list
+from ringrift_core.config.environment import ConfigError, cache_dir, format_value
 
 ORIGIN = re.compile(r"\*|https?://[^/\s]+")
 WORKERS_USUAL_MAX = 8  # without --workers; the one process that speaks HTTP keeps about this many busy

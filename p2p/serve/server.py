@@ -19,8 +19,6 @@ import numpy as np
 from aiohttp import web
 from pydantic import BaseModel, ValidationError
 
-from config.environment import ConfigError, read_secret
-from config.sections import NotifySettings
 from managers.jobs.move_workers import PENDING_MAX, MoveWorkerPool
 from managers.runtime.condition import Condition, ConditionChange, ConditionRegistry, Severity
 from managers.runtime.duty import DutyRegistry, DutyStatus
@@ -52,6 +50,8 @@ from p2p.serve.options import ServeOptions
 from p2p.serve.probe_port import serve_health_probes
 from p2p.serve.sources import DOWNLOAD_S, ChampionUpstream, FolderSource, NodeSource
 from p2p.serve.web_game_api import WebGameApi
+from ringrift_core.config.environment import ConfigError, read_secret
+from ringrift_core.config.sections import NotifySettings
 from ringrift_core.errors import StorageError
 from ringrift_core.serving.records import MS_MAX
 

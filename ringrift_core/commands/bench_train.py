@@ -20,10 +20,10 @@ import numba
 import numpy as np
 import torch
 
-from config.net_sizes import NET_VERSION
 from ringrift_core.capacity import usable_cores
 from ringrift_core.commands.bench_engine import cpu_name, ratio_to_baseline
 from ringrift_core.commands.bench_ways import measure_run_settings, tuning_report
+from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import SelfplaySpec

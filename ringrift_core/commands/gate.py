@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from config.environment import promotion_win_rates
 from ringrift_core.commands.progress import progress_display
+from ringrift_core.config.environment import promotion_win_rates
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.strength_gate import (
     CI_GAMES,

@@ -13,9 +13,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from config.text_file import decode_text
 from ringrift_core.commands.paths import find_input_files
 from ringrift_core.commands.verify_traces import TRACE_REASONS, MismatchError
+from ringrift_core.config.readers.text_decoding import decode_text
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.actions import ActionKind, GameAction, SpecialAction
 from ringrift_core.game.board import Board

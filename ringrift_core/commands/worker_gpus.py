@@ -2,7 +2,7 @@
 
 import re
 
-from config.environment import visible_gpus
+from ringrift_core.config.environment import visible_gpus
 
 CUDA_DEVICE = re.compile(r"cuda:[0-9]+")  # one device, as PyTorch names it
 

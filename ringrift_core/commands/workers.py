@@ -14,7 +14,7 @@ from typing import IO, Any, NoReturn
 
 from pydantic import BaseModel
 
-from config.environment import process_environment
+from ringrift_core.config.environment import process_environment
 from ringrift_core.errors import RingriftError
 
 SIGNAL_EXIT_BASE = 128  # plus the number of the signal: the usual exit code of a command that a signal ended

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import numba
 
-from config.environment import disable_openmp_spinning, is_background_job
+from ringrift_core.config.environment import disable_openmp_spinning, is_background_job
 from ringrift_core.errors import RingriftError
 from ringrift_core.fallback import reporting_fallbacks
 from ringrift_core.jobs.gpu_priority import MatchThrottle

@@ -15,7 +15,7 @@ from pathlib import Path
 from time import monotonic, perf_counter, sleep, time  # noqa: TID251 - file times follow the wall clock
 from typing import IO, TypeVar
 
-from config.environment import gpu_lease_path, is_background_job
+from ringrift_core.config.environment import gpu_lease_path, is_background_job
 from ringrift_core.fallback import ComputeFallback
 from ringrift_core.jobs.selfplay_quota import PROCESSES_MAX, SelfplayQuota
 

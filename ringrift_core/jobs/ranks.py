@@ -9,7 +9,7 @@ from pathlib import Path
 import torch
 import torch.distributed as dist
 
-from config.environment import process_environment
+from ringrift_core.config.environment import process_environment
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, TrainingError
 from ringrift_core.jobs.ddp.protocol import PEER_LOST
 from ringrift_core.jobs.spec import TrainingSpec

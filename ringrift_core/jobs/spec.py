@@ -18,11 +18,11 @@ from pydantic import (
     model_validator,
 )
 
-from config.hyperparameters import Hyperparameters
-from config.lenient import coerce_fields
-from config.net_types import NetVersion
-from config.networks import parse_private_network
-from config.text_file import decode_text
+from ringrift_core.config.addresses import parse_private_network
+from ringrift_core.config.field_types import NetVersion
+from ringrift_core.config.hyperparameters import Hyperparameters
+from ringrift_core.config.input_coercion import coerce_fields
+from ringrift_core.config.readers.text_decoding import decode_text
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.record import SearchVersion
 from ringrift_core.evaluation.sprt import SprtOutcome

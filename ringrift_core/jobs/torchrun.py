@@ -23,7 +23,7 @@ from typing import IO, Self
 
 import psutil
 
-from config.environment import process_environment
+from ringrift_core.config.environment import process_environment
 from ringrift_core.errors import TrainingError
 from ringrift_core.jobs.ddp.interface import LOOPBACK, NetworkInterface, require_interface, serve_tcp_store
 from ringrift_core.jobs.job_control import EmitReport, JobControl

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Self
 
-from config.net_sizes import NAMED_SIZES, NET_VERSION, normalize_size, parse_size
+from ringrift_core.config.net_sizes import NAMED_SIZES, NET_VERSION, normalize_size, parse_size
 from ringrift_core.errors import InvalidArgumentError
 
 POOL_EVERY = 3  # blocks 2, 5, 8, ... have a global pooling branch

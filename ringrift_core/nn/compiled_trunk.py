@@ -15,7 +15,7 @@ from typing import Any
 import torch
 from torch import Tensor
 
-from config.environment import cache_dir
+from ringrift_core.config.environment import cache_dir
 from ringrift_core.errors import StorageError
 from ringrift_core.fallback import ComputeFallback
 from ringrift_core.nn.net import Net, TrunkFn

@@ -8,7 +8,7 @@ all cells of all positions would never learn, since its ReLU passes no gradient;
 import torch
 from torch import Tensor
 
-from config.net_sizes import can_grow, list_larger_sizes
+from ringrift_core.config.net_sizes import can_grow, list_larger_sizes
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.nn.arch import NetArch
 from ringrift_core.nn.net import Net, ResidualBlock

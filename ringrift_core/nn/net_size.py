@@ -6,7 +6,7 @@
 from dataclasses import dataclass
 from functools import lru_cache
 
-from config.net_sizes import NET_VERSION
+from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game import geometry as geo
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import layout as at

@@ -22,8 +22,8 @@ from typing import TextIO
 
 import torch
 
-from config.environment import cache_dir
 from ringrift_core.backoff import backoff_s
+from ringrift_core.config.environment import cache_dir
 from ringrift_core.errors import StorageError
 from ringrift_core.nn import cards
 from ringrift_core.nn.device_link import CPU

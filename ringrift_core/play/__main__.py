@@ -20,7 +20,7 @@ import numba
 import numpy as np
 from pydantic import BaseModel
 
-from config.environment import disable_openmp_spinning
+from ringrift_core.config.environment import disable_openmp_spinning
 from ringrift_core.errors import RingriftError, RulesError
 from ringrift_core.kernel_cache import KernelSet, can_cache, compile_progress, ensure_compiled, is_compiled
 from ringrift_core.play.against import find_decisive_positions, find_gauntlet_match

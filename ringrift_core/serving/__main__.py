@@ -21,7 +21,7 @@ from typing import BinaryIO
 
 from pydantic import BaseModel
 
-from config.environment import disable_openmp_spinning
+from ringrift_core.config.environment import disable_openmp_spinning
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.kernel_cache import KernelSet, ensure_compiled

@@ -6,7 +6,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from config.net_sizes import NET_VERSION
+from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import NetInputs

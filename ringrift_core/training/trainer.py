@@ -17,7 +17,7 @@ import torch.distributed as dist
 from torch import Tensor, nn
 from torch.nn.parallel import DistributedDataParallel
 
-from config.hyperparameters import Hyperparameters
+from ringrift_core.config.hyperparameters import Hyperparameters
 from ringrift_core.fallback import ComputeFallback
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules import jit

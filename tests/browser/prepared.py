@@ -7,7 +7,6 @@ from typing import Literal, get_args
 
 from pydantic import BaseModel
 
-from config.rental import RentalPlan
 from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.net_reports import PendingNetDownload
 from managers.cluster.usage_history import MachineUsage, UsageSample
@@ -51,6 +50,7 @@ from p2p.api.answers import (
     NodeUsageRow,
     WhoAmIResponse,
 )  # fmt: skip
+from ringrift_core.config.rental_section import RentalPlan
 from tests.http_door import FakeFacade
 from tests.run_history import build_example_curves
 

@@ -10,14 +10,14 @@ from typing import Any
 
 import pytest
 
-from config.environment import cache_dir, process_environment
-from config.loading import load_settings
-from config.yaml_file import Plain
 from managers.jobs.gpu_grants import GpuAllocator
 from managers.pipeline import Pipeline
 from managers.runtime.gpu_probe import GpuProbe
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import AddNet, Promote
+from ringrift_core.config.environment import cache_dir, process_environment
+from ringrift_core.config.loading import load_settings
+from ringrift_core.config.readers.yaml_file import Plain
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
 from tests.cards.driver import FOLDER

@@ -8,7 +8,6 @@ from dataclasses import replace
 import pytest
 from aiohttp import web
 
-from config.rental import MachineRequest, RentalSettings
 from managers.rental.cluster_view import ClusterView
 from managers.rental.ledger import Ledger
 from managers.rental.provider import (
@@ -29,6 +28,7 @@ from p2p.rental.provider_calls import ProviderClient
 from p2p.rental.renter import Renter
 from p2p.rental.runpod import RunpodProvider
 from p2p.rental.vast import VastProvider
+from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from tests.clouds.market import MODERN, CallFault, Host, Market, MarketTimings
 from tests.clouds.provider_server import KEY, ProviderServer, own_key
 from tests.clouds.runpod_server import RunpodServer

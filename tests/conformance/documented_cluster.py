@@ -18,9 +18,9 @@ from typing import Any
 
 import yaml
 
-from config.loading import load_settings
 from managers.promotion.promotion_ticket import PromotionRequest
 from p2p.node.promotion import promote
+from ringrift_core.config.loading import load_settings
 from ringrift_core.game.config_key import ConfigKey
 from tests.conformance.snippets import Snippet, find_snippet
 from tests.mesh_cluster import ProcessCluster, is_converged

@@ -19,9 +19,6 @@ import config
 import managers
 import p2p
 import ringrift_core
-from config.catalog import all_settings
-from config.environment import VARIABLES
-from config.loading import load_settings
 from managers.events.event import DataEventType
 from managers.events.events import EVENTS
 from managers.report.status import StatusInputs, build_node_status
@@ -31,6 +28,9 @@ from p2p.api.metrics import render_metrics
 from p2p.api.openapi import openapi
 from p2p.cli.main import app
 from p2p.cli.node import app as node_app
+from ringrift_core.config.catalog import all_settings
+from ringrift_core.config.environment import VARIABLES
+from ringrift_core.config.loading import load_settings
 
 Tree: TypeAlias = Mapping[str, "Tree"]
 PACKAGES = (config, ringrift_core, managers, p2p)

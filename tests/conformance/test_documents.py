@@ -16,11 +16,11 @@ from types import SimpleNamespace
 import pytest
 import yaml
 
-from config.environment import VARIABLES
-from config.loading import load_settings
 from managers.events.events import make_event
 from p2p import client
 from p2p.client.documented import DEPRECATED, IMPORTS, MODULES, SCRIPTS
+from ringrift_core.config.environment import VARIABLES
+from ringrift_core.config.loading import load_settings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net_path
 from tests.conformance.documented_cluster import (

@@ -16,7 +16,7 @@ from contextlib import closing, suppress
 
 import psutil
 
-from config.environment import cache_dir
+from ringrift_core.config.environment import cache_dir
 from tests.containers.network import GATEWAY
 from tests.containers.specs import ADMIN_TOKEN
 from tests.tidy import ROOT

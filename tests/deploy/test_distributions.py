@@ -9,8 +9,8 @@ import zipfile
 
 import pytest
 
-from config.version import COMMIT_FILE, VERSION, read_commit
 from p2p.rental.own_package import build_source_package
+from ringrift_core.config.version import COMMIT_FILE, VERSION, read_commit
 from tests.tidy import PACKAGES, ROOT
 
 

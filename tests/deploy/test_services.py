@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from config.environment import VARIABLES
+from ringrift_core.config.environment import VARIABLES
 from tests.deploy.copy_of_system import run_in_copy
 from tests.driver_files import write_driver, write_files
 from tests.skips import skip_missing, slow
@@ -126,8 +126,8 @@ def test_bad_words_are_refused_before_anything_changes(tmp_path: Path):
 
 TOKENS = "RINGRIFT_CLUSTER_AUTH_TOKEN=cluster-token-1234 RINGRIFT_ADMIN_TOKEN='admin token/+=1234'"
 READ_PEERS = """
-from config.loading import load_settings
-from config.node_conf import NODE_CONF
+from ringrift_core.config.loading import load_settings
+from ringrift_core.config.readers.node_conf import NODE_CONF
 print(load(None, node_conf=NODE_CONF).settings.node.peers)"""
 SETUP = "sh deploy/setup_node_resilience.sh"
 

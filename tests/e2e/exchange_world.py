@@ -9,9 +9,6 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from config.node_section import NodeSettings
-from config.schema import Settings
-from config.sections import ExchangeSettings
 from managers.files.guest_shard_rules import RequestedSelfplay
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import DutyRegistry
@@ -25,6 +22,9 @@ from p2p.api.spread_api import download_parent_handlers
 from p2p.exchange.exchange import PeerFileExchange
 from p2p.exchange.node_files import current_leader
 from p2p.net.json_answer import Handlers
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.sections import ExchangeSettings
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import make_folder
 from tests.exchange_files import (

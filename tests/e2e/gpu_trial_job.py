@@ -9,8 +9,8 @@ import sys
 
 import torch
 
-from config.environment import GPU_LEASES
 from p2p.doctor.gpu import bare_net
+from ringrift_core.config.environment import GPU_LEASES
 from ringrift_core.jobs import selfplay, training
 from ringrift_core.jobs.__main__ import main
 from ringrift_core.nn import tuning

@@ -16,9 +16,6 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from config.loading import load_settings
-from config.schema import Settings
-from config.yaml_file import Plain
 from managers.deciders import feedback_loop_controller, training_coordinator
 from managers.deciders.training_coordinator import gate_options
 from managers.jobs.local_launcher import LocalLauncher
@@ -30,6 +27,9 @@ from managers.state.jobs import Job
 from managers.state.ports import JobMessage, LeftoverJob
 from managers.state.tasks import GateOptions
 from p2p.node.running import running_node
+from ringrift_core.config.loading import load_settings
+from ringrift_core.config.readers.yaml_file import Plain
+from ringrift_core.config.schema import Settings
 
 GAME = "hex8_2p"
 NODE = "killed"

@@ -9,9 +9,6 @@ from typing import Any
 
 import pytest
 
-from config.node_section import NodeSettings
-from config.schema import Settings
-from config.sections import ExchangeSettings, JobSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.jobs import JobStatus
 from p2p.backup import external_sync
@@ -22,6 +19,9 @@ from p2p.consensus.state_copy import write_state_copy
 from p2p.membership.recovery import prepare_recovery, recover_as_new_cluster
 from p2p.membership.resting import NON_VOTER_FACT, write_node_facts
 from p2p.node.running import running_node
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.sections import ExchangeSettings, JobSettings
 from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX
 from tests.training_shards import shard

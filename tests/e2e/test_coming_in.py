@@ -9,7 +9,6 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from config.node_section import NodeSettings
 from managers.cluster.versions import OWN_VERSIONS, PROTOCOL
 from managers.runtime.state_manager import StateManager
 from managers.state.commands import FoundCluster, Join
@@ -26,6 +25,7 @@ from p2p.membership.reach import DialBackService
 from p2p.net.credentials import Credentials, SecretToken
 from p2p.node.cluster_link import wall_clock
 from p2p.node.joining import JoinContext, join_or_found_cluster
+from ringrift_core.config.node_section import NodeSettings
 from tests.admitting import build_admission
 from tests.commanded import StateBuilder
 from tests.mesh_nodes import node_key

@@ -18,7 +18,6 @@ import aiohttp
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from config.sections import ExchangeSettings
 from managers.jobs.local_launcher import JOB_COMMAND
 from managers.rental.costs import BudgetRequest
 from managers.rental.provider import ListedMachine, MachineStatus, ProviderError
@@ -35,6 +34,7 @@ from p2p.node.screen import NullDisplay
 from p2p.serve.champion_folder import ChampionCache
 from p2p.serve.follower import ChampionUpdater
 from p2p.serve.sources import ChampionUpdateError, NodeSource
+from ringrift_core.config.sections import ExchangeSettings
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.selfplay.manifest import PARTS_MAX
 from ringrift_core.selfplay.reader import handle_request

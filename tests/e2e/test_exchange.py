@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from config.node_section import NodeSettings
 from managers.cluster.net_reports import PendingNetDownload
 from managers.jobs.job_spec import build_job_spec
 from managers.state.commands import Cancel, Leave
@@ -17,6 +16,7 @@ from p2p.exchange import job_inputs, shard_keeper
 from p2p.exchange.partial_file import PartialFile
 from p2p.exchange.refs import ChunkList
 from ringrift_core.blob import hash_file_chunks
+from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.evaluation.gauntlet_result import write_gauntlet
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.manifest import PARTS_MAX

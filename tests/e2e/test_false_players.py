@@ -2,12 +2,12 @@
 
 from dataclasses import replace
 
-from config.schema import Settings
 from managers.cluster.reliance import MemberReliability
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Drain
 from managers.state.tasks import SelfplayTask
 from p2p.exchange import withdrawn_guests
+from ringrift_core.config.schema import Settings
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import read_shard, write_columns

@@ -7,15 +7,15 @@ import weakref
 
 import pytest
 
-from config.catalog import get_setting
-from config.loading import load_settings
-from config.schema import Settings
-from config.scope import cluster_keys
-from config.section_base import SettingsSection
 from managers.promotion.model_installer import ModelInstaller
 from managers.state.commands import ChangeSettings
 from managers.state.settings import ChangeSource
 from p2p.node.running import running_node
+from ringrift_core.config.catalog import get_setting
+from ringrift_core.config.cluster_scope import cluster_keys
+from ringrift_core.config.loading import load_settings
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.section_base import SettingsSection
 from tests.waiting import until
 
 
@@ -49,7 +49,9 @@ class ReadTracer:
     def _record(self, section, frame):
         reader = frame.f_code.co_qualname
         while frame is not None and frame.f_code.co_name != "__init__":
-            if frame.f_globals["__name__"] == "config.scope":  # it computes the effective settings
+            if (
+                frame.f_globals["__name__"] == "ringrift_core.config.cluster_scope"
+            ):  # it computes the effective settings
                 return
             frame = frame.f_back
         if any(section is outdated for outdated in self.outdated):

@@ -14,8 +14,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from config.environment import process_environment
-from config.schema import Settings
 from managers.cluster.own_record import OwnMemberFields
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import JOB_COMMAND, LauncherSettings, LocalLauncher
@@ -30,6 +28,8 @@ from managers.state.commands import AddNet, HaltAll, Promote, ResumeAll
 from managers.state.jobs import Job, JobStatus
 from managers.state.machine import StateMachine
 from managers.state.ports import JobMessage
+from ringrift_core.config.environment import process_environment
+from ringrift_core.config.schema import Settings
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.selfplay.shard import write_shard

@@ -15,9 +15,6 @@ from pathlib import Path
 
 import pytest
 
-from config.loading import load_settings
-from config.schema import Settings
-from config.yaml_file import Plain
 from managers.report.status_board import StatusCache
 from p2p.api.access import ListenerSecurity
 from p2p.api.routes import ROUTES
@@ -27,6 +24,9 @@ from p2p.node.orchestrator import open_node
 from p2p.node.running import NodeRunOptions, serve_until_stopped
 from p2p.node.screen import NullDisplay
 from p2p.node.stop import ShutdownState
+from ringrift_core.config.loading import load_settings
+from ringrift_core.config.readers.yaml_file import Plain
+from ringrift_core.config.schema import Settings
 from tests.e2e.blocked_loop import BlockingCallLog, watched_calls
 
 UP_S = 60.0

@@ -4,14 +4,14 @@ import shutil
 
 import pytest
 
-from config.schema import Settings
-from config.sections import SelfplaySettings, TrainingSettings
 from managers.deciders.decision import PAUSE_S
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.training_coordinator import TrainingCoordinator
 from managers.jobs.lost_games import GamesLostError
 from managers.state.commands import Fail
 from managers.state.ports import LaunchError
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.sections import SelfplaySettings, TrainingSettings
 from tests.commanded import A, StateBuilder
 from tests.e2e.exchange_world import ExchangeCluster, run
 from tests.exchange_files import GAME

@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from config.sections import ExchangeSettings
 from managers.state.commands import TakeRole
 from p2p.exchange import model_keeper
 from p2p.exchange.download import FetchError
+from ringrift_core.config.sections import ExchangeSettings
 from tests.e2e.test_exchange import ExchangeCluster
 from tests.exchange_files import GAME, random_content
 

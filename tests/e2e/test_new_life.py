@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from config.loading import load_settings
-from config.yaml_file import Plain
 from p2p.membership.whereabouts import AddressMonitor
 from p2p.node.running import NodeRunOptions, run_node
 from p2p.node.screen import NullDisplay
+from ringrift_core.config.loading import load_settings
+from ringrift_core.config.readers.yaml_file import Plain
 
 ELSEWHERE = "198.51.100.7"
 SOON_S = 90.0

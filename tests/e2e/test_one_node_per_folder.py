@@ -11,17 +11,17 @@ from pathlib import Path
 
 import pytest
 
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.log.log_files import FolderInUseError
 from p2p.node.data_folder import open_stopped_state
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from tests.tidy import ROOT
 
 HOLDER = """
 import asyncio, subprocess, sys
 from pathlib import Path
-from config.schema import Settings
-from config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.node_section import NodeSettings
 from p2p.node.data_folder import open_stopped_state
 
 async def main():

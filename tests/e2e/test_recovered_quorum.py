@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from config.schema import Settings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import AddNet, Command, CommandPayload, FoundCluster, Promote, encode
 from p2p.node.data_folder import open_stopped_state
+from ringrift_core.config.schema import Settings
 from ringrift_core.registry import ModelRegistry
 from tests.commanded import GAME
 from tests.mesh_cluster import JsonResponse, ProcessCluster, is_converged

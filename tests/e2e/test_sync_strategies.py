@@ -6,8 +6,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from config.schema import Settings
-from config.sections import ExchangeSettings
 from managers.deciders.sync_strategy import AUTO_MEMBERS_MAX, resolve_auto
 from managers.jobs.job_spec import shard_writing_options
 from managers.runtime.live_settings import LiveSettings
@@ -15,6 +13,8 @@ from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import SetSyncStrategy, TakeRole
 from managers.state.members import LEADER
 from p2p.exchange import node_files
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.sections import ExchangeSettings
 from ringrift_core.jobs.selfplay import REPORT_EVERY_S
 from tests.commanded import StateBuilder
 from tests.e2e.exchange_world import ExchangeCluster, run

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from config.environment import ConfigError
-from config.node_section import NodeSettings
 from p2p.api.access import load_listener_security
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.node_section import NodeSettings
 from tests.guarded_node import ADMIN_TOKEN, bearer_header, build_credentials, guarded_node
 from tests.ports import free_ports
 from tests.web_servers import HOST, SHORTEST, guide_block, web_server

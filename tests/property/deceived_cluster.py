@@ -11,8 +11,6 @@ from contextlib import asynccontextmanager
 from types import FrameType, SimpleNamespace
 from typing import Any
 
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.cluster.membership import Membership
 from managers.cluster.sightings import reported_capacities
 from managers.cluster.silence import NoGossip
@@ -53,6 +51,8 @@ from p2p.membership.event_spread import EventBroadcaster
 from p2p.membership.heartbeat import Clocks
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import UnreachableError
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError, StorageError
 from tests.lone_node import StubNode
 from tests.mesh_nodes import CLUSTER, node_key

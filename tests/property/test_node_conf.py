@@ -6,9 +6,9 @@ from tempfile import TemporaryDirectory
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from config.environment import VARIABLES, ConfigError
-from config.loading import load_settings
-from config.node_conf import NodeConf, read_node_conf
+from ringrift_core.config.environment import VARIABLES, ConfigError
+from ringrift_core.config.loading import load_settings
+from ringrift_core.config.readers.node_conf import NodeConf, read_node_conf
 from tests.property import SCALE
 
 PIECES = st.sampled_from([

@@ -10,7 +10,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from math import inf
 
-from config.rental import MachineRequest
 from managers.cluster import gpu_efficiency
 from managers.rental.cluster_view import ClusterView
 from managers.rental.costs import is_all_destroyed
@@ -23,6 +22,7 @@ from managers.state.commands import CommandPayload, Drain, Invite, Leave
 from managers.state.members import NodeOrigin
 from p2p.exchange.net_retention import ENDED_RUNS_BYTES
 from p2p.rental.renter import POLL_S, Renter
+from ringrift_core.config.rental_section import MachineRequest
 from tests.clouds.account import Account
 from tests.clouds.market import HOUR, Market, RentedMachine, State
 from tests.sim.loop import ClusterSim, SimProposer

@@ -10,8 +10,8 @@ import json
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
 
-from config.schema import Settings
 from managers.deciders.training_coordinator import TrainingCoordinator
+from ringrift_core.config.schema import Settings
 from tests.sim.loop import ClusterSim, SimPlan
 
 GAME = "hex8_2p"

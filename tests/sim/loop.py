@@ -17,7 +17,6 @@ from functools import partial
 
 import numpy as np
 
-from config.schema import Settings
 from managers.cluster.reliance import MemberReliability
 from managers.cluster.silence import ContactTracker, NoGossip
 from managers.cluster.size import is_large_cluster
@@ -44,6 +43,7 @@ from managers.state.learners import NetStatus
 from managers.state.machine import StateMachine
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.exchange.replicas import LiveNodes
+from ringrift_core.config.schema import Settings
 from tests.sim.leader_load import LeaderLoad
 from tests.sim.loop_checks import InvariantChecker
 from tests.sim.loop_node import FakeNode

@@ -2,7 +2,6 @@
 
 from dataclasses import dataclass, field
 
-from config.schema import Settings
 from managers.deciders.job_memory import job_memory_bytes
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind
@@ -10,6 +9,7 @@ from managers.state.commands import Assign, Command, CommandPayload, Complete, E
 from managers.state.jobs import Job
 from managers.state.learners import Learner
 from managers.state.tasks import GauntletTask, TrainingTask
+from ringrift_core.config.schema import Settings
 from tests.sim.hidden_strengths import HiddenStrengths
 
 

@@ -16,11 +16,11 @@ from dataclasses import dataclass, field, fields, replace
 from math import inf
 from time import process_time
 
-from config.rental import MachineRequest, RentalSettings
-from config.schema import Settings
-from config.sections import TrainingSettings
 from managers.rental import demand
 from managers.rental.traffic import GB, TrafficPrice
+from ringrift_core.config.rental_section import MachineRequest, RentalSettings
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.sections import TrainingSettings
 from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.clouds.account import RateLimitedAccount
 from tests.clouds.market import HOUR, MODERN, Host, Market, MarketTimings

@@ -12,9 +12,9 @@ import sys
 from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
 
-from config.rental import MachineRequest, RentalSettings
-from config.schema import Settings
 from managers.rental.provider import MachineOrder
+from ringrift_core.config.rental_section import MachineRequest, RentalSettings
+from ringrift_core.config.schema import Settings
 from tests.clouds.account import Account
 from tests.clouds.market import HOUR, Host, Market, MarketTimings, StartBehavior
 from tests.sim.fleet import NODES, SimulatedFleet, kill

@@ -9,7 +9,7 @@ import json
 from dataclasses import asdict, dataclass
 from itertools import pairwise
 
-from config.schema import Settings
+from ringrift_core.config.schema import Settings
 from tests.sim.loop import ClusterSim, SimPlan
 from tests.sim.machines import CpuMachines, GpuMachines
 from tests.sim.sized_strengths import LAWS

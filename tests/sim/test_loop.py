@@ -6,8 +6,8 @@ RINGRIFT_TEST_SCALE multiplies the number of seeds.
 import numpy as np
 import pytest
 
-from config.schema import Settings
 from managers.deciders.job_memory import CUDA_BYTES, NET_BYTES
+from ringrift_core.config.schema import Settings
 from tests.property import SCALE
 from tests.sim.loop import ClusterSim, FaultRates, SimPlan
 

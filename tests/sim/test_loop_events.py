@@ -4,7 +4,6 @@ import logging
 
 import pytest
 
-from config.schema import Settings
 from managers.events import subscriber
 from managers.events.event import Event
 from managers.events.event_journal import EventJournal
@@ -12,6 +11,7 @@ from managers.events.event_router import EventRouter, PublishResult
 from managers.events.node_events import NodeEventPublisher
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import HaltAll
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError
 from tests.sim.loop import ClusterSim, FaultRates, SimPlan, Told, nobody
 

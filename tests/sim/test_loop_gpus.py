@@ -2,7 +2,7 @@
 
 import pytest
 
-from config.schema import Settings
+from ringrift_core.config.schema import Settings
 from tests.sim.loop import ClusterSim, FaultRates, SimPlan
 from tests.sim.machines import SMALL, GpuMachines
 

@@ -4,10 +4,10 @@ from collections.abc import Callable
 
 import pytest
 
-from config.schema import Settings
 from managers.state.cluster_state import TransitionKind
 from managers.state.learners import NetStatus
 from managers.state.tasks import TrainingTask
+from ringrift_core.config.schema import Settings
 from tests.sim.loop import ClusterSim, FaultRates, SimPlan
 
 GAME = "hex8_2p"

@@ -12,10 +12,10 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from config.loading import parse_override
-from config.yaml_file import Plain
 from managers.state.jobs import JobStatus
 from managers.state.wording import job_reason
+from ringrift_core.config.loading import parse_override
+from ringrift_core.config.readers.yaml_file import Plain
 from tests.cards.node import playing_node
 from tests.cards.simulated_gpu import SimulatedGpu
 from tests.waiting import until

@@ -7,10 +7,10 @@ prove anything. Tests, records and decisions are the shipped ones.
 
 from dataclasses import replace
 
-from config.schema import Settings
 from managers.deciders import feedback_loop_controller, training_coordinator
 from managers.deciders.training_coordinator import gate_options
 from managers.state.tasks import GateOptions
+from ringrift_core.config.schema import Settings
 from ringrift_core.evaluation import thresholds
 from ringrift_core.evaluation.thresholds import MatchupRule, OpponentRole, PassRule
 from ringrift_core.jobs.spec import CanarySpec, GauntletSpec

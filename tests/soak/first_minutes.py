@@ -24,8 +24,8 @@ from pathlib import Path
 
 import aiohttp
 
-from config.node_section import NodeSettings
 from p2p.local_cluster.plan import plan_nodes
+from ringrift_core.config.node_section import NodeSettings
 from tests.browser.chromium import Page, chromium
 from tests.ports import free_port
 

@@ -23,11 +23,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 from unittest.mock import patch
 
-from config.yaml_file import Plain
 from managers.pipeline import Pipeline
 from managers.runtime.node_folder import NodeFolder
 from managers.state import learners
 from managers.state.jobs import JobStatus
+from ringrift_core.config.readers.yaml_file import Plain
 from ringrift_core.nn.arch import ARCHS
 from ringrift_core.selfplay.shard import write_shard
 from tests.cards.node import add_net, playing_node

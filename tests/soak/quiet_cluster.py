@@ -14,7 +14,7 @@ import sys
 import time
 from pathlib import Path
 
-from config.environment import cache_dir
+from ringrift_core.config.environment import cache_dir
 from tests.mesh_cluster import ProcessCluster
 from tests.soak.easy_gate import H0
 from tests.waiting import wait_until

@@ -20,9 +20,9 @@ from typing import Self
 
 import psutil
 
-from config.environment import process_environment
 from managers.rental.costs import CostReport
 from managers.rental.ledger import RentalPhase
+from ringrift_core.config.environment import process_environment
 from tests.clouds.market import Host, Market, MarketTimings, RentedMachine
 from tests.clouds.provider_server import KEY
 from tests.clouds.runpod_server import RunpodServer

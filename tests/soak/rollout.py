@@ -15,7 +15,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from time import monotonic
 
-from config.environment import cache_dir
+from ringrift_core.config.environment import cache_dir
 from tests.deploy.booted_machine import BootedMachine
 from tests.soak.servers import HOSTS, TOKENS, hosts
 from tests.tidy import ROOT

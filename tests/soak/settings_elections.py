@@ -10,7 +10,7 @@ import statistics
 from pathlib import Path
 from time import monotonic
 
-from config.changes import flatten_cluster_values
+from ringrift_core.config.cluster_patch import flatten_cluster_values
 from tests.mesh_cluster import ProcessCluster, is_converged
 from tests.waiting import wait_until
 

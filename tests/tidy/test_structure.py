@@ -68,7 +68,7 @@ def test_kernels_import_only_kernels():
             and not any(name == known or name.startswith(f"{known}.") for known in RULES_IMPORTS)
         }
         assert not foreign or path.name == "kernel_folder.py", path
-        assert all(name.startswith("config.environment") for name in foreign), path
+        assert all(name.startswith("ringrift_core.config.environment") for name in foreign), path
 
 
 CATCH_ALL = {  # a fault of whatever kind ends there: the Supervisor, the dispatcher of events, HTTP, the state, a child

@@ -8,10 +8,10 @@ from math import prod
 import typer
 from pydantic import ValidationError
 
-from config.changes import reject_per_node_key
 from managers.experiments.records import ExperimentRequest
 from managers.state.tasks import VARIANTS_MAX
 from p2p.cli.duration import parse_duration
+from ringrift_core.config.cluster_patch import reject_per_node_key
 
 GROUPED_NUMBER = re.compile(r"(^|,)\d+,0\d")  # 0,003 or 1,000: one number to its writer, but two values here
 

@@ -14,7 +14,6 @@ from pathlib import Path
 import typer
 from rich.console import Console
 
-from config.environment import URL_VARIABLES, process_environment
 from managers.experiments.records import ExperimentReport, ExperimentRequest
 from managers.runtime.node_folder import NodeFolder
 from managers.state.experiments import ExperimentStatus
@@ -26,6 +25,7 @@ from p2p.client.experiments import ExperimentClient
 from p2p.client.nets import NetClient
 from p2p.net.node_client import NodeNotRunningError, fetch_blocking
 from ringrift_core.commands.progress import progress_display
+from ringrift_core.config.environment import URL_VARIABLES, process_environment
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.players.names import parse_player, require_net_file
 

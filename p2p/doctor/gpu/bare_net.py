@@ -18,8 +18,8 @@ import numpy as np
 import torch
 from torch import nn
 
-from config.net_sizes import NET_VERSION
 from p2p.doctor.gpu.measured import NetBenchmark, NetBenchmarkSpec
+from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.parent import exit_with_parent

@@ -15,8 +15,6 @@ from pathlib import Path
 
 import psutil
 
-from config.environment import cache_dir
-from config.schema import Settings
 from managers.deciders.learning_pace import SIMS_MIN
 from managers.jobs.gpu_grants import cuda_device_id
 from managers.jobs.job_manager import JobHost
@@ -40,6 +38,8 @@ from p2p.doctor.gpu.measured import (
 from p2p.doctor.gpu.node_jobs import BenchmarkJobs, build_benchmark_job
 from p2p.doctor.gpu.workload import WorkloadMeter
 from ringrift_core.capacity import usable_cores
+from ringrift_core.config.environment import cache_dir
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
 
 NET_COMMAND = (sys.executable, "-P", "-m", "p2p.doctor.gpu.bare_net")

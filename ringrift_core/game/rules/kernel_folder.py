@@ -26,7 +26,7 @@ from numba.core.caching import FunctionCache, UserProvidedCacheLocator
 from numba.core.codegen import get_host_cpu_features
 from numba.core.runtime import rtsys
 
-from config.environment import cache_dir, fallback_cache_dir
+from ringrift_core.config.environment import cache_dir, fallback_cache_dir
 
 COMPLETE = "complete"  # the file that says that every entry is compiled
 FREE_BYTES_MIN = 32 << 20  # that must be free; all entries together take 5 MB

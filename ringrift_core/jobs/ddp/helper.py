@@ -5,7 +5,7 @@ from time import monotonic, sleep
 
 from pydantic import ValidationError
 
-from config.networks import is_in_network
+from ringrift_core.config.addresses import is_in_network
 from ringrift_core.errors import StorageError, TrainingError
 from ringrift_core.jobs.ddp.interface import require_interface
 from ringrift_core.jobs.ddp.membership import LOST_S, HostConnection

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import psutil
 
-from config.networks import is_in_network
+from ringrift_core.config.addresses import is_in_network
 from ringrift_core.errors import TrainingError
 
 if TYPE_CHECKING:

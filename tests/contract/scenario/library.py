@@ -146,9 +146,9 @@ def manage_nets():
 
 async def run_a_node():
     """Calls names of `p2p.client` on the thread of a node that the program runs."""
+    from config.loading import load
     from p2p.orchestrator import running_node
 
-    from config.loading import load
     from p2p import client
     from ringrift_core.errors import RingriftError
 

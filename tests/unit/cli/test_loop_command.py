@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from config.environment import ConfigError
-from config.node_section import NodeSettings
-from config.schema import Settings
 from p2p.cli.loop import halt_or_resume, parse_game_options
 from p2p.cli.main import app
 from p2p.node.data_folder import apply_stored_node_id, open_stopped_state
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
 from tests.commanded import NODE
 

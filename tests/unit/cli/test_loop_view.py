@@ -6,8 +6,6 @@ import threading
 
 from rich.console import Console
 
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.deciders.decision import build_wait
 from managers.events.outcomes import ActivityLine
 from managers.jobs.job_progress import JobProgress
@@ -18,6 +16,8 @@ from managers.state.commands import HaltAll
 from managers.state.ports import JobUsage
 from p2p.cli.loop_screen import WAITING_MAX, BackgroundWriter, JsonLinesDisplay, LiveDisplay, PlainTextDisplay
 from p2p.cli.loop_view import LOOP_RENDERER, render_status
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, StateBuilder, digest, single_node
 
 SETTINGS = Settings(node=NodeSettings(node_id="here"))

@@ -8,9 +8,6 @@ import pytest
 from pydantic import BaseModel
 from typer.testing import CliRunner
 
-from config.environment import ConfigError
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.cluster.machine_records import GpuReport, NodeVersions
 from managers.report.condition_rows import SlowdownCause
 from managers.report.model_rows import ModelRow
@@ -26,6 +23,9 @@ from p2p.cli.options import parse_peers_option
 from p2p.membership.addresses import exclude_own_addresses, own_addresses
 from p2p.membership.voter_report import VoterRow, VotersResponse
 from p2p.net.node_errors import NodeUnreachable
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
 from tests.commanded import GAME, single_node
 from tests.recorded_node import RecordedNode

@@ -10,9 +10,6 @@ import pytest
 from aiohttp import web
 from typer.testing import CliRunner
 
-from config.node_section import NodeSettings
-from config.schema import Settings
-from config.sections import PromotionSettings
 from managers.cluster.own_record import OwnMemberFields
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher
@@ -39,6 +36,9 @@ from p2p.net.node_errors import NodeUnreachable
 from p2p.net.node_socket import make_socket_path, write_socket_record
 from p2p.node import promotion, promotion_command
 from p2p.node.promotion_command import load_promote_settings
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.sections import PromotionSettings
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import gauntlet as gauntlet_job

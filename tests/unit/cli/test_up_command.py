@@ -6,8 +6,6 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from config.environment import ConfigError
-from config.node_section import NodeSettings
 from p2p.cli.up import (
     ensure_certificate,
     ensure_cluster_token,
@@ -20,6 +18,8 @@ from p2p.cli.up import (
 from p2p.local_cluster.cluster_view import LocalClusterView
 from p2p.local_cluster.nodes import LocalClusterResult
 from p2p.local_cluster.plan import NodePlan, plan_nodes
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.errors import RingriftError
 
 

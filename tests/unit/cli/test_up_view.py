@@ -7,8 +7,6 @@ from pathlib import Path
 
 from rich.console import Console
 
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.cluster.node_output import NodeThroughput
 from managers.cluster.sightings import NodesSnapshot
 from managers.events.outcomes import ActivityLine, describe_transitions
@@ -20,6 +18,8 @@ from p2p.cli.up_screen import JsonClusterDisplay
 from p2p.cli.up_view import CLUSTER_RENDERER, render_cluster
 from p2p.local_cluster.cluster_view import LocalClusterView, NodeView, OutcomeDeduplicator, describe_missing_champions
 from p2p.local_cluster.plan import plan_nodes
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, digest, single_node
 
 PLANS = plan_nodes(NodeSettings(data_dir=Path("/data/c")), 3, 4, many_hosts=True)

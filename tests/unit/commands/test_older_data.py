@@ -11,10 +11,10 @@ import numpy as np
 import pytest
 import torch
 
-from config.environment import ConfigError
-from config.loading import load_settings
 from ringrift_core.commands.shards import check_shards
 from ringrift_core.commands.show import show_position
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.loading import load_settings
 from ringrift_core.database import connect
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey

@@ -6,9 +6,9 @@ from operator import attrgetter
 
 import pytest
 
-from config.catalog import get_setting
-from config.loading import load_settings
-from config.schema import Settings
+from ringrift_core.config.catalog import get_setting
+from ringrift_core.config.loading import load_settings
+from ringrift_core.config.schema import Settings
 
 NOMINAL = {
     "training.steps": 300,

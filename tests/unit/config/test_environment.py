@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from config.catalog import all_settings
-from config.environment import (
+from ringrift_core.config.catalog import all_settings
+from ringrift_core.config.environment import (
     VARIABLES,
     ConfigError,
     cache_dir,
@@ -20,7 +20,7 @@ from config.environment import (
     promotion_win_rates,
     read_variable,
 )
-from config.node_section import NodeSettings
+from ringrift_core.config.node_section import NodeSettings
 
 
 def test_the_cache_folder_can_be_chosen(monkeypatch: pytest.MonkeyPatch):

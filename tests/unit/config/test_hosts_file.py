@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from config.environment import ConfigError
-from config.hosts_file import read_hosts
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.readers.hosts_file import read_hosts
 from tests.tidy import ROOT
 
 

@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from config.catalog import all_settings
-from config.environment import ConfigError
-from config.loading import LoadedSettings, load_settings, parse_override
-from config.schema import Settings
-from config.yaml_file import DEPTH_MAX, FILE_BYTES_MAX
+from ringrift_core.config.catalog import all_settings
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.loading import LoadedSettings, load_settings, parse_override
+from ringrift_core.config.readers.yaml_file import DEPTH_MAX, FILE_BYTES_MAX
+from ringrift_core.config.schema import Settings
 from tests.tidy import ROOT
 
 

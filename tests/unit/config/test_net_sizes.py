@@ -3,8 +3,8 @@
 import pytest
 from pydantic import ValidationError
 
-from config.net_sizes import list_larger_sizes
-from config.sections import TrainingSettings
+from ringrift_core.config.net_sizes import list_larger_sizes
+from ringrift_core.config.sections import TrainingSettings
 
 
 @pytest.mark.parametrize(

@@ -2,9 +2,9 @@
 
 import pytest
 
-from config.environment import ConfigError
-from config.loading import load_settings, parse_override
-from config.networks import is_in_network
+from ringrift_core.config.addresses import is_in_network
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.loading import load_settings, parse_override
 
 
 def parse(text):

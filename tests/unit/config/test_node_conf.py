@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from config import node_conf
-from config.environment import ConfigError
-from config.loading import LoadedSettings, load_settings
-from config.node_conf import EMPTY_CONF, FILE_BYTES_MAX, NODE_CONF, read_node_conf
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.loading import LoadedSettings, load_settings
+from ringrift_core.config.readers import node_conf
+from ringrift_core.config.readers.node_conf import EMPTY_CONF, FILE_BYTES_MAX, NODE_CONF, read_node_conf
 
 
 @pytest.fixture
@@ -164,5 +164,5 @@ def test_a_folder_and_an_impossible_path_are_refused(tmp_path: Path):
 
 
 def test_no_file_is_read_where_none_is_named(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("config.loading.parse_node_conf", lambda *_: pytest.fail("read"))
+    monkeypatch.setattr("ringrift_core.config.loading.parse_node_conf", lambda *_: pytest.fail("read"))
     assert load_settings(environment={}).remarks == ()

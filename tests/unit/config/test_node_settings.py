@@ -3,9 +3,9 @@
 import pytest
 from pydantic import ValidationError
 
-from config.environment import ConfigError
-from config.loading import load_settings
-from config.node_section import PEERS_MAX, NodeSettings
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.loading import load_settings
+from ringrift_core.config.node_section import PEERS_MAX, NodeSettings
 
 
 def test_a_node_listens_on_loopback_and_is_a_cluster_of_one():

@@ -2,8 +2,8 @@
 
 import pytest
 
-from config.environment import ConfigError
-from config.loading import load_settings
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.loading import load_settings
 
 URL = "https://hooks.example.org/T0/a-secret"
 

@@ -5,8 +5,8 @@ from unicodedata import normalize
 
 import pytest
 
-from config.environment import ConfigError
-from config.loading import load_settings
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.loading import load_settings
 
 
 def test_a_folder_whose_name_is_not_utf_8_is_refused_in_one_line(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):

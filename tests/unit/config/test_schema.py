@@ -6,12 +6,12 @@ from typing import get_args
 import pytest
 from pydantic import ValidationError
 
-from config.catalog import all_sections, all_settings, format_yaml
-from config.net_types import NetSize
-from config.node_section import default_node_id
-from config.older_sections import RETIRED_SECTIONS
-from config.schema import ALIASES, BOARD_TYPES, Settings
-from config.sections import (
+from ringrift_core.config.catalog import all_sections, all_settings, format_yaml
+from ringrift_core.config.compat.retired_sections import RETIRED_SECTIONS
+from ringrift_core.config.field_types import NetSize
+from ringrift_core.config.node_section import default_node_id
+from ringrift_core.config.schema import ALIASES, BOARD_TYPES, Settings
+from ringrift_core.config.sections import (
     EvaluationSettings,
     PriorityWeights,
     PromotionSettings,

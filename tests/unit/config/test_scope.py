@@ -4,11 +4,8 @@ import json
 
 import pytest
 
-from config.catalog import all_settings
-from config.environment import ConfigError
-from config.loading import load_settings
-from config.schema import Settings
-from config.scope import (
+from ringrift_core.config.catalog import all_settings
+from ringrift_core.config.cluster_scope import (
     KEYS_BY_SCOPE,
     MACHINE_OVERRIDES,
     SettingScope,
@@ -18,6 +15,9 @@ from config.scope import (
     get_scope,
     split_valid_values,
 )
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.loading import load_settings
+from ringrift_core.config.schema import Settings
 
 
 def load_local(overrides, profile=None):

@@ -4,7 +4,7 @@ import codecs
 
 import pytest
 
-from config.text_file import decode_text
+from ringrift_core.config.readers.text_decoding import decode_text
 
 TEXT = "größe: 1\nb: 2\n"
 

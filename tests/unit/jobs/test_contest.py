@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from config.environment import GPU_LEASES
+from ringrift_core.config.environment import GPU_LEASES
 from ringrift_core.evaluation.equal_time import EqualTimeResult
 from ringrift_core.jobs import contest
 from ringrift_core.jobs.gpu_priority import GpuPriorityLease

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from config.environment import BACKGROUND_JOB, GPU_LEASES
+from ringrift_core.config.environment import BACKGROUND_JOB, GPU_LEASES
 from ringrift_core.jobs import gpu_priority
 from ringrift_core.jobs.gpu_priority import (
     LEASE_MAX_S,

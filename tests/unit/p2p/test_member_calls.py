@@ -10,8 +10,6 @@ from typing import Any
 import pytest
 from aiohttp.test_utils import TestClient, TestServer
 
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.state.commands import CommandPayload, FoundCluster, Join, Leave, SetVoters, TakeRole
 from managers.state.members import LEADER
 from p2p.api.access import load_listener_security
@@ -23,6 +21,8 @@ from p2p.net.node_key import NodeKey
 from p2p.net.principals import Principal
 from p2p.node.cluster_link import wall_clock
 from p2p.node.node_server import NodeServer
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from tests.commanded import StateBuilder
 from tests.http_door import Client
 from tests.node_parts import unstarted_node

@@ -4,8 +4,6 @@ import asyncio
 import time
 from pathlib import Path
 
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.cluster.own_record import OwnMemberFields
 from managers.events.event_journal import LAST
 from managers.events.event_router import EventRouter
@@ -22,6 +20,8 @@ from p2p.api.request_metrics import RequestMetrics
 from p2p.api.routes import ROUTES
 from p2p.node.node_server import NodeServer
 from p2p.node.running import infer_setting_sources
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from tests.commanded import selfplay
 from tests.lone_node import lone_pipeline
 from tests.node_parts import unstarted_node

@@ -2,7 +2,6 @@
 
 import pytest
 
-from config.schema import Settings
 from managers.cluster.learning_duties import JOB_DEADLINE_S, MEMORY_WAIT_S, LearningSnapshot, LearningWatchdog
 from managers.deciders.decision import build_wait
 from managers.jobs.job_progress import JobProgress
@@ -10,6 +9,7 @@ from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import DutyRegistry
 from managers.state.commands import Complete, Fail, HaltAll
 from managers.state.learners import DataCount
+from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, A, StateBuilder, selfplay, training_outcome
 
 LATE_S = JOB_DEADLINE_S + 30

@@ -2,13 +2,13 @@
 
 import pytest
 
-from config.schema import Settings
 from managers.cluster.sightings import JOBS_MAX
 from managers.cluster.stalled import StalledJobReaper
 from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import HaltAll
 from managers.state.jobs import JobStatus
+from ringrift_core.config.schema import Settings
 from tests.commanded import A, StateBuilder, selfplay, training
 
 GUEST = "guest.aa000001"

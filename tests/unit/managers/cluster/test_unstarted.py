@@ -1,10 +1,10 @@
 """Jobs that were given to a node and do not start go to another one."""
 
-from config.schema import Settings
 from managers.cluster.unstarted import FETCH_S, PAUSE_S, UNREPORTED_S, UnstartedJobReaper
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Assign, HaltAll, Release, ResumeAll, Start
 from managers.state.jobs import JobStatus
+from ringrift_core.config.schema import Settings
 from tests.commanded import StateBuilder, training
 
 

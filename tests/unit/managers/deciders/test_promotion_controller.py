@@ -2,9 +2,6 @@
 
 import pytest
 
-from config.loading import load_settings
-from config.schema import Settings
-from config.sections import PromotionSettings
 from managers.deciders.decision import Decision
 from managers.deciders.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.promotion_controller import DAY_S, FETCH_S, PromotionController
@@ -14,6 +11,9 @@ from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Promote, QueueGauntlet, RollBack
 from managers.state.learners import NetStatus
 from managers.state.tasks import GateOptions
+from ringrift_core.config.loading import load_settings
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.sections import PromotionSettings
 from tests.commanded import GAME, NETS, START, add_net_command
 from tests.unit.managers.verdicts import STRONG, WEAK, GauntletState
 

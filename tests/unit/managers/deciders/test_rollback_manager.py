@@ -2,14 +2,14 @@
 
 import pytest
 
-from config.loading import load_settings
-from config.schema import Settings
-from config.sections import RollbackSettings
 from managers.deciders.decision import Decision
 from managers.deciders.rollback_manager import RollbackManager, get_rollback_history
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import HoldRollbacks, RollBack
 from managers.state.learners import CanaryJobGames, ChampionBaseline, Learner, ReportedCanaryBlocks
+from ringrift_core.config.loading import load_settings
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.sections import RollbackSettings
 from ringrift_core.players.names import BUILT_IN_PLAYERS
 from ringrift_core.registry import Trigger
 from tests.commanded import GAME, NETS, START, digest, single_node

@@ -5,11 +5,11 @@ from collections.abc import Mapping
 
 import pytest
 
-from config.schema import Settings
 from managers.deciders.selfplay_scheduler import JobTargets, SelfplayScheduler
 from managers.state.commands import Cancel, Enqueue, QualifyCandidate, QueueGauntlet
 from managers.state.members import Member
 from managers.state.tasks import AgentRating, CanaryTask, GateOptions, SelfplayOpponent
+from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, OTHER_GAME, A, B, StateBuilder, gauntlet_outcome, selfplay
 from tests.game_settings import build_settings
 

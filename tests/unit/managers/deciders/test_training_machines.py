@@ -2,10 +2,10 @@
 
 import pytest
 
-from config.loading import load_settings
 from managers.deciders.training_machines import concurrent_runs_max, diloco_group_size, rank_helper_nodes
 from managers.state.commands import Drain
 from managers.state.members import CLOCK_SESSION_MIN
+from ringrift_core.config.loading import load_settings
 from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.commanded import INVITED_PREFIX, OTHER_GAME, A, StateBuilder, training, training_outcome
 from tests.game_settings import build_settings

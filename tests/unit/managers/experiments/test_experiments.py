@@ -2,8 +2,6 @@
 
 import pytest
 
-from config.environment import ConfigError
-from config.scope import validate_cluster_values
 from managers.deciders.dispatcher import Dispatcher
 from managers.deciders.experiments import decide_experiments
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
@@ -15,6 +13,8 @@ from managers.state import commands
 from managers.state.experiments import EXPERIMENTS_MAX, RUNNING_MAX
 from managers.state.tasks import TrialOutcome
 from p2p.exchange.net_eviction import unneeded_nets
+from ringrift_core.config.cluster_scope import validate_cluster_values
+from ringrift_core.config.environment import ConfigError
 from ringrift_core.errors import RulesError
 from tests.commanded import GAME, StateBuilder, add_net_command, digest
 

@@ -6,7 +6,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from config.schema import Settings
 from managers.files.guest_games import GuestShardLog
 from managers.files.shard_table import ShardTable
 from managers.jobs import data_counter
@@ -14,6 +13,7 @@ from managers.jobs.data_counter import INCOMING_AGE_S, GameCounter
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import ReportDataCount
 from managers.state.learners import DataCount
+from ringrift_core.config.schema import Settings
 from ringrift_core.selfplay.shard_folder import LEFTOVER_AGE_S
 from tests.commanded import GAME, START, StateBuilder
 from tests.exchange_files import advancing_clock, write_fake_shard

@@ -9,8 +9,6 @@ from typing import Any
 
 import pytest
 
-from config.schema import Settings
-from config.sections import PromotionSettings
 from managers.deciders.promotion_controller import FETCH_S, PromotionController
 from managers.log.local_consensus import LocalConsensus
 from managers.promotion.manual_promotion import REQUESTS_MAX, ManualPromotion
@@ -29,6 +27,8 @@ from managers.state.machine import StateMachine
 from managers.state.ports import BusyError
 from managers.state.proposer import Proposer
 from managers.state.tasks import GateOptions
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.sections import PromotionSettings
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey

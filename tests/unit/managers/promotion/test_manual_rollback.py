@@ -9,7 +9,6 @@ from typing import Any
 
 import pytest
 
-from config.schema import Settings
 from managers.log.local_consensus import LocalConsensus
 from managers.promotion.manual_rollback import ManualRollback
 from managers.promotion.model_installer import ModelInstaller
@@ -23,6 +22,7 @@ from managers.state.learners import Learner
 from managers.state.machine import StateMachine
 from managers.state.proposer import Proposer
 from managers.state.tasks import AgentRating
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.registry import ModelRegistry, RollbackThresholds, Trigger
 from ringrift_core.registry.model_files import file_sha256

@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from config.schema import Settings
-from config.sections import PromotionSettings
 from managers.promotion.model_installer import REINSTALL_AFTER_S, ModelInstaller
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import RollBack
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.sections import PromotionSettings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.model_files import file_sha256
 from tests.commanded import GAME, START

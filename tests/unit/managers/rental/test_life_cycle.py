@@ -2,7 +2,6 @@
 
 import pytest
 
-from config.rental import RentalPlan
 from managers.rental.ledger import Ledger, RentalPhase
 from managers.rental.life_cycle import (
     RenterRoleGrant,
@@ -12,6 +11,7 @@ from managers.rental.life_cycle import (
     take_over_ledger,
 )
 from managers.rental.provider import MachineStatus
+from ringrift_core.config.rental_section import RentalPlan
 from tests.unit.managers.rental.renting import HOUR, PLAN, LedgerHarness
 
 

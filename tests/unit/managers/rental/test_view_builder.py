@@ -2,9 +2,9 @@
 
 import pytest
 
-from config.schema import Settings
 from managers.rental.auto_scaling import AutoScaler
 from managers.rental.view_builder import RenterObservations, build_cluster_view
+from ringrift_core.config.schema import Settings
 from tests.commanded import A, selfplay, single_node
 from tests.rented_fleet import MeteredFleet
 from tests.unit.managers.rental.renting import PLAN, LedgerHarness

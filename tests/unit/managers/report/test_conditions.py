@@ -2,7 +2,6 @@
 
 import pytest
 
-from config.schema import Settings
 from managers.cluster.member_conditions import LEADER_TYPES, collect_member_conditions, select_forwarded
 from managers.cluster.sightings import NodeReport
 from managers.cluster.versions import OWN_VERSIONS
@@ -18,6 +17,7 @@ from managers.state.commands import ChangeSettings, Join
 from managers.state.members import Halt
 from managers.state.settings import ChangeSource
 from p2p.api.advice_api import merge_advice
+from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, StateBuilder, single_node
 from tests.prepared_status import HOUR_S, NOW, game_status, status
 from tests.unit.managers.report.test_advice import everything

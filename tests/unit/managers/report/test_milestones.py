@@ -2,7 +2,6 @@
 
 import pytest
 
-from config.schema import Settings
 from managers.cluster.game_rate import IDLE_S, PARTS, SHARD_S, WINDOW_S, GameRate
 from managers.jobs.job_progress import ProgressMetrics, RunTimeEstimate, format_progress
 from managers.report.estimate import UNKNOWN, TimeEstimate
@@ -16,6 +15,7 @@ from managers.report.milestones import (
     predict_milestones,
 )
 from managers.state.commands import HaltAll, Join
+from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, StateBuilder, digest, single_node
 
 

@@ -6,7 +6,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from config.schema import Settings
 from managers.cluster.leader_summary import JOBS_MAX
 from managers.cluster.sightings import NodeReport, RunningJob
 from managers.cluster.versions import OWN_VERSIONS
@@ -18,6 +17,7 @@ from managers.report.milestones import EtaEstimator
 from managers.report.status import JobActivity, StatusInputs, build_node_status
 from managers.state.commands import Assign, Complete, Join, Release, Start
 from managers.state.tasks import GateOptions, TrainingTask
+from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, NODE, StateBuilder, digest, selfplay, single_node, training, training_outcome
 from tests.unit.managers.cluster.test_membership import led_by
 from tests.unit.managers.test_pipeline import pipeline_of

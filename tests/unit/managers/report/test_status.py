@@ -5,8 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.cluster.machine_records import GPUS_MAX, NodeGpus
 from managers.cluster.net_reports import NetReports, PendingNetDownload
 from managers.cluster.sightings import NodeReport, NodesSnapshot
@@ -37,6 +35,8 @@ from managers.state.learners import DataCount
 from managers.state.line import LINE_MAX, one_line
 from managers.state.members import LEADER
 from managers.state.ports import JobUsage
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from ringrift_core.registry import ModelRegistry
 from tests.commanded import GAME, StateBuilder, digest, rollback, single_node
 

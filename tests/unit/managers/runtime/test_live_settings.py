@@ -2,7 +2,6 @@
 
 import pytest
 
-from config.loading import load_settings
 from managers.deciders.decider_set import DeciderSet
 from managers.deciders.training_machines import diloco_machines_max
 from managers.rental.demand import DemandLimit, find_demand_limit
@@ -11,6 +10,7 @@ from managers.report.status import StatusInputs, build_node_status
 from managers.runtime.live_settings import LiveSettings, list_cluster_games
 from managers.state.commands import Cancel, TakeRole
 from managers.state.members import LEADER
+from ringrift_core.config.loading import load_settings
 from tests.commanded import GAME, OTHER_GAME, A, StateBuilder, selfplay
 
 

@@ -2,12 +2,12 @@
 
 import pytest
 
-from config.schema import Settings
 from managers.deciders.shadow_tournament import ShadowTournament
 from managers.state.codec import encode_state
 from managers.state.commands import FinalizeUpgrade
 from managers.state.ratings import search_adjusted_elo
 from managers.state.tasks import AgentRating
+from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, A, B, C, StateBuilder, canary_outcome, gauntlet_outcome
 
 

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from config.environment import ConfigError
-from config.node_section import NodeSettings
 from p2p.api.access import load_listener_security
 from p2p.net.origin import parse_host_header
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.node_section import NodeSettings
 
 TOKEN = {"RINGRIFT_ADMIN_TOKEN": "a-token-of-a-test-0"}
 

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from config.catalog import all_settings
 from managers.events.event_journal import EventJournal
 from managers.events.event_source import derive_events
 from managers.state.commands import Drain, Fail, HaltAll, Join
 from p2p.api.cluster_api import ResultCache
+from ringrift_core.config.catalog import all_settings
 from ringrift_core.registry.admission import admit_net
 from tests.commanded import GAME, KEY, NODE, digest, rollback, single_node
 from tests.http_door import SETTINGS, Client, FakeFacade, build_server_parts, run_with_client

@@ -9,17 +9,17 @@ from typing import get_args
 import pytest
 from pydantic import BaseModel, ValidationError
 
-from config.catalog import all_settings, get_setting
-from config.environment import ConfigError
-from config.hosts_file import SshHost, read_hosts
-from config.lenient import Schema, coerce_fields, schema_alternatives
-from config.loading import load_settings
-from config.rental import MachineRequest
-from config.schema import GameConfigEntry
 from p2p.api.promotion_forms import PromoteRequest
 from p2p.api.routes import ROUTES
 from p2p.net.errors import NODE_PATHS, RequestError, parse_json_body, parse_request_body
 from p2p.net.principals import NODES
+from ringrift_core.config.catalog import all_settings, get_setting
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.input_coercion import Schema, coerce_fields, schema_alternatives
+from ringrift_core.config.loading import load_settings
+from ringrift_core.config.readers.hosts_file import SshHost, read_hosts
+from ringrift_core.config.rental_section import MachineRequest
+from ringrift_core.config.schema import GameConfigEntry
 from ringrift_core.jobs.spec import AnySpec, read_spec
 from ringrift_core.serving.records import MoveRequest
 from tests.games_node import games_node

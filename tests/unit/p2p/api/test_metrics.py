@@ -2,8 +2,6 @@
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.report.advice import build_advice_rows
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus
@@ -13,6 +11,8 @@ from managers.runtime.service import ServiceState, ServiceStatus
 from managers.state.commands import Drain, Join, Promote
 from p2p.api.metrics import GAMES, PROBLEM_KINDS, ROLLBACK_TRIGGERS, RUN_OUTCOMES, render_metrics
 from p2p.api.request_metrics import RequestCounts
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, NODE, StateBuilder, digest, rollback, single_node
 from tests.prepared_status import game_status, node_row, status
 from tests.rented_fleet import MeteredFleet

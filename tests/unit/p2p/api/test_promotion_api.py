@@ -9,7 +9,6 @@ import pytest
 from aiohttp.test_utils import TestClient, TestServer
 from aiohttp.web import Application
 
-from config.schema import Settings
 from managers.cluster.own_record import OwnMemberFields
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher
@@ -26,6 +25,7 @@ from p2p.api.distribution_api import distribution_handlers
 from p2p.api.node_api import build_route_defs
 from p2p.api.promotion_api import promotion_handlers
 from p2p.net.errors import error_middleware
+from ringrift_core.config.schema import Settings
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry.admission import admit_net
 from ringrift_core.registry.model_files import file_sha256

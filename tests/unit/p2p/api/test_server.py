@@ -15,7 +15,6 @@ from pathlib import Path
 
 import pytest
 
-from config.node_section import NodeSettings
 from p2p.api.server import open_listeners
 from p2p.net import node_socket
 from p2p.net.errors import RequestError
@@ -32,6 +31,7 @@ from p2p.net.node_socket import (
     write_socket_record,
 )
 from p2p.net.tls import create_server_context
+from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.errors import StorageError
 from tests.certificates import write_certificate
 from tests.http_door import FakeFacade, build_server_parts

@@ -6,13 +6,13 @@ from pathlib import Path
 from aiohttp.test_utils import TestClient, TestServer
 from aiohttp.web import Application
 
-from config.schema import Settings
 from managers.state.commands import Join, ReportDataCount
 from managers.state.learners import DataCount
 from managers.state.tasks import TrainingTask
 from p2p.api.node_api import build_route_defs
 from p2p.api.training_api import training_handlers
 from p2p.net.errors import error_middleware
+from ringrift_core.config.schema import Settings
 from tests.lone_node import build_facade
 from tests.node_parts import unstarted_node
 

@@ -8,7 +8,6 @@ from datetime import UTC, datetime
 import pytest
 
 import p2p.client
-from config.schema import Settings
 from managers.cluster.sightings import NodesSnapshot
 from managers.cluster.versions import OWN_VERSIONS
 from managers.promotion.promotion_result import PromotionResult
@@ -30,6 +29,7 @@ from p2p.client import (
 from p2p.client.daemon_adapters import get_daemon_adapter
 from p2p.client.daemons import UP, DaemonType, get_daemon_manager, get_loop_manager
 from p2p.client.health import get_health_check_orchestrator
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError, RulesError, StorageError
 from ringrift_core.registry import RollbackEvent, Trigger
 from tests.commanded import single_node

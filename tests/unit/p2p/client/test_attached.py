@@ -9,8 +9,6 @@ from typing import Any
 import pytest
 
 import p2p.client
-from config.node_section import NodeSettings
-from config.schema import Settings
 from p2p.api.server import open_listeners
 from p2p.client import NodeUnreachable, RollbackManager, attach, detach
 from p2p.client.attached import attached
@@ -18,6 +16,8 @@ from p2p.client.daemons import get_daemon_manager
 from p2p.client.health import get_health_check_orchestrator
 from p2p.client.node_http import node_http
 from p2p.node.running import running_node
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError
 from ringrift_core.registry import RollbackThresholds
 from tests.commanded import NODE

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from config.environment import ConfigError
 from p2p.client.node_http import NodeAnswer, NodeHttp, is_loopback_host, node_http, segment
 from p2p.net.node_errors import NodeRefusal, NodeUnreachable
+from ringrift_core.config.environment import ConfigError
 from ringrift_core.errors import RingriftError, RulesError
 from tests.certificates import write_certificate
 from tests.recorded_node import RecordedNode

@@ -11,13 +11,13 @@ from pysyncobj import journal, serializer, syncobj
 from pysyncobj.config import FAIL_REASON, SERIALIZER_STATE, SyncObjConf
 from pysyncobj.version import VERSION
 
-from config.node_section import NODE_NAME
 from p2p.consensus import core, substitutes
 from p2p.consensus.codec import NODE
 from p2p.consensus.core import SyncObjAdapter
 from p2p.consensus.snapshots import SnapshotSerializer
 from p2p.consensus.store import RaftStore
 from p2p.consensus.timing import LAN
+from ringrift_core.config.node_section import NODE_NAME
 from ringrift_core.errors import InvariantError
 
 SOURCE = inspect.getsource(syncobj.SyncObj)

@@ -12,8 +12,6 @@ from pathlib import Path
 
 import pytest
 
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.log.durable_log import DurableLog
 from managers.log.log_files import LOCK, DiskFolder
 from managers.report.status import build_node_status
@@ -64,6 +62,8 @@ from p2p.doctor.peer_probe import probe_peer_health, probe_peers
 from p2p.net.http_client import HttpClient
 from p2p.net.tls import create_client_context
 from p2p.node.data_folder import open_stopped_state
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from tests.certificates import write_certificate
 from tests.commanded import StateBuilder, single_node
 from tests.recorded_node import RecordedNode

@@ -1,11 +1,11 @@
 """A check that timed out says so, and blames nothing that it has not seen."""
 
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.runtime.condition import Severity
 from p2p.doctor import examination, machine_checks, machine_probe, node_checks, node_probe, peer_probe
 from p2p.doctor.facts import FileLimitFacts, GpuFacts, RunningNodeFacts, SettingsFacts
 from p2p.net.http_client import HttpClient
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
 from tests.recorded_node import RecordedNode
 

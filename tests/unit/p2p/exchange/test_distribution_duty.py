@@ -2,9 +2,9 @@
 
 from types import SimpleNamespace
 
-from config.schema import Settings
 from managers.cluster.net_reports import PendingNetDownload
 from p2p.exchange.distribution_duty import DEADLINE_MIN_S, ChampionInstallMonitor
+from ringrift_core.config.schema import Settings
 from tests.commanded import A, StateBuilder
 from tests.lone_node import StubNode
 

@@ -5,12 +5,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from config.schema import Settings
 from managers.files.ref import FileKind, FileRef
 from p2p.exchange import handover
 from p2p.exchange.download import FetchError
 from p2p.exchange.handover import DrainHandover
 from p2p.exchange.replicas import LiveNodes
+from ringrift_core.config.schema import Settings
 from tests.commanded import StateBuilder
 from tests.lone_node import StubNode
 from tests.virtual_time import run_virtual

@@ -8,15 +8,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from config.node_section import NodeSettings
-from config.schema import Settings
-from config.sections import ExchangeSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Enqueue
 from managers.state.tasks import SelfplayTask
 from p2p.exchange import net_eviction
 from p2p.exchange.net_eviction import choose_evicted_nets, unneeded_nets
 from p2p.exchange.net_retention import NetRetention
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.sections import ExchangeSettings
 from ringrift_core.registry import ModelRegistry, Stage
 from ringrift_core.storage import make_folder
 from tests.commanded import GAME, StateBuilder, digest, selfplay, single_node

@@ -7,8 +7,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.files.ref import FileRef
 from managers.files.shard_table import ShardTable
 from managers.runtime.node_folder import NodeFolder
@@ -16,6 +14,8 @@ from managers.state.commands import ReportDataCount
 from managers.state.learners import DataCount
 from p2p.exchange import retention
 from p2p.exchange.retention import ShardRetention, find_expired_shards
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from tests.commanded import single_node
 from tests.exchange_files import GAME, random_content, write_fake_shard
 from tests.lone_node import StubNode

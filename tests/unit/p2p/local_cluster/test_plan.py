@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from config.environment import PORT_MAX, ConfigError
-from config.loading import load_settings, parse_override
-from config.node_section import NodeSettings
 from p2p.local_cluster.plan import NodePlan, SharedOptions, build_node_arguments, parse_set_options, plan_nodes
+from ringrift_core.config.environment import PORT_MAX, ConfigError
+from ringrift_core.config.loading import load_settings, parse_override
+from ringrift_core.config.node_section import NodeSettings
 
 NODE = NodeSettings(data_dir=Path("/data/c"))
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from config.node_section import NodeSettings, default_node_id
 from p2p.membership.addresses import advertised_addresses, candidate_addresses, own_addresses, own_raft_address
+from ringrift_core.config.node_section import NodeSettings, default_node_id
 
 IP, OTHER = "198.51.100.11:8770", "10.0.0.1:8770"
 

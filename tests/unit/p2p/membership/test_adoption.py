@@ -6,8 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
@@ -16,6 +14,8 @@ from p2p.membership.adoption import CLUSTER_ID_FACT
 from p2p.net.node_key import load_or_create_key
 from p2p.node.data_folder import open_stopped_state
 from p2p.node.orchestrator import open_node
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError, StorageError
 
 

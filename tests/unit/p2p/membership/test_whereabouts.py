@@ -4,11 +4,11 @@ import asyncio
 from collections.abc import Sequence
 from types import SimpleNamespace
 
-from config.node_section import NodeSettings
 from managers.state.commands import Join
 from p2p.membership.reach import DialBackRequest, DialBackResponse
 from p2p.membership.whereabouts import FAILURES_NEEDED, HEALTHY_SKIPS, AddressMonitor
 from p2p.net.node_calls import CallRefusedError, UnreachableError
+from ringrift_core.config.node_section import NodeSettings
 from tests.commanded import StateBuilder
 from tests.mesh_nodes import node_key
 

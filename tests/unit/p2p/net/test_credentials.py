@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from config.environment import SECRETS, ConfigError, iter_env_overrides, read_secret
-from config.loading import load_settings
-from config.node_section import NodeSettings
 from managers.jobs.job_environment import build_job_environment
 from managers.state.ports import LaunchRequest
 from p2p.net.credentials import Credentials, SecretToken, load_credentials, parse_bearer_token
 from p2p.net.principals import Principal
+from ringrift_core.config.environment import SECRETS, ConfigError, iter_env_overrides, read_secret
+from ringrift_core.config.loading import load_settings
+from ringrift_core.config.node_section import NodeSettings
 
 ADMIN, CLUSTER = "an-admin-token-0123", "a-cluster-token-0123"
 

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from config.node_section import NodeSettings
 from p2p.api.access import load_listener_security
 from p2p.membership.bootstrap import NodeContact
 from p2p.membership.invitation import JOIN_TOKEN_PREFIX, create_join_token, redeem_join_token
@@ -17,6 +16,7 @@ from p2p.net.node_calls import UnreachableError
 from p2p.net.node_key import IDENTITY_FOLDER, decode_base64url
 from p2p.net.pin_file import PINS_NAME, load_pins
 from p2p.net.tls import create_client_context, create_server_context
+from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.errors import StorageError
 from tests.certificates import write_certificate
 from tests.mesh_nodes import WALL, InProcessMesh, node_key

@@ -9,8 +9,6 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.state.commands import FoundCluster, Join
 from managers.state.members import CLOCK_SESSION_MIN
 from managers.state.ports import BusyError
@@ -23,6 +21,8 @@ from p2p.net.member_keys import MemberKeys
 from p2p.net.node_calls import CONNECTIONS_PER_NODE_MAX, CallTimeoutError, UnreachableError
 from p2p.net.relay import STREAMS_PER_NODE_MAX, find_rented_relays
 from p2p.node.cluster_link import FAILURES
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from tests.mesh_nodes import CLUSTER, WALL, InProcessMesh, node_key
 from tests.node_parts import unstarted_node
 from tests.unit.p2p.net.test_relay import HANDLERS, WAIT_S, RelayNetwork, pair, park, until, working

@@ -7,15 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from config.environment import ConfigError, fallback_cache_dir
-from config.node_section import NodeSettings
-from config.schema import Settings
 from p2p.doctor.node_probe import probe_tokens
 from p2p.net.credentials import load_credentials
 from p2p.net.node_key import load_or_create_key
 from p2p.net.node_socket import ensure_private_folder
 from p2p.net.private_file import create_private_file, is_exposed_to_others
 from p2p.serve.callers import CallerTokens
+from ringrift_core.config.environment import ConfigError, fallback_cache_dir
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from tests.certificates import mount_secret
 
 TOKEN = "example-token-0123456789"

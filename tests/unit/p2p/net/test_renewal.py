@@ -8,8 +8,6 @@ from datetime import UTC, datetime
 
 import pytest
 
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.runtime.condition import Severity
 from managers.state.commands import FoundCluster
 from p2p.api.access import load_listener_security
@@ -23,6 +21,8 @@ from p2p.net.reloader import STALLED_S, SecretReloader
 from p2p.net.tls_files import ReloadingTlsContexts
 from p2p.net.view_token import make_view_token
 from p2p.node.coordination_log import NAME, hide_secrets, log_to_folder
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from tests.certificates import IssuedCertificate, mount_secret
 from tests.commanded import StateBuilder
 

@@ -11,12 +11,12 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
-from config.node_section import NodeSettings
 from p2p.api.access import list_allowed_hosts
 from p2p.net import resolver
 from p2p.net.http_client import HttpClient
 from p2p.net.node_calls import UnreachableError
 from p2p.net.segments import connect_with_safe_mss
+from ringrift_core.config.node_section import NodeSettings
 from tests.mesh_nodes import InProcessMesh
 from tests.waiting import until
 

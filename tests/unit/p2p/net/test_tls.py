@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from config.environment import ConfigError
-from config.loading import load_settings
 from p2p.net.tls import create_server_context, plain_http_warning
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.loading import load_settings
 from tests.certificates import write_certificate
 
 

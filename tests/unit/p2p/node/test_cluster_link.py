@@ -2,8 +2,6 @@
 
 from pathlib import Path
 
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
 from p2p.consensus.effects import RaftRole, VoterStatus
@@ -11,6 +9,8 @@ from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.net.node_key import NodeKey
 from p2p.node.cluster_link import ClusterLink, wall_clock
 from p2p.node.data_folder import NodeContext
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 
 
 def test_a_voter_tells_its_node_when_it_may_lead_which_no_change_of_the_state_does(tmp_path: Path):

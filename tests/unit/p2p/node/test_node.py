@@ -10,8 +10,6 @@ from pathlib import Path
 import pytest
 
 import p2p.client
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.events.outcomes import ActivityLine
 from managers.report.status_records import NodeStatus
 from managers.state.commands import Promote
@@ -19,6 +17,8 @@ from managers.state.tally import count_promotions
 from p2p.node.node_server import log_outcome
 from p2p.node.running import running_node
 from p2p.node.stop import ShutdownState, preemption_signals
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, digest, rollback, single_node
 
 

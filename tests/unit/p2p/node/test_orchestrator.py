@@ -7,8 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from config.node_section import NodeSettings
-from config.schema import Settings
 from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.state_manager import StateManager
@@ -20,6 +18,8 @@ from p2p.node import cluster_link
 from p2p.node.data_folder import ConsensusMode, NodeContext
 from p2p.node.joining import connect_to_cluster
 from p2p.node.orchestrator import open_node, unwrap_ringrift_error
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError, StorageError
 
 

@@ -6,14 +6,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from config.changes import explicit_values
-from config.loading import load_settings
 from managers.local_node import LocalObservations
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import ChangeSettings, FinalizeUpgrade, FoundCluster, Join, Leave, SetVoters, TakeRole
 from p2p.backup.restore import build_new_cluster_state
 from p2p.node.settings_conflicts import SettingsConflictMonitor
 from p2p.node.settings_sync import SettingsSync
+from ringrift_core.config.cluster_patch import explicit_values
+from ringrift_core.config.loading import load_settings
 from ringrift_core.errors import StorageError
 from tests.commanded import StateBuilder
 from tests.lone_node import StubNode

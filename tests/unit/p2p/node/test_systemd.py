@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from config.schema import Settings
 from managers.report.status import StatusInputs, build_node_status
 from p2p.node.screen import NullDisplay
 from p2p.node.systemd import report_to_systemd
+from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, single_node
 from tests.virtual_time import run_virtual
 

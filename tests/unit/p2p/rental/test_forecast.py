@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from config.rental import MachineRequest, RentalSettings
 from managers.rental.costs import CostReport, build_cost_report
 from p2p.cli.rent_view import format_forecast
 from p2p.rental.forecast import fetch_forecast
+from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from tests.unit.managers.rental.renting import WISH, LedgerHarness
 
 REQUEST = MachineRequest(provider="runpod", max_dollars_per_hour=0.4, max_nodes=100)

@@ -3,12 +3,12 @@
 import asyncio
 from types import SimpleNamespace
 
-from config.schema import Settings
 from managers.cluster.reliance import MemberReliability
 from managers.rental.ledger import Ledger, Rental, RentalPhase
 from managers.runtime.live_settings import LiveSettings
 from managers.state.members import RENTER
 from p2p.rental.rental_confirmation import confirm_rented_guests
+from ringrift_core.config.schema import Settings
 from tests.lone_node import StubNode
 from tests.unit.managers.state.test_identity import FINALIZE, INVITED_BY_0_2, RENTED, SESSION, start_cluster
 

@@ -7,7 +7,6 @@ from unittest.mock import patch
 
 import pytest
 
-from config.rental import MachineRequest, RentalSettings
 from managers.rental.cluster_view import ClusterView, RentedNode
 from managers.rental.ledger import Ledger, RentalPhase, machine_node_name
 from managers.rental.provider import MachineOrder, ProviderError
@@ -19,6 +18,7 @@ from p2p.rental.renter import POLL_S, Renter, fetch_offers
 from p2p.rental.renting import STEP_S
 from p2p.rental.traffic_poller import TrafficPoller
 from p2p.rental.without_node import OfflineCluster
+from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.errors import StorageError
 from tests.clouds.account import RateLimitedAccount
 from tests.clouds.market import HOUR, Host, Market, StartBehavior

@@ -5,9 +5,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from config.node_section import NodeSettings
-from config.rental import MachineRequest, RentalPlan, RentalSettings
-from config.schema import Settings
 from managers.rental.costs import BudgetRequest
 from managers.rental.ledger import Ledger
 from managers.state.cluster_role import LEASE_S
@@ -21,6 +18,9 @@ from p2p.rental.own_package import SourcePackage
 from p2p.rental.reachability import is_reachable
 from p2p.rental.renting import RentalService
 from p2p.rental.without_node import store_plan
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.rental_section import MachineRequest, RentalPlan, RentalSettings
+from ringrift_core.config.schema import Settings
 from tests.commanded import StateBuilder
 from tests.lone_node import StubNode
 

@@ -7,13 +7,13 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from config.environment import ConfigError
 from managers.report import incidents
 from managers.runtime.supervisor import Supervisor
 from p2p.notify import notifier
 from p2p.serve import follower
 from p2p.serve.options import ServeOptions
 from p2p.serve.server import NOTIFY_VARIABLE, MoveServer
+from ringrift_core.config.environment import ConfigError
 from tests.webhook_receiver import SECRET, running_receiver
 
 

@@ -4,10 +4,10 @@ from typing import Annotated, Literal
 
 from pydantic import AfterValidator, BeforeValidator, Field
 
-from config.node_section import NodeSettings
-from config.rental import RentalSettings
-from config.section_base import SettingsSection, parse_list
-from config.sections import (
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.rental_section import RentalSettings
+from ringrift_core.config.section_base import SettingsSection, parse_list
+from ringrift_core.config.sections import (
     CurriculumSettings,
     EvaluationSettings,
     ExchangeSettings,

@@ -10,12 +10,12 @@ from typing import Annotated
 
 from pydantic import Field, ValidationError
 
-from config.environment import ConfigError, collect_error, format_value, raise_errors
-from config.lenient import coerce_fields
-from config.migration import MigrationReport
-from config.node_section import NODE_NAME
-from config.section_base import SettingsSection
-from config.yaml_file import ConfigEntry, Plain, read_yaml
+from ringrift_core.config.compat.migration_report import MigrationReport
+from ringrift_core.config.environment import ConfigError, collect_error, format_value, raise_errors
+from ringrift_core.config.input_coercion import coerce_fields
+from ringrift_core.config.node_section import NODE_NAME
+from ringrift_core.config.readers.yaml_file import ConfigEntry, Plain, read_yaml
+from ringrift_core.config.section_base import SettingsSection
 
 HOSTS = "hosts"
 GROUPS = (HOSTS, "standard_hosts", "vast_hosts")

@@ -6,11 +6,8 @@ from functools import cache
 from pathlib import Path
 from typing import cast
 
-from config.catalog import all_sections, all_settings, format_yaml, get_setting
-from config.environment import ConfigError
-from config.loading import read_file_with_profile
-from config.schema import ALIASES, Settings
-from config.scope import (
+from ringrift_core.config.catalog import all_sections, all_settings, format_yaml, get_setting
+from ringrift_core.config.cluster_scope import (
     CLUSTER_SOURCE,
     MACHINE_OVERRIDES,
     SettingScope,
@@ -21,8 +18,11 @@ from config.scope import (
     split_valid_values,
     validate_cluster_values,
 )
-from config.spelling import coerce_entry
-from config.yaml_file import ConfigEntry, parse_yaml
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.loading import read_file_with_profile
+from ringrift_core.config.readers.yaml_file import ConfigEntry, parse_yaml
+from ringrift_core.config.schema import ALIASES, Settings
+from ringrift_core.config.yaml_coercion import coerce_entry
 
 DIFFERENCES_SHOWN_MAX = 3  # differences in one message
 UNCHANGED = "nothing was changed"

@@ -10,11 +10,11 @@ from typing import Any
 
 from pydantic_core import PydanticUndefined
 
-from config.auto_number import unwrap_auto
-from config.environment import ConfigError, format_value
-from config.older_sections import RETIRED_SECTIONS
-from config.schema import ALIASES, CONFIGURATIONS, Settings
-from config.section_base import SettingsSection
+from ringrift_core.config.auto_number import unwrap_auto
+from ringrift_core.config.compat.retired_sections import RETIRED_SECTIONS
+from ringrift_core.config.environment import ConfigError, format_value
+from ringrift_core.config.schema import ALIASES, CONFIGURATIONS, Settings
+from ringrift_core.config.section_base import SettingsSection
 
 SIMILARITY_MIN = 0.75  # similarity from which on an unknown path counts as misspelt; 1 is equality
 NUMBER_TYPE_NAMES = {"integer": "a whole number", "number": "a number"}

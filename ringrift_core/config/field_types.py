@@ -1,12 +1,17 @@
-"""Types for folders and files in settings; `~` stands for the home folder."""
+"""Validated field types for settings and records: folders, files, net sizes and net versions."""
 
 import os
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Literal
 from unicodedata import normalize
 
-from pydantic import AfterValidator, BeforeValidator
+from pydantic import AfterValidator, BeforeValidator, Field
 
+from ringrift_core.config.net_sizes import CUSTOM_SIZES, NET_VERSION, normalize_size
+
+NetVersion = Annotated[int, Field(ge=1, le=NET_VERSION)]
+CustomSize = Annotated[str, AfterValidator(normalize_size), Field(json_schema_extra={"allowed": CUSTOM_SIZES})]
+NetSize = Literal["nano", "micro", "small", "base", "large", "huge"] | CustomSize
 PATH_CHARS_MAX = 4096  # of a path on Linux
 TYPOGRAPHIC_QUOTES = "\u2018\u2019\u201c\u201d\u201e\u00ab\u00bb"
 

@@ -7,7 +7,7 @@
 Lines are NAME=VALUE with names from the table in environment.py; a line that starts with `#` or `;` is a comment. A
 blank and `#` after a value also start a comment, except after a folder without quotes, whose name may contain them.
 Quotes and backslashes work as in systemd; a value over several lines is refused. Messages never quote a whole line,
-because it may hold a secret. older_variables.py translates the names of the original AI service.
+because it may hold a secret. env_variables.py translates the names of the original AI service.
 """
 
 import re
@@ -16,7 +16,9 @@ from dataclasses import dataclass, field
 from difflib import get_close_matches
 from pathlib import Path
 
-from config.environment import (
+from ringrift_core.config.compat.env_variables import RENAMED, TRANSLATED, find_original_names, translate_variables
+from ringrift_core.config.compat.migration_report import MigrationReport
+from ringrift_core.config.environment import (
     SIMILARITY_MIN,
     TEXT,
     VARIABLES,
@@ -27,9 +29,7 @@ from config.environment import (
     raise_errors,
     read_variable,
 )
-from config.migration import MigrationReport
-from config.older_variables import RENAMED, TRANSLATED, find_original_names, translate_variables
-from config.yaml_file import ConfigEntry, read_settings_text
+from ringrift_core.config.readers.yaml_file import ConfigEntry, read_settings_text
 
 NODE_CONF = Path("/etc/ringrift/node.conf")
 FILE_BYTES_MAX = 1 << 16

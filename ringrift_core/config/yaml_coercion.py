@@ -1,6 +1,6 @@
 """Normalizes setting values that are written in a different form than the schema expects.
 
-lenient.py accepts the unambiguous forms; this file adds what is particular to YAML. A name that YAML reads as a number,
+input_coercion.py accepts the unambiguous forms; this file adds what is particular to YAML. A name that YAML reads as a number,
 and a number that people and YAML read differently, are errors that say what to write. The schema checks the rest.
 """
 
@@ -8,10 +8,10 @@ import re
 from dataclasses import replace
 from unicodedata import normalize
 
-from config import lenient
-from config.catalog import SettingInfo
-from config.environment import ConfigError, format_value
-from config.yaml_file import NUMBER_CHARS_MAX, ConfigEntry, Plain, parse_yaml
+from ringrift_core.config import input_coercion
+from ringrift_core.config.catalog import SettingInfo
+from ringrift_core.config.environment import ConfigError, format_value
+from ringrift_core.config.readers.yaml_file import NUMBER_CHARS_MAX, ConfigEntry, Plain, parse_yaml
 
 TYPE_NAMES = {bool: "true or false", int: "a number", float: "a number"}  # names of types in error messages
 LEADING_ZERO = re.compile("[-+]?0[0-9_]+")  # octal in YAML, decimal for people
@@ -22,7 +22,7 @@ def coerce_entry(entry: ConfigEntry, setting: SettingInfo) -> ConfigEntry:
     """The entry with its value in the form that the setting needs; ConfigError when the value is ambiguous."""
     if entry.value is None and setting.default == "[]":
         return replace(entry, value=())
-    chosen = lenient.coerce_value(entry.value, setting.schema, setting.path)
+    chosen = input_coercion.coerce_value(entry.value, setting.schema, setting.path)
     if chosen in setting.choices or (setting.choices and not setting.types):
         return replace(entry, value=chosen)
     if "string" in setting.types:
@@ -34,7 +34,7 @@ def coerce_entry(entry: ConfigEntry, setting: SettingInfo) -> ConfigEntry:
     written = normalize("NFKC", str(entry.value)[: NUMBER_CHARS_MAX + 1]).strip() if is_text else entry.written
     _reject_ambiguous_number(written, entry, setting)
     value = _parse_quoted_scalar(written, entry) if is_text else entry.value
-    return replace(entry, value=lenient.coerce_value(value, setting.schema, setting.path))
+    return replace(entry, value=input_coercion.coerce_value(value, setting.schema, setting.path))
 
 
 def _reject_unquoted_string(entry: ConfigEntry, setting: SettingInfo) -> None:
@@ -54,7 +54,7 @@ def _reject_ambiguous_number(written: str, entry: ConfigEntry, setting: SettingI
         advice = f"use {written.lstrip('-+0_') or '0'}, without a leading 0"
     elif WITH_COMMA.fullmatch(written):
         advice = "use a decimal point and no thousands separator"
-    elif "number" not in setting.types and lenient.THOUSANDS.fullmatch(written):
+    elif "number" not in setting.types and input_coercion.THOUSANDS.fullmatch(written):
         advice = f"use {written.replace('.', '')}, or {written.partition('.')[0]} if you meant a decimal point"
     else:
         return

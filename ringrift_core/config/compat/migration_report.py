@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from difflib import SequenceMatcher
 
-from config.environment import SHOWN_CHARS_MAX, format_value
+from ringrift_core.config.environment import SHOWN_CHARS_MAX, format_value
 
 
 @dataclass(frozen=True, slots=True)

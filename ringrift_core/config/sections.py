@@ -12,13 +12,12 @@ from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BeforeValidator, Field, SecretStr, model_validator
 
-from config.auto_number import AutoDefault
-from config.hyperparameters import Hyperparameters
-from config.net_sizes import NET_VERSION
-from config.net_types import NetSize, NetVersion
-from config.networks import parse_private_network
-from config.paths import Folder
-from config.section_base import DAY_S, SettingsSection
+from ringrift_core.config.addresses import parse_private_network
+from ringrift_core.config.auto_number import AutoDefault
+from ringrift_core.config.field_types import Folder, NetSize, NetVersion
+from ringrift_core.config.hyperparameters import Hyperparameters
+from ringrift_core.config.net_sizes import NET_VERSION
+from ringrift_core.config.section_base import DAY_S, SettingsSection
 
 MACHINES_MAX = 8  # that share a training run; all weights pass through the link of one of them
 GPU_SLOTS_MAX = 64  # jobs that share a GPU

@@ -5,7 +5,7 @@ from typing import Literal, Self
 
 from pydantic import Field, model_validator
 
-from config.section_base import DAY_S, SettingsSection
+from ringrift_core.config.section_base import DAY_S, SettingsSection
 
 RUNPOD_DISK_GB_MIN = 10  # of a volume
 

@@ -14,9 +14,18 @@ from types import MappingProxyType
 from pydantic import ValidationError
 from pydantic_core import ErrorDetails
 
-from config.addresses import NODE_PORT
-from config.catalog import SettingInfo, all_sections, all_settings, format_yaml, get_setting, unknown_setting_error
-from config.environment import (
+from ringrift_core.config.addresses import NODE_PORT
+from ringrift_core.config.catalog import (
+    SettingInfo,
+    all_sections,
+    all_settings,
+    format_yaml,
+    get_setting,
+    unknown_setting_error,
+)
+from ringrift_core.config.compat.migration_report import MigrationReport
+from ringrift_core.config.compat.yaml_settings import translate_settings
+from ringrift_core.config.environment import (
     ConfigError,
     collect_error,
     environment_warnings,
@@ -25,13 +34,11 @@ from config.environment import (
     process_environment,
     raise_errors,
 )
-from config.lenient import coerce_fields
-from config.migration import MigrationReport
-from config.node_conf import EMPTY_CONF, parse_node_conf
-from config.older_settings import translate_settings
-from config.schema import ALIASES, CONFIGURATIONS, GameConfigEntry, Settings
-from config.spelling import coerce_entry
-from config.yaml_file import ConfigEntry, Plain, parse_yaml, read_yaml
+from ringrift_core.config.input_coercion import coerce_fields
+from ringrift_core.config.readers.node_conf import EMPTY_CONF, parse_node_conf
+from ringrift_core.config.readers.yaml_file import ConfigEntry, Plain, parse_yaml, read_yaml
+from ringrift_core.config.schema import ALIASES, CONFIGURATIONS, GameConfigEntry, Settings
+from ringrift_core.config.yaml_coercion import coerce_entry
 
 PROFILES = Path(__file__).parent / "profiles"
 COMMAND_LINE = "command line"
@@ -72,7 +79,7 @@ def load_settings(
     """Load the settings of a node; ConfigError when a source cannot be read or has an invalid value.
 
     `overrides` and `profile` come from the command line; `overrides` has dotted paths. `environment` replaces that of
-    this process. `node_conf` is the file with this machine's variables, such as NODE_CONF (config/node_conf.py).
+    this process. `node_conf` is the file with this machine's variables, such as NODE_CONF (ringrift_core/config/readers/node_conf.py).
     """
     variables = process_environment() if environment is None else environment
     errors: list[str] = []

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import yaml
 
-from config.environment import ConfigError, format_value
-from config.text_file import decode_text
+from ringrift_core.config.environment import ConfigError, format_value
+from ringrift_core.config.readers.text_decoding import decode_text
 
 FILE_BYTES_MAX = 1 << 18
 DEPTH_MAX = 16  # nesting of mappings and lists

@@ -8,10 +8,17 @@ from typing import Annotated, Self
 from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, model_validator
 from pydantic.config import JsonDict
 
-from config.addresses import NODE_PORT, parse_address, parse_listen_host, parse_peers, parse_public_url, split_list
-from config.environment import PORT_MAX, format_value
-from config.paths import File, Folder
-from config.section_base import SettingsSection, parse_list
+from ringrift_core.config.addresses import (
+    NODE_PORT,
+    parse_address,
+    parse_listen_host,
+    parse_peers,
+    parse_public_url,
+    split_list,
+)
+from ringrift_core.config.environment import PORT_MAX, format_value
+from ringrift_core.config.field_types import File, Folder
+from ringrift_core.config.section_base import SettingsSection, parse_list
 
 PEERS_MAX = 256  # addresses to contact at the start; gossip provides those of the other nodes
 NODE_NAME = "[A-Za-z0-9][A-Za-z0-9._-]{0,63}"  # safe in file names and addresses

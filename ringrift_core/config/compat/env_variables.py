@@ -1,11 +1,11 @@
-"""Translates the variables in a `node.conf` of the original AI service, by the rules of older_settings.py."""
+"""Translates the variables in a `node.conf` of the original AI service, by the rules of yaml_settings.py."""
 
 import re
 from collections.abc import Iterable, Mapping
 
-from config.addresses import split_list
-from config.environment import VARIABLES
-from config.migration import MigrationReport, is_typo
+from ringrift_core.config.addresses import split_list
+from ringrift_core.config.compat.migration_report import MigrationReport, is_typo
+from ringrift_core.config.environment import VARIABLES
 
 PEERS = "RINGRIFT_P2P_PEERS"
 ADVERTISE = "RINGRIFT_P2P_ADVERTISE"

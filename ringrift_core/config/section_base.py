@@ -2,8 +2,8 @@
 
 from pydantic import BaseModel, ConfigDict
 
-from config.addresses import split_list
-from config.auto_number import unwrap_auto
+from ringrift_core.config.addresses import split_list
+from ringrift_core.config.auto_number import unwrap_auto
 
 DAY_S = 86_400
 

@@ -9,12 +9,12 @@ from enum import StrEnum
 from functools import cache
 from typing import TypeVar
 
-from config.catalog import all_settings, unknown_setting_error
-from config.environment import ConfigError
-from config.loading import build_settings
-from config.schema import Settings
-from config.section_base import SettingsSection
-from config.yaml_file import ConfigEntry, Plain
+from ringrift_core.config.catalog import all_settings, unknown_setting_error
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.loading import build_settings
+from ringrift_core.config.readers.yaml_file import ConfigEntry, Plain
+from ringrift_core.config.schema import Settings
+from ringrift_core.config.section_base import SettingsSection
 
 CLUSTER_SOURCE = "cluster settings"
 SectionT = TypeVar("SectionT", bound=SettingsSection)
@@ -82,7 +82,7 @@ def get_scope(key: str) -> SettingScope:
         raise unknown_setting_error(key)
     section, _, name = key.rpartition(".")
     scopes = [scope for scope, names in KEYS_BY_SCOPE.items() if {name, "*"} & set(names.get(section, "").split())]
-    assert len(scopes) == 1, f"declare {key} exactly once in config/scope.py"
+    assert len(scopes) == 1, f"declare {key} exactly once in ringrift_core/config/cluster_scope.py"
     return scopes[0]
 
 

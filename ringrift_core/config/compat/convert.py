@@ -10,13 +10,13 @@ from pathlib import Path
 
 import yaml
 
-from config.environment import ConfigError
-from config.hosts_file import GROUPS, HOSTS, read_hosts
-from config.loading import load_settings, nest_entries, read_settings_file
-from config.migration import MigrationReport, format_name
-from config.node_conf import DOUBLE_QUOTE_ESCAPES, read_node_conf
-from config.older_sections import RETIRED_SECTIONS
-from config.yaml_file import FILE_BYTES_MAX, BoundedLoader, read_settings_text, read_yaml
+from ringrift_core.config.compat.migration_report import MigrationReport, format_name
+from ringrift_core.config.compat.retired_sections import RETIRED_SECTIONS
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.config.loading import load_settings, nest_entries, read_settings_file
+from ringrift_core.config.readers.hosts_file import GROUPS, HOSTS, read_hosts
+from ringrift_core.config.readers.node_conf import DOUBLE_QUOTE_ESCAPES, read_node_conf
+from ringrift_core.config.readers.yaml_file import FILE_BYTES_MAX, BoundedLoader, read_settings_text, read_yaml
 
 ASSIGNMENT = re.compile(r"\s*(export\s+)?\w+\s*=")
 PLAIN_VALUE = re.compile(r"[\w.,:/@+-]+")  # the same without quotes for systemd and for a shell

@@ -10,12 +10,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
 
-from config.catalog import all_sections, all_settings
-from config.lenient import coerce_value
-from config.migration import MigrationReport, is_typo
-from config.older_sections import RETIRED_SECTIONS
-from config.schema import ALIASES, CONFIGURATIONS, RETIRED_BACKENDS
-from config.yaml_file import ConfigEntry
+from ringrift_core.config.catalog import all_sections, all_settings
+from ringrift_core.config.compat.migration_report import MigrationReport, is_typo
+from ringrift_core.config.compat.retired_sections import RETIRED_SECTIONS
+from ringrift_core.config.input_coercion import coerce_value
+from ringrift_core.config.readers.yaml_file import ConfigEntry
+from ringrift_core.config.schema import ALIASES, CONFIGURATIONS, RETIRED_BACKENDS
 
 Leaves = Sequence[tuple[str, ConfigEntry]]  # with dotted paths, which a faulty file may repeat
 

@@ -1,0 +1,1 @@
+"""Settings. Open first: sections.py."""
