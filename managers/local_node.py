@@ -10,13 +10,12 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
+from managers.cluster.forwarded_conditions import collect_member_conditions
 from managers.cluster.gpu_efficiency import GpuEfficiency
-from managers.cluster.member_conditions import collect_member_conditions
+from managers.cluster.heartbeats import NodeReport, reported_capacities
+from managers.cluster.last_contact import GossipView
 from managers.cluster.membership import Membership
-from managers.cluster.own_record import OwnMemberFields
-from managers.cluster.own_report import build_node_report
-from managers.cluster.sightings import NodeReport, reported_capacities
-from managers.cluster.silence import GossipView
+from managers.cluster.self_report import OwnMemberFields, build_node_report
 from managers.deciders.room import ReportedCapacity
 from managers.events.event_router import EventRouter
 from managers.events.node_events import NodeEventPublisher

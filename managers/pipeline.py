@@ -16,10 +16,9 @@ from functools import partial
 from types import TracebackType
 from typing import Protocol, Self
 
-from managers.cluster.learning_duties import LearningSnapshot, LearningWatchdog
+from managers.cluster.learning_watchdog import LearningSnapshot, LearningWatchdog
 from managers.cluster.net_reports import NetReports, PendingNetDownload, Receipts
-from managers.cluster.own_record import build_join_command
-from managers.cluster.size import SMALL_CLUSTER_MAX
+from managers.cluster.self_report import build_join_command
 from managers.deciders.child_jobs import decide_rivals
 from managers.deciders.curriculum import curriculum_weights
 from managers.deciders.decider_set import DeciderSet
@@ -51,7 +50,7 @@ from managers.runtime.every import every
 from managers.runtime.gpu_probe import create_gpu_probe
 from managers.runtime.resource_watch import ResourceMonitor, ResourceSnapshot
 from managers.runtime.service import Beat, Service
-from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind
+from managers.state.cluster_state import SMALL_CLUSTER_MAX, ClusterState, CommandResult, TransitionKind
 from managers.state.commands import CommandPayload
 from managers.state.jobs import JobStatus
 from managers.state.members import DISTILLATION_LEADER

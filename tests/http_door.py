@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
-from managers.cluster.sightings import EMPTY_SNAPSHOT, NodesSnapshot
+from managers.cluster.heartbeats import EMPTY_SNAPSHOT, NodesSnapshot
 from managers.deciders.room import ReportedCapacity
 from managers.events.event_journal import EventJournal
 from managers.events.event_router import EventRouter

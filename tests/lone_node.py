@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 from typing import Any
 
-from managers.cluster.silence import NoGossip
+from managers.cluster.last_contact import NoGossip
 from managers.files.shard_table import ShardTable
 from managers.jobs.data_counter import GameCounter
 from managers.local_node import LocalNode, NodeSession

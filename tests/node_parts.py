@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from managers.cluster.own_record import OwnMemberFields
+from managers.cluster.self_report import OwnMemberFields
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher
 from managers.local_node import NodeSession

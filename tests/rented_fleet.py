@@ -1,9 +1,8 @@
 """Rented machines that play, count and train through real commands, while an EfficiencyMeter polls them."""
 
 from managers.cluster.gpu_efficiency import POLL_S, EfficiencyMeter, GpuEfficiency
-from managers.cluster.machine_records import GpuReport, NodeGpus
-from managers.cluster.sightings import NodeReport, RunningJob
-from managers.cluster.versions import OWN_VERSIONS
+from managers.cluster.heartbeats import NodeReport, RunningJob
+from managers.cluster.machine_reports import OWN_VERSIONS, GpuReport, NodeGpus
 from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus

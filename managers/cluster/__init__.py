@@ -1,4 +1,4 @@
 """What this node knows of the other nodes: their versions, machines, jobs, and last contact.
 
-Open first: membership.py, sightings.py.
+Open first: membership.py, heartbeats.py.
 """

@@ -6,9 +6,9 @@ from typing import Annotated, TypeVar
 
 from pydantic import Field
 
-from managers.cluster.size import SMALL_CLUSTER_MAX
 from managers.jobs.job_progress import JobProgress
 from managers.runtime.condition import Reason
+from managers.state.cluster_state import SMALL_CLUSTER_MAX
 from managers.state.line import LINE_MAX, one_line
 from managers.state.record import Name, StateRecord
 

@@ -8,16 +8,15 @@ replicated state says who the members are.
 import math
 from collections.abc import Mapping
 
+from managers.audit.member_reliability import MemberReliability
+from managers.cluster.heartbeats import HeartbeatTable, NodeReport, NodesSnapshot
+from managers.cluster.last_contact import ContactTracker, GossipView, champions_digest
 from managers.cluster.leader_summary import LeaderSummary, build_summary
-from managers.cluster.observation import champions_digest
-from managers.cluster.reliance import MemberReliability
 from managers.cluster.schema_support import TOO_OLD, SchemaSupport
-from managers.cluster.sightings import HeartbeatTable, NodeReport, NodesSnapshot
-from managers.cluster.silence import ContactTracker, GossipView
-from managers.cluster.stalled import StalledJobReaper
+from managers.cluster.stalled_jobs import StalledJobReaper
 from managers.deciders.decision import Decision
 from managers.deciders.gauntlet_parts import PendingChunks
-from managers.deciders.job_reaper import expire_silent_leases
+from managers.deciders.scheduling.job_reaper import expire_silent_leases
 from managers.jobs.job_manager import JobManager, NodeIdentity
 from managers.jobs.job_progress import JobProgress, build_job_progress
 from managers.runtime.live_settings import LiveSettings

@@ -8,9 +8,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from math import ceil
 
-from managers.cluster.backlogs import TRAINED_S
-from managers.cluster.gpu_efficiency import START_S, GpuEfficiency
-from managers.cluster.gpu_time import WasteCause
+from managers.cluster.gpu_efficiency import START_S, GpuEfficiency, WasteCause
+from managers.cluster.selfplay_backlogs import TRAINED_S
 from managers.deciders.decision import failure_streak
 from managers.deciders.learning_pace import LearningPace
 from managers.deciders.trust import TrustPolicy

@@ -4,7 +4,7 @@ from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from managers.cluster.gpu_efficiency import GpuEfficiency
-from managers.cluster.sightings import NodeReport
+from managers.cluster.heartbeats import NodeReport
 from managers.deciders.gpu_slots import uses_gpu
 from managers.rental.cluster_view import ClusterView, RentedNode
 from managers.rental.demand import count_delay_s, count_node_games, find_demand_limit

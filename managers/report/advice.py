@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Literal, NamedTuple
 
-from managers.cluster.gpu_time import WasteCause
+from managers.cluster.gpu_efficiency import WasteCause
 from managers.report.advice_records import RESUME, Advice, AdviceRow, RemedyButton
 from managers.report.condition_rows import FINDING_KINDS
 from managers.report.diagnosis import LEARNING, join_reasons, list_conditions

@@ -2,11 +2,10 @@
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from managers.cluster.machine_records import NodeVersions
+from managers.cluster.game_rates import NodeThroughput
+from managers.cluster.heartbeats import EMPTY_SNAPSHOT, NodesSnapshot
+from managers.cluster.machine_reports import NodeVersions
 from managers.cluster.net_reports import NetReports, PendingNetDownload
-from managers.cluster.node_output import NodeThroughput
-from managers.cluster.sightings import EMPTY_SNAPSHOT, NodesSnapshot
-from managers.cluster.size import SMALL_CLUSTER_MAX
 from managers.deciders.net_traffic import should_install_champions
 from managers.deciders.node_selector import NodeSelector
 from managers.deciders.sync_strategy import get_selected_strategy
@@ -23,7 +22,7 @@ from managers.report.status_records import (
     PendingPromotion,
     PromotionStatus,
 )
-from managers.state.cluster_state import ClusterState
+from managers.state.cluster_state import SMALL_CLUSTER_MAX, ClusterState
 from managers.state.learners import Learner, NetStatus
 from managers.state.ratings import promotion_elo
 from ringrift_core.config.schema import Settings

@@ -2,8 +2,7 @@
 
 import math
 
-from managers.cluster.gpu_efficiency import GpuEfficiency
-from managers.cluster.gpu_time import WasteCause
+from managers.cluster.gpu_efficiency import GpuEfficiency, WasteCause
 from managers.report.status_records import GpuEfficiencyStatus
 from managers.report.words import pluralize
 

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Literal
 
-from managers.cluster.learning_duties import DUTY_OF_JOB
+from managers.cluster.learning_watchdog import DUTY_OF_JOB
 from managers.report.advice_records import AdviceRow, Headline
 from managers.report.diagnosis import RECENT_S, active_games, champion_label
 from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus

@@ -10,8 +10,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from statistics import median_high
 
-from managers.cluster.machine_records import GpuReport, MachineReport
-from managers.cluster.sightings import NodesSnapshot
+from managers.cluster.heartbeats import NodesSnapshot
+from managers.cluster.machine_reports import GpuReport, MachineReport
 from managers.report.condition_rows import CAUSE_KINDS, SlowdownCause, render_slowdown_causes
 from managers.report.status_records import NodeRow
 from managers.report.words import format_duration, join_names, pluralize

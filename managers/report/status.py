@@ -10,11 +10,10 @@ from dataclasses import dataclass, field
 from itertools import islice
 
 from managers.cluster.gpu_efficiency import GpuEfficiency
-from managers.cluster.machine_records import NodeVersions
+from managers.cluster.heartbeats import EMPTY_SNAPSHOT, NodesSnapshot
+from managers.cluster.machine_reports import OWN_VERSIONS, NodeVersions
 from managers.cluster.net_reports import NO_REPORTS, NetReports
-from managers.cluster.own_report import build_gpu_reports
-from managers.cluster.sightings import EMPTY_SNAPSHOT, NodesSnapshot
-from managers.cluster.versions import OWN_VERSIONS
+from managers.cluster.self_report import build_gpu_reports
 from managers.deciders.learning_pace import LearningPace
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.signal_computer import UnifiedSignalComputer

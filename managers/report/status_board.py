@@ -12,12 +12,10 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Protocol
 
-from managers.cluster.game_rate import GameRate
+from managers.cluster.forwarded_conditions import LEADER_TYPES
+from managers.cluster.game_rates import GameRate, ThroughputMeter
 from managers.cluster.gpu_efficiency import EfficiencyMeter, GpuEfficiency
-from managers.cluster.member_conditions import LEADER_TYPES
-from managers.cluster.node_output import ThroughputMeter
-from managers.cluster.sightings import NodesSnapshot
-from managers.cluster.size import is_large_cluster
+from managers.cluster.heartbeats import NodesSnapshot
 from managers.events.outcomes import ActivityLine, describe_transitions
 from managers.pipeline import Pipeline
 from managers.report.curves import CurveSample, CurveSampler
@@ -35,7 +33,7 @@ from managers.runtime.condition import Condition, merge_conditions, select_condi
 from managers.runtime.health import Health, compute_health, degrades_health
 from managers.runtime.service import ServiceStatus
 from managers.runtime.steady_clock import SteadyClock
-from managers.state.cluster_state import ClusterState, CommandResult
+from managers.state.cluster_state import ClusterState, CommandResult, is_large_cluster
 
 SETTLED_S = 120.0  # after the start; until then other nodes may join, and make their copies of the state
 HEALTH_CONDITIONS_MAX = 12  # other nodes read at most 64 KiB of `/health`

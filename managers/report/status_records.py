@@ -8,7 +8,7 @@ from typing import Literal
 from pydantic import Field
 
 from managers.cluster.gpu_efficiency import GpuEfficiency
-from managers.cluster.machine_records import GpuReport, NodeResources, NodeVersions
+from managers.cluster.machine_reports import GpuReport, NodeResources, NodeVersions
 from managers.cluster.net_reports import NetDownloadReceipt, PendingNetDownload
 from managers.events.event_journal import EventRow
 from managers.events.outcomes import ActivityLine

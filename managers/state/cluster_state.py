@@ -1,4 +1,4 @@
-"""Records of the whole replicated state, of the transitions that a command causes, and of its result."""
+"""The whole replicated state, the transitions that a command causes, and its result."""
 
 from enum import StrEnum
 from typing import Literal
@@ -14,6 +14,8 @@ from managers.state.refusal import CommandRefusal
 from managers.state.schema import SCHEMA_NEWEST, added_in
 from managers.state.settings import ClusterSettings
 from managers.state.tokens import AdminTokenRecord, PendingGuest, ViewToken
+
+SMALL_CLUSTER_MAX = 12  # nodes that all read each other's lists of files
 
 
 def snapshot_format(schema_version: int) -> str:
@@ -161,3 +163,8 @@ class ClusterState(StateRecord):
         """The voters; in a cluster without a list of them, the leader alone."""
         leadership = self.roles.get(LEADER)
         return self.voters or (() if leadership is None else (leadership.node,))
+
+
+def is_large_cluster(state: ClusterState) -> bool:
+    """Whether the cluster has more than SMALL_CLUSTER_MAX nodes, silent ones included."""
+    return len(state.members) > SMALL_CLUSTER_MAX

@@ -11,7 +11,7 @@ from contextlib import suppress
 from aiohttp import web
 from pydantic import ValidationError
 
-from managers.cluster.member_conditions import OBSERVED_TYPES
+from managers.cluster.forwarded_conditions import OBSERVED_TYPES
 from managers.report.advice import MEMBER_ROW, build_advice
 from managers.report.advice_records import Advice, AdviceRow
 from managers.report.status_records import NodeRow, NodeStatus

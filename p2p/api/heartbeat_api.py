@@ -2,9 +2,9 @@
 
 from aiohttp import web
 
+from managers.cluster.heartbeats import NodeReport
 from managers.cluster.leader_summary import trim_summary
 from managers.cluster.membership import is_current_session
-from managers.cluster.sightings import NodeReport
 from managers.state.bounds import OUT_OF_BOUNDS, find_violation
 from p2p.api.guard import SENDER
 from p2p.api.node_facade import NodeFacade

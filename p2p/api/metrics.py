@@ -12,7 +12,7 @@ from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 
-from managers.cluster.gpu_time import WasteCause
+from managers.cluster.gpu_efficiency import WasteCause
 from managers.report.advice import MEMBER_ROW, build_advice_rows
 from managers.report.condition_rows import CANONICAL
 from managers.report.diagnosis import has_majority, unschedulable_nodes

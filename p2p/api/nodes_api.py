@@ -14,7 +14,7 @@ from typing import get_args
 
 from aiohttp import web
 
-from managers.cluster.versions import OWN_VERSIONS
+from managers.cluster.machine_reports import OWN_VERSIONS
 from managers.report.cluster_rows import build_node_rows
 from managers.report.condition_rows import CauseKind
 from managers.report.node_causes import SlowdownInputs, add_slowdown_causes

@@ -11,7 +11,7 @@ from functools import cache, lru_cache
 
 from pydantic import BaseModel
 
-from managers.cluster.sightings import NodeReport
+from managers.cluster.heartbeats import NodeReport
 from managers.deciders.audit_schedule import AuditRequest, AuditResult
 from managers.experiments.records import AdoptRequest, ExperimentList, ExperimentReport, ExperimentRequest
 from managers.files.ref import FileRef

@@ -20,10 +20,9 @@ from typing import Protocol, Self
 
 from pydantic import ValidationError
 
-from managers.cluster.size import is_large_cluster
 from managers.log.replica import Replica, ReplicatedMachine
 from managers.runtime.task_group import exit_task_group
-from managers.state.cluster_state import ClusterState, CommandResult
+from managers.state.cluster_state import ClusterState, CommandResult, is_large_cluster
 from managers.state.codec import decode_result
 from managers.state.members import LEADER
 from managers.state.ports import BusyError, LeaderAwareConsensus

@@ -13,12 +13,12 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from managers.cluster.size import is_large_cluster
 from managers.files.ref import FileRef
 from managers.files.shard_table import shard_path
 from managers.jobs.distillation import JOB_PREFIX as DISTILLATION
 from managers.jobs.job_manager import LOCAL_JOB_PREFIX
 from managers.jobs.lost_games import GamesLostError, count_required_samples
+from managers.state.cluster_state import is_large_cluster
 from managers.state.jobs import Job
 from managers.state.learners import DataCount
 from managers.state.ports import LaunchError

@@ -19,14 +19,13 @@ from itertools import chain
 from time import monotonic
 
 from managers.cluster.net_reports import PendingNetDownload
-from managers.cluster.size import is_large_cluster
 from managers.deciders.net_traffic import should_install_champions
 from managers.deciders.promotion_controller import newest_passed_net
 from managers.deciders.trust import trainer_node
 from managers.files.ref import FileKind
 from managers.runtime.every import periodic_service
 from managers.runtime.node_folder import NodeFolder
-from managers.state.cluster_state import ClusterState
+from managers.state.cluster_state import ClusterState, is_large_cluster
 from managers.state.jobs import Job
 from managers.state.tasks import GauntletOutcome
 from p2p.exchange.download import FetchError

@@ -4,14 +4,13 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterable
 
-from managers.cluster.size import is_large_cluster
 from managers.deciders.sync_strategy import choose_net_strategy
 from managers.deciders.trust import trainer_node
 from managers.files.guest_shard_rules import BUILT_IN_PLAYERS, RequestedSelfplay
 from managers.files.ref import FileRef
 from managers.files.shard_table import ShardTable
 from managers.local_node import LocalNode
-from managers.state.cluster_state import ClusterState
+from managers.state.cluster_state import ClusterState, is_large_cluster
 from managers.state.members import LEADER
 from p2p.exchange.audits.policy import AuditPolicySync
 from p2p.exchange.catalogue import FileCatalogue

@@ -11,8 +11,8 @@ from typing import Annotated
 
 from pydantic import AfterValidator, Field
 
+from managers.cluster.heartbeats import CHAMPIONS_MAX
 from managers.cluster.net_reports import NetDownloadReceipt, PendingNetDownload
-from managers.cluster.sightings import CHAMPIONS_MAX
 from managers.files.ref import SIZE_MAX, FileRef, PeerMessage
 from managers.state.line import Line
 from managers.state.record import Digest, Game, Time

@@ -10,11 +10,11 @@ import asyncio
 import logging
 from collections.abc import Collection, Iterable, Iterator
 
-from managers.cluster.size import is_large_cluster
 from managers.files.ref import FileRef
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic_service
+from managers.state.cluster_state import is_large_cluster
 from p2p.exchange.audits.guest_shards import GuestShardSource
 from p2p.exchange.download import FetchError
 from p2p.exchange.missing import find_unavailable_shards

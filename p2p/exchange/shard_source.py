@@ -7,7 +7,7 @@ whose shard fails the check is skipped for a while, and the log names it.
 
 Some games are also searched again by the net that their player names. A guest that does something else, or whose games
 do not replay, is accused: its games are no longer used (withdrawn_guests.py), and the leader gives it no jobs
-(managers/cluster/reliance.py) until a person restores it.
+(managers/audit/member_reliability.py) until a person restores it.
 """
 
 import asyncio

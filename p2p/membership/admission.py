@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated
 
 from pydantic import Field, ValidationError
 
-from managers.cluster.versions import PROTOCOL, PROTOCOL_OLDEST
+from managers.cluster.machine_reports import PROTOCOL, PROTOCOL_OLDEST
 from managers.state.bounds import OUT_OF_BOUNDS, find_violation
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Join

@@ -18,16 +18,14 @@ from functools import partial
 from random import Random  # noqa: TID251 - the protocol needs its own generator
 from types import MappingProxyType
 
-from managers.cluster.observation import GossipObservation
-from managers.cluster.silence import PAIR
-from managers.cluster.size import is_large_cluster
+from managers.cluster.last_contact import PAIR, GossipObservation
 from managers.jobs.job_manager import NodeIdentity
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.every import every
 from managers.runtime.service import Beat
 from managers.runtime.steady_clock import seconds_since_boot
-from managers.state.cluster_state import ClusterState
+from managers.state.cluster_state import ClusterState, is_large_cluster
 from managers.state.members import Member
 from managers.state.ports import StateSource
 from p2p.gossip.events import (

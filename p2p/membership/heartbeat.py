@@ -18,8 +18,8 @@ from typing import Any, Protocol
 
 from pydantic import Field, ValidationError
 
+from managers.cluster.heartbeats import EXTENDED_FIELDS, OPTIONAL_FIELDS, SECONDS_MAX, NodeReport
 from managers.cluster.leader_summary import LeaderSummary
-from managers.cluster.sightings import EXTENDED_FIELDS, OPTIONAL_FIELDS, SECONDS_MAX, NodeReport
 from managers.log.replica import Listener, SnapshotListener
 from managers.runtime.every import every
 from managers.runtime.service import Beat

@@ -2,7 +2,7 @@
 
 Two processes with one key vote twice and cancel each other's jobs, and the folder's lock only protects against this on
 a single machine. So a node calls the addresses of its last run, before it starts and for a minute after: only a twin
-can answer there with its key. If they cannot reach each other, the leader notices it (managers/cluster/twins.py) and
+can answer there with its key. If they cannot reach each other, the leader notices it (managers/cluster/heartbeats.py) and
 refuses the later one.
 """
 

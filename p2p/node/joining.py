@@ -14,8 +14,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 
-from managers.cluster.own_record import OwnMemberFields, build_join_command
-from managers.cluster.versions import OWN_VERSIONS
+from managers.cluster.machine_reports import OWN_VERSIONS
+from managers.cluster.self_report import OwnMemberFields, build_join_command
 from managers.runtime.gpu_probe import create_gpu_probe
 from managers.runtime.resource_watch import ResourceMonitor
 from managers.runtime.state_manager import StateManager

@@ -4,12 +4,12 @@ from collections.abc import Callable
 from dataclasses import asdict
 from itertools import islice
 
-from managers.cluster.member_conditions import select_forwarded
-from managers.cluster.observation import champions_digest
-from managers.cluster.sightings import ACCUSED_MAX, NodeReport
-from managers.cluster.size import is_large_cluster
+from managers.cluster.forwarded_conditions import select_forwarded
+from managers.cluster.heartbeats import ACCUSED_MAX, NodeReport
+from managers.cluster.last_contact import champions_digest
 from managers.pipeline import Pipeline
 from managers.runtime.health import compute_health
+from managers.state.cluster_state import is_large_cluster
 from managers.state.jobs import Job
 from managers.state.ports import JobMessage
 from p2p.exchange.exchange import PeerFileExchange

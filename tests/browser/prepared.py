@@ -8,9 +8,9 @@ from typing import Literal, get_args
 from pydantic import BaseModel
 
 from managers.cluster.gpu_efficiency import GpuEfficiency
+from managers.cluster.machine_reports import OWN_VERSIONS
 from managers.cluster.net_reports import PendingNetDownload
 from managers.cluster.usage_history import MachineUsage, UsageSample
-from managers.cluster.versions import OWN_VERSIONS
 from managers.events.event_journal import EventRow
 from managers.events.outcomes import ActivityLine, Importance
 from managers.jobs.log_tail_store import LogTail

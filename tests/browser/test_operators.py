@@ -2,7 +2,7 @@
 
 import time
 
-from managers.cluster.versions import OWN_VERSIONS
+from managers.cluster.machine_reports import OWN_VERSIONS
 from tests.browser.prepared import FakeCluster
 from tests.browser.test_dashboard import browse, go
 from tests.browser.test_numbers import shows

@@ -8,7 +8,7 @@ the place of the raft process. ODD_STATE: the first halt does not get into its s
 import os
 import sys
 
-from managers.cluster import membership, versions
+from managers.cluster import machine_reports, membership
 from managers.deciders import voter_policy
 from managers.jobs.local_launcher import LocalLauncher
 from managers.state import machine
@@ -33,9 +33,14 @@ def miss_a_halt() -> None:
 
 
 if __name__ == "__main__":
-    changes = {"rules": os.environ.get("ODD_RULES"), "protocol": int(os.environ.get("ODD_PROTOCOL", versions.PROTOCOL))}
-    odd = versions.OWN_VERSIONS.model_copy(update={name: value for name, value in changes.items() if value is not None})
-    true = versions.OWN_VERSIONS
+    changes = {
+        "rules": os.environ.get("ODD_RULES"),
+        "protocol": int(os.environ.get("ODD_PROTOCOL", machine_reports.PROTOCOL)),
+    }
+    odd = machine_reports.OWN_VERSIONS.model_copy(
+        update={name: value for name, value in changes.items() if value is not None}
+    )
+    true = machine_reports.OWN_VERSIONS
     for module in list(sys.modules.values()):  # all that import it tell the same
         if getattr(module, "OWN_VERSIONS", None) is true:
             setattr(module, "OWN_VERSIONS", odd)  # noqa: B010 - mypy knows no such attribute

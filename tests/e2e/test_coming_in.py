@@ -9,7 +9,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from managers.cluster.versions import OWN_VERSIONS, PROTOCOL
+from managers.cluster.machine_reports import OWN_VERSIONS, PROTOCOL
 from managers.runtime.state_manager import StateManager
 from managers.state.commands import FoundCluster, Join
 from p2p.api.access import ListenerSecurity

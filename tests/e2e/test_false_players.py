@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from managers.cluster.reliance import MemberReliability
+from managers.audit.member_reliability import MemberReliability
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Drain
 from managers.state.tasks import SelfplayTask

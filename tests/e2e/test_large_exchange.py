@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.cluster import size
+from managers.state import cluster_state
 from managers.state.commands import AddNet, Promote, TakeRole
 from managers.state.members import LEADER
 from p2p.exchange import peer_manifests
@@ -20,7 +20,7 @@ NAMES = tuple(f"n{number}" for number in range(1, 11))
 
 @pytest.fixture(autouse=True)
 def large(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(size, "SMALL_CLUSTER_MAX", 3)
+    monkeypatch.setattr(cluster_state, "SMALL_CLUSTER_MAX", 3)
 
 
 def copies(world: ExchangeCluster) -> Counter[str]:

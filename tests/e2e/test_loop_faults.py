@@ -14,7 +14,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.cluster.own_record import OwnMemberFields
+from managers.cluster.self_report import OwnMemberFields
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import JOB_COMMAND, LauncherSettings, LocalLauncher
 from managers.local_node import NodeSession

@@ -16,8 +16,8 @@ from typing import Any
 import pytest
 from aiohttp.test_utils import TestServer
 
-from managers.cluster.sightings import NodeReport
-from managers.cluster.versions import OWN_VERSIONS
+from managers.cluster.heartbeats import NodeReport
+from managers.cluster.machine_reports import OWN_VERSIONS
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Command, CommandPayload, Complete, Join, ReportDataCount, Start

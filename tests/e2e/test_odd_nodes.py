@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.cluster.versions import PROTOCOL_OLDEST
+from managers.cluster.machine_reports import PROTOCOL_OLDEST
 from managers.report.status_records import NodeStatus
 from managers.runtime.node_folder import NodeFolder
 from p2p.client.node_http import NodeHttp

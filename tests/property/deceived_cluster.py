@@ -11,9 +11,9 @@ from contextlib import asynccontextmanager
 from types import FrameType, SimpleNamespace
 from typing import Any
 
+from managers.cluster.heartbeats import reported_capacities
+from managers.cluster.last_contact import NoGossip
 from managers.cluster.membership import Membership
-from managers.cluster.sightings import reported_capacities
-from managers.cluster.silence import NoGossip
 from managers.deciders.curriculum import curriculum_weights
 from managers.deciders.decision import Decision
 from managers.deciders.dispatcher import Dispatcher

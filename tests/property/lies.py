@@ -10,9 +10,16 @@ import msgpack
 import numpy as np
 from pydantic import BaseModel, ValidationError
 
-from managers.cluster.machine_records import GpuReport, MachineCondition, MachineReport, NodeGpus, NodeResources
-from managers.cluster.sightings import NodeReport, RunningJob
-from managers.cluster.versions import OWN_VERSIONS, PROTOCOL
+from managers.cluster.heartbeats import NodeReport, RunningJob
+from managers.cluster.machine_reports import (
+    OWN_VERSIONS,
+    PROTOCOL,
+    GpuReport,
+    MachineCondition,
+    MachineReport,
+    NodeGpus,
+    NodeResources,
+)
 from managers.deciders.gauntlet_parts import PendingChunk
 from managers.jobs.job_progress import JobProgress, ProgressMetrics, RunTimeEstimate
 from managers.state import commands as asked

@@ -5,7 +5,7 @@ Running gauntlets count as active. Training runs report no steps, so each must e
 
 from collections import Counter
 
-from managers.cluster.learning_duties import LearningSnapshot, LearningWatchdog
+from managers.cluster.learning_watchdog import LearningSnapshot, LearningWatchdog
 from managers.jobs.job_progress import JobProgress
 from managers.rental.duties import find_upkeep_error
 from managers.runtime.condition import ConditionRegistry

@@ -10,9 +10,8 @@ from contextlib import contextmanager
 from time import process_time
 from typing import TYPE_CHECKING
 
-from managers.cluster.size import SMALL_CLUSTER_MAX
 from managers.pipeline import PASS_MIN_S, WAKE_S_PER_MEMBER
-from managers.state.cluster_state import CommandResult, TransitionKind
+from managers.state.cluster_state import SMALL_CLUSTER_MAX, CommandResult, TransitionKind
 from p2p.membership.heartbeat import BEATS_PER_LEASE
 
 if TYPE_CHECKING:

@@ -17,18 +17,17 @@ from functools import partial
 
 import numpy as np
 
-from managers.cluster.reliance import MemberReliability
-from managers.cluster.silence import ContactTracker, NoGossip
-from managers.cluster.size import is_large_cluster
+from managers.audit.member_reliability import MemberReliability
+from managers.cluster.last_contact import ContactTracker, NoGossip
 from managers.deciders.child_jobs import decide_rivals
 from managers.deciders.decision import Decision
 from managers.deciders.dispatcher import Dispatcher
 from managers.deciders.feedback_loop_controller import FeedbackLoopController
-from managers.deciders.job_reaper import expire_silent_leases
 from managers.deciders.promotion_controller import PromotionController
 from managers.deciders.queue_populator import QueuePopulator
 from managers.deciders.rollback_manager import RollbackManager
 from managers.deciders.room import ReportedCapacity
+from managers.deciders.scheduling.job_reaper import expire_silent_leases
 from managers.deciders.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.shadow_tournament import ShadowTournament
 from managers.deciders.training_coordinator import TrainingCoordinator
@@ -37,7 +36,7 @@ from managers.pipeline import PASS_S, ROLLBACK_S
 from managers.runtime.condition import Condition
 from managers.runtime.live_settings import LiveSettings
 from managers.state.apply import apply
-from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind
+from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind, is_large_cluster
 from managers.state.commands import AddNet, Cancel, Command, CommandPayload, HaltAll, Promote, ResumeAll, decode, encode
 from managers.state.learners import NetStatus
 from managers.state.machine import StateMachine

@@ -8,8 +8,8 @@ from itertools import takewhile
 from math import inf
 from typing import TYPE_CHECKING
 
-from managers.cluster.sightings import NodeReport, RunningJob
-from managers.cluster.versions import OWN_VERSIONS
+from managers.cluster.heartbeats import NodeReport, RunningJob
+from managers.cluster.machine_reports import OWN_VERSIONS
 from managers.deciders import trust
 from managers.deciders.gpu_slots import slots_per_device, uses_gpu
 from managers.deciders.job_memory import GB, job_memory_bytes

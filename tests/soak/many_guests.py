@@ -26,9 +26,8 @@ from time import monotonic
 import aiohttp
 
 from benchmarks.node_process import NodeProcess, running_node
-from managers.cluster.machine_records import GpuReport, MachineReport, NodeGpus, NodeResources
-from managers.cluster.sightings import NodeReport, RunningJob
-from managers.cluster.versions import OWN_VERSIONS
+from managers.cluster.heartbeats import NodeReport, RunningJob
+from managers.cluster.machine_reports import OWN_VERSIONS, GpuReport, MachineReport, NodeGpus, NodeResources
 from managers.jobs.data_counter import report_interval_s
 from managers.jobs.job_progress import ProgressMetrics, build_job_progress
 from managers.state.cluster_state import ClusterState, CommandResult

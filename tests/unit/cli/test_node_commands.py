@@ -8,7 +8,7 @@ import pytest
 from pydantic import BaseModel
 from typer.testing import CliRunner
 
-from managers.cluster.machine_records import GpuReport, NodeVersions
+from managers.cluster.machine_reports import GpuReport, NodeVersions
 from managers.report.condition_rows import SlowdownCause
 from managers.report.model_rows import ModelRow
 from managers.report.status import StatusInputs, build_node_status

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from rich.console import Console
 
-from managers.cluster.node_output import NodeThroughput
-from managers.cluster.sightings import NodesSnapshot
+from managers.cluster.game_rates import NodeThroughput
+from managers.cluster.heartbeats import NodesSnapshot
 from managers.events.outcomes import ActivityLine, describe_transitions
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import CandidateStage, JobStatusRow, NetDistribution, NodeStatus

@@ -1,6 +1,6 @@
 """A cluster whose node a judges a candidate while others could help."""
 
-from managers.cluster.versions import PROTOCOL
+from managers.cluster.machine_reports import PROTOCOL
 from managers.deciders.gauntlet_parts import PendingChunk
 from managers.state.commands import Enqueue, Join
 from managers.state.tasks import GauntletPartOutcome, GauntletPartTask, GauntletTask

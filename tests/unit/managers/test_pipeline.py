@@ -3,10 +3,9 @@
 import asyncio
 from pathlib import Path
 
-from managers.cluster.own_record import OwnMemberFields
-from managers.cluster.own_report import summarize_resources
-from managers.cluster.sightings import NodeReport
-from managers.cluster.versions import OWN_VERSIONS
+from managers.cluster.heartbeats import NodeReport
+from managers.cluster.machine_reports import OWN_VERSIONS
+from managers.cluster.self_report import OwnMemberFields, summarize_resources
 from managers.events.event_router import EventRouter
 from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus

@@ -4,7 +4,7 @@ import asyncio
 import time
 from pathlib import Path
 
-from managers.cluster.own_record import OwnMemberFields
+from managers.cluster.self_report import OwnMemberFields
 from managers.events.event_journal import LAST
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher

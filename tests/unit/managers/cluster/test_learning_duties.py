@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.cluster.learning_duties import JOB_DEADLINE_S, MEMORY_WAIT_S, LearningSnapshot, LearningWatchdog
+from managers.cluster.learning_watchdog import JOB_DEADLINE_S, MEMORY_WAIT_S, LearningSnapshot, LearningWatchdog
 from managers.deciders.decision import build_wait
 from managers.jobs.job_progress import JobProgress
 from managers.runtime.condition import ConditionRegistry

@@ -4,10 +4,10 @@ import time
 from pathlib import Path
 from types import SimpleNamespace
 
+from managers.cluster.heartbeats import NodeReport, RunningJob
+from managers.cluster.last_contact import GossipObservation, champions_digest
 from managers.cluster.leader_summary import LeaderSummary, build_summary, trim_summary
-from managers.cluster.observation import GossipObservation, champions_digest
-from managers.cluster.sightings import NodeReport, RunningJob
-from managers.cluster.versions import OWN_VERSIONS
+from managers.cluster.machine_reports import OWN_VERSIONS
 from managers.jobs.job_progress import JobProgress, build_job_progress
 from managers.state.commands import ExpireLeases, Join, TakeRole
 from managers.state.members import LEADER

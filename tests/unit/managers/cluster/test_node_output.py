@@ -1,7 +1,6 @@
 """The output of nodes, from their counts in the state."""
 
-from managers.cluster.game_rate import IDLE_S
-from managers.cluster.node_output import NodeThroughput, ThroughputMeter
+from managers.cluster.game_rates import IDLE_S, NodeThroughput, ThroughputMeter
 from managers.state.commands import Join
 from tests.commanded import NODE, single_node
 

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.cluster.observation import GossipObservation
+from managers.cluster.last_contact import GossipObservation
 from managers.cluster.reachability import Reachability
 from tests.commanded import StateBuilder
 

@@ -2,9 +2,8 @@
 
 import pytest
 
-from managers.cluster.machine_records import GpuReport, NodeGpus, NodeResources
-from managers.cluster.sightings import HeartbeatTable, NodeReport, NodesSnapshot, RunningJob, reported_capacities
-from managers.cluster.versions import OWN_VERSIONS
+from managers.cluster.heartbeats import HeartbeatTable, NodeReport, NodesSnapshot, RunningJob, reported_capacities
+from managers.cluster.machine_reports import OWN_VERSIONS, GpuReport, NodeGpus, NodeResources
 from managers.deciders.room import ReportedCapacity
 from managers.report.cluster_rows import build_node_rows
 from managers.state.commands import Invite, Join
@@ -40,7 +39,7 @@ def test_the_latest_report_of_the_latest_session_counts():
 
 
 def test_members_that_left_are_forgotten_and_the_number_is_bounded(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("managers.cluster.sightings.MEMBERS_MAX", 2)
+    monkeypatch.setattr("managers.cluster.heartbeats.MEMBERS_MAX", 2)
     seen = HeartbeatTable()
     assert seen.heard("a", report(), NOW)
     assert seen.heard("b", report(), NOW)

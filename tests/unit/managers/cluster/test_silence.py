@@ -2,8 +2,7 @@
 
 import pytest
 
-from managers.cluster.observation import GossipObservation
-from managers.cluster.silence import ContactTracker, NoGossip
+from managers.cluster.last_contact import ContactTracker, GossipObservation, NoGossip
 from p2p.net.view_token import make_view_token
 from tests.commanded import StateBuilder
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from managers.cluster.sightings import JOBS_MAX
-from managers.cluster.stalled import StalledJobReaper
+from managers.cluster.heartbeats import JOBS_MAX
+from managers.cluster.stalled_jobs import StalledJobReaper
 from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import HaltAll

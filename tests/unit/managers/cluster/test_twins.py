@@ -1,6 +1,6 @@
 """Two processes with one key are noticed by their heartbeats."""
 
-from managers.cluster.twins import FORGET_S, LATE_S, DuplicateNodeDetector
+from managers.cluster.heartbeats import FORGET_S, LATE_S, DuplicateNodeDetector
 from managers.state.commands import Join
 from tests.commanded import StateBuilder
 

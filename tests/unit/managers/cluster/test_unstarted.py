@@ -1,6 +1,6 @@
 """Jobs that were given to a node and do not start go to another one."""
 
-from managers.cluster.unstarted import FETCH_S, PAUSE_S, UNREPORTED_S, UnstartedJobReaper
+from managers.deciders.scheduling.job_reaper import FETCH_S, PAUSE_S, UNREPORTED_S, UnstartedJobReaper
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Assign, HaltAll, Release, ResumeAll, Start
 from managers.state.jobs import JobStatus

@@ -1,6 +1,6 @@
 """Nodes that are silent lose their jobs."""
 
-from managers.deciders.job_reaper import expire_silent_leases
+from managers.deciders.scheduling.job_reaper import expire_silent_leases
 from managers.state.commands import ExpireLeases
 from tests.commanded import StateBuilder, selfplay
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from managers.cluster.member_conditions import LEADER_TYPES, collect_member_conditions, select_forwarded
-from managers.cluster.sightings import NodeReport
-from managers.cluster.versions import OWN_VERSIONS
+from managers.cluster.forwarded_conditions import LEADER_TYPES, collect_member_conditions, select_forwarded
+from managers.cluster.heartbeats import NodeReport
+from managers.cluster.machine_reports import OWN_VERSIONS
 from managers.report.advice import build_advice
 from managers.report.diagnosis import derive_conditions, escalate_severity
 from managers.report.resume_times import SUSPENDED_S, GameResumeTracker

@@ -2,7 +2,7 @@
 
 from rich.console import Console
 
-from managers.cluster.gpu_time import WasteCause
+from managers.cluster.gpu_efficiency import WasteCause
 from managers.report.advice import build_advice_rows
 from managers.report.efficiency_text import BOTTLENECKS
 from managers.state.line import LINE_MAX

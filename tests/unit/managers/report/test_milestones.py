@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.cluster.game_rate import IDLE_S, PARTS, SHARD_S, WINDOW_S, GameRate
+from managers.cluster.game_rates import IDLE_S, PARTS, SHARD_S, WINDOW_S, GameRate
 from managers.jobs.job_progress import ProgressMetrics, RunTimeEstimate, format_progress
 from managers.report.estimate import UNKNOWN, TimeEstimate
 from managers.report.first_guess import DefaultTimeModel

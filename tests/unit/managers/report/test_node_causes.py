@@ -2,10 +2,9 @@
 
 import pytest
 
-from managers.cluster.machine_records import GpuReport, MachineCondition, MachineReport, NodeVersions
-from managers.cluster.node_output import NodeThroughput
-from managers.cluster.sightings import DUPLICATE_NODE, NodeReport, NodesSnapshot
-from managers.cluster.versions import OWN_VERSIONS
+from managers.cluster.game_rates import NodeThroughput
+from managers.cluster.heartbeats import DUPLICATE_NODE, NodeReport, NodesSnapshot
+from managers.cluster.machine_reports import OWN_VERSIONS, GpuReport, MachineCondition, MachineReport, NodeVersions
 from managers.deciders.decision import build_wait
 from managers.report.advice import build_advice_rows, slow_node_conditions
 from managers.report.cluster_rows import build_node_rows

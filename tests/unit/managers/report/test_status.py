@@ -5,10 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from managers.cluster.machine_records import GPUS_MAX, NodeGpus
+from managers.cluster.heartbeats import NodeReport, NodesSnapshot
+from managers.cluster.machine_reports import GPUS_MAX, OWN_VERSIONS, NodeGpus
 from managers.cluster.net_reports import NetReports, PendingNetDownload
-from managers.cluster.sightings import NodeReport, NodesSnapshot
-from managers.cluster.versions import OWN_VERSIONS
 from managers.deciders.decision import build_wait
 from managers.events.outcomes import ActivityLine, describe_transitions
 from managers.jobs.job_progress import JobProgress

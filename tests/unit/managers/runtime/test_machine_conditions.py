@@ -5,7 +5,7 @@ from pathlib import Path
 import pynvml
 import pytest
 
-from managers.cluster.machine_records import MachineCondition
+from managers.cluster.machine_reports import MachineCondition
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.gpu_probe import Gpu, GpuProbe

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.cluster.own_record import OwnMemberFields, build_join_command
+from managers.cluster.self_report import OwnMemberFields, build_join_command
 from managers.runtime.resource_watch import ResourceMonitor, check_min_memory
 from ringrift_core.capacity import UsableMemory
 from tests.game_settings import build_settings
@@ -66,7 +66,7 @@ def test_too_little_memory_is_refused_with_what_to_do(wanted, memory, disabled, 
     ("node", "cores"), [({}, 8), ({"cores": 12}, 12), ({"cores": 12, "disable_local_tasks": True}, 0)]
 )
 def test_a_node_offers_the_cores_that_it_may_use_unless_its_user_chooses(monkeypatch, tmp_path, node, cores):
-    monkeypatch.setattr("managers.cluster.own_record.usable_cores", lambda: 8)
+    monkeypatch.setattr("managers.cluster.self_report.usable_cores", lambda: 8)
     monkeypatch.setattr(
         "managers.runtime.resource_watch.usable_memory", lambda: UsableMemory(2 * 10**9, 10**9, limited=True)
     )

@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.cluster.sightings import DUPLICATE_NODE
+from managers.cluster.heartbeats import DUPLICATE_NODE
 from managers.runtime.unschedulable import (
     DISK_PRESSURE,
     DUPLICATE_KEY,

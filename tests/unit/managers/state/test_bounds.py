@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 from pydantic import BaseModel, TypeAdapter
 
-from managers.cluster.sightings import NodeReport
+from managers.cluster.heartbeats import NodeReport
 from managers.state.bounds import BOUNDS, COUNT_MAX, find_violation
 from managers.state.commands import Command, Join, ReportDataCount
 from managers.state.learners import DataCount, Learner

@@ -11,7 +11,7 @@ import pytest
 from aiohttp.test_utils import TestClient, TestServer
 from aiohttp.web import Application
 
-from managers.cluster.own_record import OwnMemberFields
+from managers.cluster.self_report import OwnMemberFields
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LocalLauncher
 from managers.local_node import NodeSession

@@ -5,10 +5,9 @@ import json
 
 import pytest
 
-from managers.cluster.machine_records import MachineCondition, MachineReport
-from managers.cluster.node_output import NodeThroughput
-from managers.cluster.sightings import NodeReport, NodesSnapshot
-from managers.cluster.versions import OWN_VERSIONS
+from managers.cluster.game_rates import NodeThroughput
+from managers.cluster.heartbeats import NodeReport, NodesSnapshot
+from managers.cluster.machine_reports import OWN_VERSIONS, MachineCondition, MachineReport
 from managers.state.commands import Drain, Join, TakeRole
 from managers.state.members import LEADER
 from p2p.api.nodes_api import NodeRowCache, mark_self_row

@@ -2,7 +2,7 @@
 
 import tracemalloc
 
-from managers.cluster.machine_records import GpuReport, NodeResources
+from managers.cluster.machine_reports import GpuReport, NodeResources
 from managers.cluster.usage_history import (
     CLUSTER,
     MachineUsage,

@@ -8,8 +8,8 @@ from datetime import UTC, datetime
 import pytest
 
 import p2p.client
-from managers.cluster.sightings import NodesSnapshot
-from managers.cluster.versions import OWN_VERSIONS
+from managers.cluster.heartbeats import NodesSnapshot
+from managers.cluster.machine_reports import OWN_VERSIONS
 from managers.promotion.promotion_result import PromotionResult
 from managers.report.cluster_rows import build_node_rows
 from managers.report.status import StatusInputs, build_node_status

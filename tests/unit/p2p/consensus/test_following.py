@@ -10,9 +10,8 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from managers.cluster.size import SMALL_CLUSTER_MAX
 from managers.log.local_consensus import LocalConsensus
-from managers.state.cluster_state import ClusterState, CommandResult
+from managers.state.cluster_state import SMALL_CLUSTER_MAX, ClusterState, CommandResult
 from managers.state.commands import (
     Command,
     CommandPayload,

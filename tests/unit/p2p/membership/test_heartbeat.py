@@ -7,10 +7,9 @@ from types import SimpleNamespace
 import pytest
 from pydantic import ValidationError
 
+from managers.cluster.heartbeats import NodeReport, RunningJob
 from managers.cluster.leader_summary import LeaderSummary
-from managers.cluster.machine_records import GpuReport, MachineReport, NodeGpus
-from managers.cluster.sightings import NodeReport, RunningJob
-from managers.cluster.versions import OWN_VERSIONS
+from managers.cluster.machine_reports import OWN_VERSIONS, GpuReport, MachineReport, NodeGpus
 from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.log.local_consensus import LocalConsensus
 from managers.runtime.condition import Condition

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from managers.cluster.versions import OWN_VERSIONS, PROTOCOL
+from managers.cluster.machine_reports import OWN_VERSIONS, PROTOCOL
 from managers.state.commands import FoundCluster, Join
 from p2p.membership.admission import JoinAdmission, JoinRefusedError, JoinRequest, JoinResponse
 from p2p.membership.bootstrap import (

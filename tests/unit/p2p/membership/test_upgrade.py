@@ -7,8 +7,8 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import make_mocked_request
 
+from managers.cluster.last_contact import ContactTracker
 from managers.cluster.schema_support import SchemaSupport
-from managers.cluster.silence import ContactTracker
 from managers.state.commands import FinalizeUpgrade, Join
 from p2p.api import guard
 from p2p.membership import upgrade

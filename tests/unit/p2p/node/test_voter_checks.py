@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from managers.cluster.sightings import HeartbeatTable, NodeReport
-from managers.cluster.versions import OWN_VERSIONS
+from managers.cluster.heartbeats import HeartbeatTable, NodeReport
+from managers.cluster.machine_reports import OWN_VERSIONS
 from p2p.consensus.effects import DivergenceKind
 from p2p.consensus.outdated import REASONS, DivergedNodes
 from p2p.consensus.raft_consensus import RaftConsensus

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.cluster.observation import GossipObservation
+from managers.cluster.last_contact import GossipObservation
 from p2p.rental.lost_cluster import POLL_S, OrphanWatchdog, orphan_watchdog_services
 from tests.commanded import StateBuilder
 

@@ -3,7 +3,7 @@
 import asyncio
 from types import SimpleNamespace
 
-from managers.cluster.reliance import MemberReliability
+from managers.audit.member_reliability import MemberReliability
 from managers.rental.ledger import Ledger, Rental, RentalPhase
 from managers.runtime.live_settings import LiveSettings
 from managers.state.members import RENTER

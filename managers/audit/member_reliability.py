@@ -1,15 +1,15 @@
 """MemberReliability: members that the leader cannot currently rely on, based on its own observations.
 
-Such nodes do not start jobs (unstarted.py), submit results that fail verification (managers/promotion/evidence.py),
+Such nodes do not start jobs (job_reaper.py), submit results that fail verification (managers/promotion/evidence.py),
 have trained nets that no node can fetch, or send games that do not match their net.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from time import monotonic
 
-from managers.cluster.unstarted import UnstartedJobReaper
 from managers.deciders.decision import Decision
 from managers.deciders.doubts import Quarantine
+from managers.deciders.scheduling.job_reaper import UnstartedJobReaper
 from managers.deciders.trust import trainer_node
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType

@@ -1,16 +1,18 @@
-"""Makes the report of this node: the same record that the leader has of every other node.
+"""What this node reports about itself: its record when it joins, and its machine and jobs in heartbeats.
 
 Heartbeats send it, and this node's own deciders, status and gossip read it.
 """
 
 from collections.abc import Mapping
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from itertools import islice
 
-from managers.cluster.machine_records import (
+from managers.cluster.heartbeats import JOBS_MAX, NodeReport, RunningJob
+from managers.cluster.machine_reports import (
     CONDITIONS_MAX,
     GPU_JOBS_MAX,
     GPUS_MAX,
+    OWN_VERSIONS,
     UNREACHED_MAX,
     GpuReport,
     MachineCondition,
@@ -18,18 +20,52 @@ from managers.cluster.machine_records import (
     NodeGpus,
     NodeResources,
 )
-from managers.cluster.sightings import JOBS_MAX, NodeReport, RunningJob
-from managers.cluster.versions import OWN_VERSIONS
 from managers.deciders.gauntlet_parts import parse_pending_chunks
 from managers.jobs.job_manager import JobManager
 from managers.jobs.job_progress import JobProgress
 from managers.runtime.circuit_breaker import CircuitBreaker, CircuitState
 from managers.runtime.local_machine import LocalMachine
 from managers.runtime.machine_conditions import wall_time
-from managers.runtime.resource_watch import ResourceSnapshot
+from managers.runtime.resource_watch import ResourceMonitor, ResourceSnapshot
+from managers.state.commands import Join
 from managers.state.line import one_line
+from managers.state.members import NodeOrigin
+from ringrift_core.capacity import usable_cores
+from ringrift_core.config.schema import Settings
 
 REASON_CHARS_MAX = 200  # characters of the reason why a node starts no jobs
+
+
+@dataclass(frozen=True, slots=True)
+class OwnMemberFields:
+    """The fields of a member record that the node's settings and files decide (managers/state/members.py)."""
+
+    session: int  # greater than that of any earlier life of the node
+    public_key: str = ""
+    addresses: tuple[str, ...] = ()
+    raft_address: str = ""
+    spot: bool = False
+    protocol: int = 0
+    rules: str = ""
+    origin: NodeOrigin = NodeOrigin.OWN  # a guest claims the least trust; its invitation decides
+
+    @property
+    def is_guest(self) -> bool:
+        """Whether the node joins with a token of its own."""
+        return self.origin is not NodeOrigin.OWN
+
+
+def build_join_command(settings: Settings, resources: ResourceMonitor, own: OwnMemberFields) -> Join:
+    """The record of a life; looks at the machine, so not for the event loop's thread."""
+    node, found = settings.node, resources.measure()
+    cores = (node.cores or usable_cores()) if node.runs_jobs else 0
+    return Join(
+        node=node.node_id,
+        cores=cores,
+        gpus=found.gpus.usable if cores else 0,
+        memory_bytes=found.memory_bytes,
+        **asdict(own),
+    )
 
 
 def build_node_report(

@@ -1,5 +1,6 @@
 """What nodes report about their machines and versions, to each other and in `/status`."""
 
+import platform
 from typing import Annotated
 
 from pydantic import Field
@@ -9,6 +10,8 @@ from managers.runtime.condition_type import ConditionType
 from managers.runtime.unschedulable import MEMORY_PRESSURE
 from managers.state.line import Line
 from managers.state.record import Count, Name, StateRecord
+from ringrift_core.config.version import full_version
+from ringrift_core.game.rules_digest import RULES_DIGEST
 
 GPUS_MAX = 16  # of a node
 GPU_JOBS_MAX = 64  # that share one
@@ -24,6 +27,8 @@ CONDITION_TYPES = {  # type and reason of a condition, by its kind in a heartbea
     "gpu": (ConditionType.GPU_DEGRADED, ""),
 }
 CONDITION_KINDS = {identity: kind for kind, identity in CONDITION_TYPES.items()}
+PROTOCOL = 2  # what nodes say to each other
+PROTOCOL_OLDEST = 2  # that is still understood
 
 
 class NodeVersions(StateRecord):
@@ -102,3 +107,8 @@ class MachineReport(StateRecord):
     unreached: Annotated[dict[Name, Line], Field(max_length=UNREACHED_MAX)] = Field(
         default_factory=dict
     )  # nodes that it could not call several times in a row, and why
+
+
+OWN_VERSIONS = NodeVersions(
+    ringrift=full_version(), protocol=PROTOCOL, rules=RULES_DIGEST, python=platform.python_version()
+)

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import takewhile
 
-from managers.cluster.stalled import is_playing_games
+from managers.cluster.stalled_jobs import is_playing_games
 from managers.deciders.decision import INSUFFICIENT_MEMORY
 from managers.deciders.feedback_loop_controller import FeedbackLoopController, newest_candidate
 from managers.deciders.promotion_controller import passed_nets

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
-from managers.cluster.sightings import FORWARDED_MAX, NodeReport
+from managers.cluster.heartbeats import FORWARDED_MAX, NodeReport
 from managers.runtime.condition import Condition, Severity, select_conditions
 from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState

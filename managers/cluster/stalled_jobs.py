@@ -9,9 +9,9 @@ from collections import Counter
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from managers.cluster.sightings import JOBS_MAX
-from managers.cluster.unstarted import UNREPORTED_S, NodePenalty, extend_penalty
+from managers.cluster.heartbeats import JOBS_MAX
 from managers.deciders.decision import Decision
+from managers.deciders.scheduling.job_reaper import UNREPORTED_S, NodePenalty, extend_penalty
 from managers.jobs.job_progress import JobProgress
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState

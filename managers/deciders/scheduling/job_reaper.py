@@ -1,4 +1,7 @@
-"""Unstarted jobs: reclaims jobs that a node was assigned but does not start, so that another gets them. Pure.
+"""Takes back the jobs of silent nodes, and those that a node was assigned but does not start; pure.
+
+Leases belong to nodes, not to jobs, and are renewed outside the log: a node keeps its jobs as long as it is in contact
+(managers/cluster/last_contact.py).
 
 A node starts a job once it has fetched what the job needs, and lists the job in its heartbeats in the meantime. A node
 that does not even list it loses the job after UNREPORTED_S. A node that lets several jobs lapse in a row waits longer and
@@ -11,13 +14,20 @@ from dataclasses import dataclass
 from managers.deciders.decision import Decision
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
-from managers.state.commands import Release
+from managers.state.commands import ExpireLeases, Release
 from managers.state.jobs import Job, JobStatus
 
 UNREPORTED_S = 120.0  # for a node to name the job in a heartbeat; at least two leases, in which four heartbeats come
 FETCH_S = 2000.0  # to fetch and start it: nodes give up after 1,800 s of fetching themselves
 PAUSE_S = 60.0  # after the first lapse; four times as long after each further one
 PAUSE_MAX_S = 3600.0
+
+
+def expire_silent_leases(state: ClusterState, silent: Collection[str]) -> Decision:
+    """Expire the leases of nodes that have jobs and were silent for a full lease period."""
+    working = state.jobs.by_node() if silent else {}
+    gone = (it for it in state.members.values() if it.node in silent and it.node in working)
+    return Decision(tuple(ExpireLeases(node=it.node, session=it.session) for it in gone))
 
 
 @dataclass(frozen=True, slots=True)

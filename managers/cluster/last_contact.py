@@ -1,17 +1,44 @@
-"""ContactTracker: how long each member has been out of contact. Leases, `/status` and voter selection depend on it.
+"""When each member was last heard of, by gossip or heartbeat; leases and voter selection depend on it. Pure.
 
 Contact is normally observed through gossip. For members that do not gossip, such as nodes of version 0.1.0, the leader
 relies on their heartbeats, and other nodes on the leader's summary. Pure: times are arguments, in monotonic seconds.
 """
 
 from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from hashlib import blake2b
 from typing import Protocol
 
-from managers.cluster.observation import GossipObservation
 from managers.state.cluster_state import ClusterState
 
+CHAMPIONS_BYTES = 16
 STANDSTILL_S = 5.0  # between two looks, which are a second apart; a longer pause means that this node stood still
 PAIR = 2  # members; neither can tell whether the other one is gone or it is cut off itself
+
+
+@dataclass(frozen=True, slots=True)
+class GossipObservation:
+    """The latest record of a member, and whether it is online."""
+
+    session: int  # in which it has signed the record
+    is_alive: bool  # False: it is suspected, dead, or has left
+    has_left: bool = False  # in good order
+    addresses: tuple[str, ...] = ()
+    health: str = "ok"  # ok, degraded or failing, by its own judgement
+    cause: str = ""  # why it is not ok, as a short code
+    files: str = ""  # a digest that changes with its files and installed champions; "": it does not tell
+    champions: bytes = b""  # `champions_digest` of those that it has installed
+
+    @property
+    def health_text(self) -> str:
+        """Its health in words."""
+        return f"{self.health}: {self.cause}" if self.cause else self.health
+
+
+def champions_digest(champions: Mapping[str, str]) -> bytes:
+    """One digest of all champions of a node; empty where there are none."""
+    text = "\n".join(f"{game} {sha256}" for game, sha256 in sorted(champions.items()))
+    return blake2b(text.encode(), digest_size=CHAMPIONS_BYTES).digest() if text else b""
 
 
 class GossipView(Protocol):

@@ -1,4 +1,4 @@
-"""HeartbeatTable: what the leader last heard from each node. Pure: times are arguments.
+"""What the leader last heard from each node: its machine and jobs, and whether it runs twice. Pure.
 
 A node reports its machine and jobs with every heartbeat; only the latest report of its latest session counts. The
 leader's own report is not kept here.
@@ -12,10 +12,15 @@ from typing import Annotated
 
 from pydantic import Field
 
-from managers.cluster.machine_records import MachineReport, NodeGpus, NodeResources, NodeVersions
-from managers.cluster.node_output import NodeThroughput
-from managers.cluster.twins import DuplicateNodeDetector
-from managers.cluster.versions import OWN_VERSIONS, PROTOCOL_OLDEST
+from managers.cluster.game_rates import NodeThroughput
+from managers.cluster.machine_reports import (
+    OWN_VERSIONS,
+    PROTOCOL_OLDEST,
+    MachineReport,
+    NodeGpus,
+    NodeResources,
+    NodeVersions,
+)
 from managers.deciders.gauntlet_parts import PendingChunks
 from managers.deciders.room import ReportedCapacity
 from managers.jobs.job_progress import JobProgress
@@ -28,6 +33,8 @@ from managers.state.line import Line
 from managers.state.members import MEMBERS_MAX, Member, describe_implausible
 from managers.state.record import Count, Digest, Game, Name, StateRecord
 
+LATE_S = 5.0  # requests of a process that has ended may still arrive, but all at once
+FORGET_S = 60.0
 JOBS_MAX = 256  # that a node tells of
 # Fields of a report that leaders may refuse: a node then leaves them out
 OPTIONAL_FIELDS = frozenset({"gpus", "machine", "accused"})
@@ -40,6 +47,27 @@ SECONDS_MAX = 1e6
 Seconds = Annotated[float, Field(ge=-SECONDS_MAX, le=SECONDS_MAX)]
 
 
+class DuplicateNodeDetector:
+    """Nodes that run twice, as their heartbeats show to the leader."""
+
+    def __init__(self) -> None:
+        # First and latest heartbeat of an earlier session, in monotonic seconds, by node and current session
+        self._earlier: dict[tuple[str, int], tuple[float, float]] = {}
+
+    def record_heartbeat(self, member: Member, session: int, at: float) -> bool:
+        """Record a member's heartbeat; return whether an earlier process is running alongside its sender."""
+        self._earlier = {who: it for who, it in self._earlier.items() if at - it[1] < FORGET_S}
+        if session < member.session:
+            who = member.node, member.session
+            self._earlier[who] = self._earlier.get(who, (at, at))[0], at
+        return session == member.session and self.is_running_twice(member)
+
+    def is_running_twice(self, member: Member) -> bool:
+        """Whether a process of an earlier session is still running alongside the one that joined last."""
+        first, latest = self._earlier.get((member.node, member.session), (0.0, 0.0))
+        return latest - first > LATE_S
+
+
 class RunningJob(StateRecord):
     """A job that a node is running."""
 
@@ -50,7 +78,7 @@ class RunningJob(StateRecord):
 
 
 class NodeReport(StateRecord):
-    """The machine and the jobs of a node; own_report.py makes it."""
+    """The machine and the jobs of a node; self_report.py makes it."""
 
     session: Count
     versions: NodeVersions
@@ -64,7 +92,7 @@ class NodeReport(StateRecord):
     machine: MachineReport | None = None  # as for `gpus`
     # guests whose games are not by the player that they name, and what is wrong (p2p/exchange/shard_source.py)
     accused: Annotated[dict[Name, Line], Field(max_length=ACCUSED_MAX)] = Field(default_factory=dict)
-    conditions: Annotated[tuple[Condition, ...], Field(max_length=FORWARDED_MAX)] = ()  # see member_conditions.py
+    conditions: Annotated[tuple[Condition, ...], Field(max_length=FORWARDED_MAX)] = ()  # see forwarded_conditions.py
     unfit_reason: Reason = ""  # `resources.unfit` for programs
 
 

@@ -1,8 +1,11 @@
-"""GameRate: measures games per hour from counts that grow by a shard at a time."""
+"""Measures the games per hour of configurations and nodes, from the counts in the replicated state."""
 
 import math
 from collections import deque
+from dataclasses import dataclass
 from itertools import pairwise
+
+from managers.state.cluster_state import ClusterState
 
 WINDOW_S = 600.0  # over which games are counted
 SHARD_S = 90.0  # between two counts while games are played; after this the time without counts is part of the measure
@@ -56,3 +59,29 @@ class GameRate:
             *((games - before) * 3600 / (at - started) for (started, before), (at, games) in pairwise(marks)),
         ]
         return min(rates), max(rates)
+
+
+@dataclass(frozen=True, slots=True)
+class NodeThroughput:
+    """The measured figures of one node; None: not measured yet."""
+
+    games_per_h: float | None = None
+
+
+class ThroughputMeter:
+    """Measures the output of all members; times are unix seconds that never fall."""
+
+    def __init__(self) -> None:
+        self._rates: dict[str, GameRate] = {}
+
+    def record(self, now: float, state: ClusterState) -> None:
+        """Take the number of games of each member at a moment."""
+        playing = {it.node for it in state.jobs.active.values() if it.kind == "selfplay"}
+        self._rates = {node: self._rates.get(node) or GameRate() for node in state.members}
+        for node, rate in self._rates.items():
+            counts = (it.data.get(node) for it in state.learners.values())
+            rate.record(now, sum(it.games for it in counts if it is not None), is_playing=node in playing)
+
+    def by_node(self, now: float) -> dict[str, NodeThroughput]:
+        """The latest figures, by node."""
+        return {node: NodeThroughput(rate.games_per_h(now)) for node, rate in self._rates.items()}
