@@ -16,7 +16,7 @@ from managers.cluster.heartbeats import NodeReport, reported_capacities
 from managers.cluster.last_contact import GossipView
 from managers.cluster.membership import Membership
 from managers.cluster.self_report import OwnMemberFields, build_node_report
-from managers.deciders.room import ReportedCapacity
+from managers.deciders.scheduling.capacity import ReportedCapacity
 from managers.events.event_router import EventRouter
 from managers.events.node_events import NodeEventPublisher
 from managers.events.service_events import ServiceEventPublisher

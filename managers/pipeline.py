@@ -19,20 +19,18 @@ from typing import Protocol, Self
 from managers.cluster.learning_watchdog import LearningSnapshot, LearningWatchdog
 from managers.cluster.net_reports import NetReports, PendingNetDownload, Receipts
 from managers.cluster.self_report import build_join_command
-from managers.deciders.child_jobs import decide_rivals
-from managers.deciders.curriculum import curriculum_weights
 from managers.deciders.decider_set import DeciderSet
 from managers.deciders.decision import Decision, build_wait
-from managers.deciders.experiments import decide_experiments
-from managers.deciders.gauntlet_parts import PendingChunks, parse_pending_chunks
-from managers.deciders.group_status import group_conditions
-from managers.deciders.lost_nets import lost_net_conditions, replace_lost_nets
-from managers.deciders.promotion_controller import PromotionController
-from managers.deciders.rollback_manager import RollbackManager
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.training_coordinator import TrainingCoordinator
-from managers.deciders.training_device import has_usable_gpu
-from managers.deciders.training_groups import decide_helpers
+from managers.deciders.learning.fallback_nets import lost_net_conditions, replace_lost_nets
+from managers.deciders.learning.gpu_requirement import has_usable_gpu
+from managers.deciders.learning.promotion_controller import PromotionController
+from managers.deciders.learning.rollback_manager import RollbackManager
+from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.scheduling.child_jobs import decide_rivals
+from managers.deciders.scheduling.experiment_trials import decide_experiments
+from managers.deciders.scheduling.gauntlet_parts import PendingChunks, parse_pending_chunks
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler, curriculum_weights
+from managers.deciders.scheduling.training_groups import decide_helpers, group_conditions
 from managers.deciders.voter_policy import VoterPolicy, describe_voter_wait, find_better_leader
 from managers.jobs.data_counter import COUNTING_DUTY, GameCounter
 from managers.jobs.distillation import DistillationService

@@ -11,7 +11,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
 from managers.cluster.heartbeats import EMPTY_SNAPSHOT, NodesSnapshot
-from managers.deciders.room import ReportedCapacity
+from managers.deciders.scheduling.capacity import ReportedCapacity
 from managers.events.event_journal import EventJournal
 from managers.events.event_router import EventRouter
 from managers.files.ref import FileKind, FileRef

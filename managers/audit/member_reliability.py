@@ -7,10 +7,9 @@ have trained nets that no node can fetch, or send games that do not match their 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from time import monotonic
 
+from managers.deciders.audit.trust import Quarantine, trainer_node
 from managers.deciders.decision import Decision
-from managers.deciders.doubts import Quarantine
 from managers.deciders.scheduling.job_reaper import UnstartedJobReaper
-from managers.deciders.trust import trainer_node
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.live_settings import LiveSettings

@@ -21,8 +21,8 @@ from managers.cluster.machine_reports import (
     NodeResources,
     NodeVersions,
 )
-from managers.deciders.gauntlet_parts import PendingChunks
-from managers.deciders.room import ReportedCapacity
+from managers.deciders.scheduling.capacity import ReportedCapacity
+from managers.deciders.scheduling.gauntlet_parts import PendingChunks
 from managers.jobs.job_progress import JobProgress
 from managers.runtime.condition import Condition, Reason
 from managers.runtime.condition_type import ConditionType

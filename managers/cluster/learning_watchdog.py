@@ -10,10 +10,10 @@ from itertools import takewhile
 
 from managers.cluster.stalled_jobs import is_playing_games
 from managers.deciders.decision import INSUFFICIENT_MEMORY
-from managers.deciders.feedback_loop_controller import FeedbackLoopController, newest_candidate
-from managers.deciders.promotion_controller import passed_nets
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController, newest_candidate
+from managers.deciders.learning.promotion_controller import passed_nets
+from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.jobs.job_progress import QUIET_SHARE, JobProgress
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType

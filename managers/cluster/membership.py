@@ -15,7 +15,7 @@ from managers.cluster.leader_summary import LeaderSummary, build_summary
 from managers.cluster.schema_support import TOO_OLD, SchemaSupport
 from managers.cluster.stalled_jobs import StalledJobReaper
 from managers.deciders.decision import Decision
-from managers.deciders.gauntlet_parts import PendingChunks
+from managers.deciders.scheduling.gauntlet_parts import PendingChunks
 from managers.deciders.scheduling.job_reaper import expire_silent_leases
 from managers.jobs.job_manager import JobManager, NodeIdentity
 from managers.jobs.job_progress import JobProgress, build_job_progress

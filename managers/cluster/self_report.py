@@ -20,7 +20,7 @@ from managers.cluster.machine_reports import (
     NodeGpus,
     NodeResources,
 )
-from managers.deciders.gauntlet_parts import parse_pending_chunks
+from managers.deciders.scheduling.gauntlet_parts import parse_pending_chunks
 from managers.jobs.job_manager import JobManager
 from managers.jobs.job_progress import JobProgress
 from managers.runtime.circuit_breaker import CircuitBreaker, CircuitState

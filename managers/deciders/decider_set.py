@@ -2,14 +2,14 @@
 
 from collections.abc import Callable, Mapping
 
-from managers.deciders.dispatcher import Dispatcher
-from managers.deciders.feedback_loop_controller import FeedbackLoopController
-from managers.deciders.gauntlet_splitter import GauntletSplitter
-from managers.deciders.queue_populator import QueuePopulator
-from managers.deciders.rollback_manager import RollbackManager
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.shadow_tournament import ShadowTournament
-from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
+from managers.deciders.learning.rollback_manager import RollbackManager
+from managers.deciders.learning.shadow_tournament import ShadowTournament
+from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.scheduling.dispatcher import Dispatcher
+from managers.deciders.scheduling.gauntlet_splitter import GauntletSplitter
+from managers.deciders.scheduling.queue_populator import QueuePopulator
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.learners import Learner, NetRecord
 from ringrift_core.config.schema import Settings
 

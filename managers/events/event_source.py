@@ -7,7 +7,7 @@ in node_events.py.
 
 from collections.abc import Callable, Iterator, Mapping
 
-from managers.deciders.signal_computer import elo_with_margin
+from managers.deciders.learning.signal_computer import elo_with_margin
 from managers.events.event import DataEventType, Event
 from managers.events.events import EVENTS
 from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind

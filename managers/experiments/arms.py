@@ -3,9 +3,9 @@
 import re
 from dataclasses import dataclass
 
-from managers.deciders.learning_pace import BATCH_MIN, RunSize
-from managers.deciders.net_growth import FIRST_SIZE
-from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.deciders.learning.net_growth import FIRST_SIZE
+from managers.deciders.learning.pace import BATCH_MIN, RunSize
+from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.experiments.records import ExperimentRequest
 from managers.report.first_guess import USUAL_STEPS
 from managers.state.cluster_state import ClusterState

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from managers.deciders.learning_pace import CPU_COST_PER_S, LearningSpeed
+from managers.deciders.learning.pace import CPU_COST_PER_S, LearningSpeed
 from managers.report.first_guess import NET_GAME, scale_to_board
 from managers.state.tasks import TrainingTask
 from ringrift_core.nn.net_size import inference_cost

@@ -3,9 +3,9 @@
 from collections.abc import Collection, Sequence
 from math import ceil
 
-from managers.deciders.experiments import count_trial_slots
-from managers.deciders.learning_pace import LearningPace
-from managers.deciders.net_growth import FIRST_SIZE
+from managers.deciders.learning.net_growth import FIRST_SIZE
+from managers.deciders.learning.pace import LearningPace
+from managers.deciders.scheduling.experiment_trials import count_trial_slots
 from managers.experiments.arms import PlannedArm, plan_match_arms, plan_training_arms
 from managers.experiments.cost import TrialCostModel, format_cost
 from managers.experiments.records import GAMES_MAX, SEEDS_MIN, ExperimentRequest

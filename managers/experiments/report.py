@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, replace
 
-from managers.deciders.experiments import SHARES_MAX, admitted_experiments
+from managers.deciders.scheduling.experiment_trials import SHARES_MAX, admitted_experiments
 from managers.experiments.arms import describe_net
 from managers.experiments.cost import format_cost
 from managers.experiments.records import ExperimentReport, TrialReport, VariantReport

@@ -7,7 +7,7 @@ that is not in the state: no decision of the loop depends on this net.
 import asyncio
 import logging
 
-from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.jobs.job_manager import LOCAL_JOB_PREFIX
 from managers.jobs.job_outcome import parse_outcome
 from managers.jobs.own_training import BackgroundTraining

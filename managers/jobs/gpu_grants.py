@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Iterable
 from math import inf
 
-from managers.deciders.gpu_slots import GPU_WAIT_S, slots_per_device, usable_devices
+from managers.deciders.scheduling.job_resources import GPU_WAIT_S, slots_per_device, usable_devices
 from managers.jobs.gpu_ledger import COOLDOWN_S, GpuGrant, GpuLedger
 from managers.jobs.gpu_memory import GIB as GIB  # noqa: PLC0414 - released under this module
 from managers.jobs.gpu_memory import estimate_training_bytes, required_gpu_bytes

@@ -1,6 +1,6 @@
 """How much GPU memory jobs need; pure."""
 
-from managers.deciders.gpu_slots import usable_devices
+from managers.deciders.scheduling.job_resources import usable_devices
 from managers.state.tasks import TrainingTask
 from ringrift_core.errors import RulesError
 from ringrift_core.game import geometry

@@ -18,8 +18,8 @@ from itertools import count
 
 from pydantic import ValidationError
 
-from managers.deciders.gpu_slots import uses_gpu
-from managers.deciders.selfplay_teams import is_open_ended
+from managers.deciders.scheduling.job_resources import uses_gpu
+from managers.deciders.scheduling.selfplay_job_size import is_open_ended
 from managers.jobs.gpu_grants import (
     CPU,
     POLL_S,

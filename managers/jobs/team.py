@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
 
-from managers.deciders.selfplay_teams import process_count
+from managers.deciders.scheduling.selfplay_job_size import process_count
 from managers.state.jobs import Job
 from managers.state.ports import JobExit, JobMessage, JobProcess, JobUsage
 

@@ -17,11 +17,10 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from time import monotonic
 
-from managers.deciders.doubts import Quarantine
-from managers.deciders.gauntlet_parts import find_parts, part_chunk
-from managers.deciders.promotion_controller import PromotionBlocker
-from managers.deciders.trust import is_trusted_net
-from managers.deciders.witnesses import GetWithdrawn
+from managers.deciders.audit.canary_cross_check import GetWithdrawn
+from managers.deciders.audit.trust import Quarantine, is_trusted_net
+from managers.deciders.learning.promotion_controller import PromotionBlocker
+from managers.deciders.scheduling.gauntlet_parts import find_parts, part_chunk
 from managers.jobs.job_manager import LOCAL_JOB_PREFIX
 from managers.jobs.job_spec import build_job_spec
 from managers.promotion.unrated_matches import update_unrated_matches

@@ -7,7 +7,7 @@ configuration begins as any other does.
 import logging
 from contextlib import suppress
 
-from managers.deciders.related_nets import find_related_champion
+from managers.deciders.learning.fallback_nets import find_related_champion
 from managers.promotion.manual_promotion import ManualPromotion
 from managers.promotion.net_intake import READ_S, NetImporter, version_path
 from managers.promotion.promotion_ticket import PromotionRequest

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable
 from itertools import islice
 
-from managers.deciders.promotion_controller import PromotionController, build_policy_input, passed_nets
+from managers.deciders.learning.promotion_controller import PromotionController, build_policy_input, passed_nets
 from managers.promotion.model_installer import ModelInstaller
 from managers.promotion.net_intake import NetImporter
 from managers.promotion.promotion_result import PromotionResult, last_evaluation, manual_gate_options

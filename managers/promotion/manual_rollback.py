@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from functools import partial
 
-from managers.deciders.rollback_manager import RollbackManager
+from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.promotion.model_installer import ModelInstaller
 from managers.promotion.version_numbers import DIGEST_DIGITS, VersionNumbers
 from managers.runtime.limited_wait import wait_while_possible

@@ -8,8 +8,8 @@ have put it there. Then the champion is installed again, and the unexpected file
 import asyncio
 from collections.abc import Collection, Iterator, Mapping
 
-from managers.deciders.net_traffic import should_install_champions
-from managers.deciders.rollback_manager import get_rollback_history, utc_datetime
+from managers.deciders.learning.rollback_manager import get_rollback_history, utc_datetime
+from managers.deciders.learning.transfer_budgets import should_install_champions
 from managers.promotion.version_numbers import VersionNumbers, record_numbering
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType

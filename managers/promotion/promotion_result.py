@@ -5,7 +5,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from managers.deciders.training_coordinator import gate_options
+from managers.deciders.learning.training_coordinator import gate_options
 from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus

@@ -1,6 +1,6 @@
 """Demand: how many rented machines the cluster can use, and why not more. Pure.
 
-More selfplay is useful by default: where training cannot keep up, the loop searches more deeply (learning_pace.py). So
+More selfplay is useful by default: where training cannot keep up, the loop searches more deeply (learning/pace.py). So
 each rule here names a situation in which more games would not reach a net, and the lowest limit holds.
 """
 
@@ -10,9 +10,9 @@ from math import ceil
 
 from managers.cluster.gpu_efficiency import START_S, GpuEfficiency, WasteCause
 from managers.cluster.selfplay_backlogs import TRAINED_S
+from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import failure_streak
-from managers.deciders.learning_pace import LearningPace
-from managers.deciders.trust import TrustPolicy
+from managers.deciders.learning.pace import LearningPace
 from managers.jobs.data_counter import COUNTS_PER_S_MAX
 from managers.state.cluster_state import ClusterState
 from managers.state.members import Member, NodeOrigin

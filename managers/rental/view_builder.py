@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.heartbeats import NodeReport
-from managers.deciders.gpu_slots import uses_gpu
+from managers.deciders.scheduling.job_resources import uses_gpu
 from managers.rental.cluster_view import ClusterView, RentedNode
 from managers.rental.demand import count_delay_s, count_node_games, find_demand_limit
 from managers.rental.traffic import TrafficReading

@@ -6,10 +6,10 @@ from managers.cluster.game_rates import NodeThroughput
 from managers.cluster.heartbeats import EMPTY_SNAPSHOT, NodesSnapshot
 from managers.cluster.machine_reports import NodeVersions
 from managers.cluster.net_reports import NetReports, PendingNetDownload
-from managers.deciders.net_traffic import should_install_champions
-from managers.deciders.node_selector import NodeSelector
+from managers.deciders.learning.training_coordinator import gate_options
+from managers.deciders.learning.transfer_budgets import should_install_champions
+from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.deciders.sync_strategy import get_selected_strategy
-from managers.deciders.training_coordinator import gate_options
 from managers.promotion.promotion_result import last_evaluation
 from managers.promotion.promotion_ticket import PromotionTicket, list_tickets
 from managers.report.status_records import (

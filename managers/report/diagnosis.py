@@ -7,7 +7,7 @@ A status is a snapshot, so it cannot tell a restart or a retry from an outage. S
 from collections.abc import Iterator, Sequence
 
 from managers.deciders.decision import INSUFFICIENT_MEMORY
-from managers.deciders.signal_computer import CANDIDATES_STUCK
+from managers.deciders.learning.signal_computer import CANDIDATES_STUCK
 from managers.events.outcomes import short_digest
 from managers.report.condition_rows import parse_findings
 from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus

@@ -6,7 +6,7 @@ board.
 
 from dataclasses import dataclass
 
-from managers.deciders.learning_pace import BATCH_MIN, RUN_OVERHEAD_S
+from managers.deciders.learning.pace import BATCH_MIN, RUN_OVERHEAD_S
 from managers.jobs.job_meter import MatchupForecast, gauntlet_opponent_roles
 from managers.report.estimate import UNKNOWN, TimeEstimate
 from managers.state.cluster_state import ClusterState

@@ -7,7 +7,7 @@ what the nodes themselves have noticed (managers/runtime/gpu_monitor.py).
 from collections.abc import Iterable, Iterator, Mapping
 
 from managers.cluster.machine_reports import GpuReport, MachineReport, NodeGpus
-from managers.deciders.gpu_slots import uses_gpu
+from managers.deciders.scheduling.job_resources import uses_gpu
 from managers.jobs.gpu_memory import required_gpu_bytes
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType

@@ -4,11 +4,11 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from managers.deciders.decision import describe_retry
-from managers.deciders.dispatcher import Dispatcher, describe_node_wait
-from managers.deciders.gauntlet_parts import count_chunks_by_node
-from managers.deciders.group_status import ENGINE_NAMES, describe_group
-from managers.deciders.room import ReportedCapacity
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.capacity import ReportedCapacity
+from managers.deciders.scheduling.dispatcher import Dispatcher, describe_node_wait
+from managers.deciders.scheduling.gauntlet_parts import count_chunks_by_node
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.training_groups import ENGINE_NAMES, describe_group
 from managers.events.event_journal import EventRow, JournalEntry
 from managers.events.outcomes import describe_verdict
 from managers.report.milestones import EtaEstimator

@@ -1,10 +1,10 @@
 """Says in a few sentences how a configuration learns, and why; pure."""
 
-from managers.deciders.group_status import ENGINE_NAMES
-from managers.deciders.learning_pace import GROUP_BATCH_MAX, SIMS_MIN, LearningPace
-from managers.deciders.net_growth import find_rival
-from managers.deciders.training_machines import diloco_machines_max
-from managers.deciders.trusted_network import DdpNetwork
+from managers.deciders.learning.net_growth import find_rival
+from managers.deciders.learning.pace import GROUP_BATCH_MAX, SIMS_MIN, LearningPace
+from managers.deciders.scheduling.ddp_network import DdpNetwork
+from managers.deciders.scheduling.training_groups import ENGINE_NAMES
+from managers.deciders.scheduling.training_machines import diloco_machines_max
 from managers.state.cluster_state import ClusterState
 from managers.state.tasks import ChildTask
 from ringrift_core.config.schema import Settings

@@ -14,9 +14,9 @@ from managers.cluster.heartbeats import EMPTY_SNAPSHOT, NodesSnapshot
 from managers.cluster.machine_reports import OWN_VERSIONS, NodeVersions
 from managers.cluster.net_reports import NO_REPORTS, NetReports
 from managers.cluster.self_report import build_gpu_reports
-from managers.deciders.learning_pace import LearningPace
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.signal_computer import UnifiedSignalComputer
+from managers.deciders.learning.pace import LearningPace
+from managers.deciders.learning.signal_computer import UnifiedSignalComputer
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.events.event_journal import JournalEntry
 from managers.events.outcomes import ActivityLine
 from managers.files.shard_table import MissingShards

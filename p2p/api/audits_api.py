@@ -2,7 +2,7 @@
 
 from aiohttp import web
 
-from managers.deciders.audit_schedule import AuditRequest
+from managers.deciders.audit.schedule import AuditRequest
 from p2p.exchange.audits.guest_shards import LISTED_MAX, ShardListing
 from p2p.exchange.exchange import PeerFileExchange
 from p2p.net.errors import parse_request_body

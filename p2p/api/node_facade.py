@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Mapping
 
 from managers.cluster.net_reports import NetReports
-from managers.deciders.room import usable_gpus
+from managers.deciders.scheduling.capacity import usable_gpus
 from managers.pipeline import Pipeline
 from managers.report.status import JobActivity, collect_job_activity
 from managers.report.status_board import StatusCache

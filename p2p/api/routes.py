@@ -12,7 +12,7 @@ from functools import cache, lru_cache
 from pydantic import BaseModel
 
 from managers.cluster.heartbeats import NodeReport
-from managers.deciders.audit_schedule import AuditRequest, AuditResult
+from managers.deciders.audit.schedule import AuditRequest, AuditResult
 from managers.experiments.records import AdoptRequest, ExperimentList, ExperimentReport, ExperimentRequest
 from managers.files.ref import FileRef
 from managers.jobs.log_tail_store import UPLOAD_BYTES_MAX, LogTailUpload

@@ -5,11 +5,11 @@ from collections import Counter
 
 from aiohttp import web
 
-from managers.deciders.node_selector import NodeSelector, RankedNode
-from managers.deciders.queue_populator import SELFPLAY_PRIORITY
-from managers.deciders.room import usable_gpus
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.trust import TrustPolicy
+from managers.deciders.audit.trust import TrustPolicy
+from managers.deciders.scheduling.capacity import usable_gpus
+from managers.deciders.scheduling.node_selector import NodeSelector, RankedNode
+from managers.deciders.scheduling.queue_populator import SELFPLAY_PRIORITY
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Enqueue
 from managers.state.jobs import Job
 from managers.state.schema import require_schema

@@ -125,7 +125,7 @@ IMPORTS = (
     Documented(
         "app.training.unified_signals.UnifiedSignalComputer",
         "`(settings).compute_signals(state, game, now)`; `/status` has the signals of a node",
-        "managers.deciders.signal_computer:UnifiedSignalComputer",
+        "managers.deciders.learning.signal_computer:UnifiedSignalComputer",
     ),
     Documented(
         "app.coordination.daemon_manager.get_daemon_manager",
@@ -243,7 +243,7 @@ IMPORTS = (
     Documented(
         "scripts.p2p.managers.NodeSelector",
         "`NodeSelector(state, unfit)`; `.rank_nodes(job)` with a breakdown of each score, `.select_best_node(job)`",
-        "managers.deciders.node_selector:NodeSelector",
+        "managers.deciders.scheduling.node_selector:NodeSelector",
     ),
     Documented(
         "scripts.p2p.managers.SyncPlanner",
@@ -369,7 +369,9 @@ MODULES = (
     Documented("app/coordination/daemon_manager.py", f"`{CLIENT}`, `managers/runtime/supervisor.py`"),
     Documented("app/coordination/data_pipeline_orchestrator.py", f"`{CLIENT}.CircuitBreaker`, `managers/pipeline.py`"),
     Documented("app/coordination/event_router.py", f"`{CLIENT}`, `managers/events/event_router.py`"),
-    Documented("app/coordination/feedback_loop_controller.py", "`managers/deciders/feedback_loop_controller.py`"),
+    Documented(
+        "app/coordination/feedback_loop_controller.py", "`managers/deciders/learning/feedback_loop_controller.py`"
+    ),
     Documented(
         "app/coordination/pipeline_actions.py",
         f"`{CLIENT}.trigger_data_sync`, `trigger_training` and `trigger_promotion`",

@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from managers.deciders.selfplay_scheduler import JobTargets
+from managers.deciders.scheduling.selfplay_scheduler import JobTargets
 from managers.events.events import TrainingCompleted
 from managers.promotion.net_intake import version_path
 from managers.promotion.promotion_result import PromotionResult

@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Set
 
 from managers.cluster.net_reports import PendingNetDownload, Receipts
-from managers.deciders.net_traffic import should_install_champions
+from managers.deciders.learning.transfer_budgets import should_install_champions
 from managers.jobs.data_counter import GameCounter
 from managers.local_node import LocalNode
 from managers.runtime.condition import Condition

@@ -2,7 +2,7 @@
 
 The leader also fetches the current nets, the next champions, and the matches of their gauntlets, so it knows that these
 files exist. A net that no node can send for LOST_S is lost, and the leader continues without it; a download
-that makes progress, or waits for its turn, does not count. Rented machines skip large champions (net_traffic.py).
+that makes progress, or waits for its turn, does not count. Rented machines skip large champions (learning/transfer_budgets.py).
 Voters also fetch the nets that users have named, so that these outlive any one machine.
 
 A node that lacks a champion fetches it as its sync strategy says (`NodeFiles.fetch_net`); every strategy also
@@ -19,9 +19,9 @@ from itertools import chain
 from time import monotonic
 
 from managers.cluster.net_reports import PendingNetDownload
-from managers.deciders.net_traffic import should_install_champions
-from managers.deciders.promotion_controller import newest_passed_net
-from managers.deciders.trust import trainer_node
+from managers.deciders.audit.trust import trainer_node
+from managers.deciders.learning.promotion_controller import newest_passed_net
+from managers.deciders.learning.transfer_budgets import should_install_champions
 from managers.files.ref import FileKind
 from managers.runtime.every import periodic_service
 from managers.runtime.node_folder import NodeFolder

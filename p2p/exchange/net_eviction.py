@@ -6,8 +6,8 @@ Nets that the state does not know are never chosen, because a person may have pu
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from managers.deciders.promotion_controller import passed_nets
-from managers.deciders.trust import trainer_node
+from managers.deciders.audit.trust import trainer_node
+from managers.deciders.learning.promotion_controller import passed_nets
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner, NetStatus
 from managers.state.tasks import required_nets

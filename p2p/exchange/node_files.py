@@ -4,8 +4,8 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterable
 
+from managers.deciders.audit.trust import trainer_node
 from managers.deciders.sync_strategy import choose_net_strategy
-from managers.deciders.trust import trainer_node
 from managers.files.guest_shard_rules import BUILT_IN_PLAYERS, RequestedSelfplay
 from managers.files.ref import FileRef
 from managers.files.shard_table import ShardTable

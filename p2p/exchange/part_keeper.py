@@ -9,7 +9,7 @@ import logging
 from collections.abc import Iterator
 from pathlib import Path
 
-from managers.deciders.gauntlet_parts import find_parts
+from managers.deciders.scheduling.gauntlet_parts import find_parts
 from managers.runtime.every import periodic_service
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import ASSIGNED, Job

@@ -1,7 +1,7 @@
 """RUN_COPIES: has another node keep a copy of each training that runs here, so that a lost machine costs few steps.
 
 After a saved state, the second node that rendezvous hashing chooses for the job downloads the run as one file. Each run
-is copied within a traffic budget (net_traffic.py), that of an audited guest to the next guest on their ring. A node
+is copied within a traffic budget (learning/transfer_budgets.py), that of an audited guest to the next guest on their ring. A node
 that is about to start a training asks the others for such a copy (run_mover.py).
 """
 
@@ -9,7 +9,7 @@ import asyncio
 import logging
 from dataclasses import replace
 
-from managers.deciders.net_traffic import run_copy_interval_s
+from managers.deciders.learning.transfer_budgets import run_copy_interval_s
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.jobs import Job

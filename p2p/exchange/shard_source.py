@@ -17,7 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
-from managers.deciders.audit_schedule import OWN_DUTY, SCREENED_GAMES
+from managers.deciders.audit.schedule import OWN_DUTY, SCREENED_GAMES
 from managers.files.guest_shard_rules import matches_listing
 from managers.files.ref import FileRef
 from managers.files.token_bucket import TokenBucket

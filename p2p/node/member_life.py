@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import partial
 from itertools import islice
 
-from managers.deciders.member_policy import MemberExpiryPolicy, SilenceAccumulator, forget_after_s
+from managers.deciders.member_expiry import MemberExpiryPolicy, SilenceAccumulator, forget_after_s
 from managers.pipeline import Pipeline
 from managers.runtime.every import every
 from managers.runtime.node_store import Json

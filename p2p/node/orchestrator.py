@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from functools import partial
 
-from managers.deciders.trust import is_trusted_net
+from managers.deciders.audit.trust import is_trusted_net
 from managers.events.event_router import EventRouter
 from managers.jobs.local_launcher import LauncherSettings, LocalLauncher, job_command
 from managers.local_node import LocalNode, NodeSession

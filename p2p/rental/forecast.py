@@ -8,8 +8,8 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from managers.deciders.audit_schedule import OWN_DUTY
-from managers.deciders.net_traffic import LEADER_BYTES_S, PLAYER_BYTES_S
+from managers.deciders.audit.schedule import OWN_DUTY
+from managers.deciders.learning.transfer_budgets import LEADER_BYTES_S, PLAYER_BYTES_S
 from managers.promotion.verification_budget import DUTY
 from managers.rental.auto_scaling import AutoScaler, MatchedOffer
 from managers.rental.costs import CostReport

@@ -6,7 +6,7 @@ The result can be stored once the upgrade is finalized. Until then it takes effe
 import logging
 from collections.abc import Collection
 
-from managers.deciders.trust import TrustPolicy
+from managers.deciders.audit.trust import TrustPolicy
 from managers.local_node import LocalNode
 from managers.rental.ledger import Ledger
 from managers.state.commands import ConfirmRentals

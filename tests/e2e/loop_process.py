@@ -16,8 +16,8 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from managers.deciders import feedback_loop_controller, training_coordinator
-from managers.deciders.training_coordinator import gate_options
+from managers.deciders.learning import feedback_loop_controller, training_coordinator
+from managers.deciders.learning.training_coordinator import gate_options
 from managers.jobs.local_launcher import LocalLauncher
 from managers.log.durable_log import DurableLog
 from managers.pipeline import Pipeline

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from managers.deciders.audit_schedule import INTERVAL_S, SCREENED_GAMES, AuditRequest
+from managers.deciders.audit.schedule import INTERVAL_S, SCREENED_GAMES, AuditRequest
 from managers.state.commands import Drain, TakeRole
 from managers.state.members import LEADER
 from managers.state.tasks import SelfplayTask

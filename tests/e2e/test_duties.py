@@ -256,7 +256,7 @@ async def verification(harness):
         begin(world)
         await asyncio.to_thread(play, world, A)
         await count(world)
-        harness.patch("managers.deciders.audit_schedule.INTERVAL_S", 1)
+        harness.patch("managers.deciders.audit.schedule.INTERVAL_S", 1)
         harness.patch(ShardReaderProcess, "query", read_here)
         harness.break_method("verification", ShardReaderProcess, "query")
         await harness.check("verification", work=audit)

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from managers.deciders.net_traffic import transfer_bytes
+from managers.deciders.learning.transfer_budgets import transfer_bytes
 from managers.promotion.model_installer import ModelInstaller
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Promote, TakeRole

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.deciders import net_traffic
+from managers.deciders.learning import transfer_budgets
 from managers.jobs.job_spec import build_job_spec
 from managers.state.commands import Cancel, Release, TakeRole
 from managers.state.jobs import Job
@@ -114,7 +114,7 @@ def test_nodes_of_a_version_without_copies_are_passed_over(tmp_path: Path, monke
 
 
 def test_large_states_are_copied_less_often(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(net_traffic, "RUN_COPY_BYTES_S_MAX", 1)
+    monkeypatch.setattr(transfer_budgets, "RUN_COPY_BYTES_S_MAX", 1)
 
     async def test(world: ExchangeCluster) -> None:
         cluster, name = world.mesh.cluster, queued(world)

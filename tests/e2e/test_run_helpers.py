@@ -8,9 +8,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.deciders.dispatcher import Dispatcher
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.training_groups import decide_helpers
+from managers.deciders.scheduling.dispatcher import Dispatcher
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.training_groups import decide_helpers
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import DutyRegistry
 from managers.state.commands import Cancel, HaltAll, TakeRole

@@ -14,17 +14,16 @@ from typing import Any
 from managers.cluster.heartbeats import reported_capacities
 from managers.cluster.last_contact import NoGossip
 from managers.cluster.membership import Membership
-from managers.deciders.curriculum import curriculum_weights
 from managers.deciders.decision import Decision
-from managers.deciders.dispatcher import Dispatcher
-from managers.deciders.feedback_loop_controller import FeedbackLoopController
-from managers.deciders.gauntlet_splitter import GauntletSplitter
-from managers.deciders.promotion_controller import PromotionController
-from managers.deciders.queue_populator import QueuePopulator
-from managers.deciders.rollback_manager import RollbackManager
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.shadow_tournament import ShadowTournament
-from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
+from managers.deciders.learning.promotion_controller import PromotionController
+from managers.deciders.learning.rollback_manager import RollbackManager
+from managers.deciders.learning.shadow_tournament import ShadowTournament
+from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.scheduling.dispatcher import Dispatcher
+from managers.deciders.scheduling.gauntlet_splitter import GauntletSplitter
+from managers.deciders.scheduling.queue_populator import QueuePopulator
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler, curriculum_weights
 from managers.deciders.voter_policy import VoterPolicy, describe_voter_wait
 from managers.events.event_router import EventRouter
 from managers.events.node_events import NodeEventPublisher

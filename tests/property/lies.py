@@ -20,7 +20,7 @@ from managers.cluster.machine_reports import (
     NodeGpus,
     NodeResources,
 )
-from managers.deciders.gauntlet_parts import PendingChunk
+from managers.deciders.scheduling.gauntlet_parts import PendingChunk
 from managers.jobs.job_progress import JobProgress, ProgressMetrics, RunTimeEstimate
 from managers.state import commands as asked
 from managers.state.bounds import BOUNDS, COUNT_MAX

@@ -19,19 +19,19 @@ import numpy as np
 
 from managers.audit.member_reliability import MemberReliability
 from managers.cluster.last_contact import ContactTracker, NoGossip
-from managers.deciders.child_jobs import decide_rivals
 from managers.deciders.decision import Decision
-from managers.deciders.dispatcher import Dispatcher
-from managers.deciders.feedback_loop_controller import FeedbackLoopController
-from managers.deciders.promotion_controller import PromotionController
-from managers.deciders.queue_populator import QueuePopulator
-from managers.deciders.rollback_manager import RollbackManager
-from managers.deciders.room import ReportedCapacity
+from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
+from managers.deciders.learning.promotion_controller import PromotionController
+from managers.deciders.learning.rollback_manager import RollbackManager
+from managers.deciders.learning.shadow_tournament import ShadowTournament
+from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.scheduling.capacity import ReportedCapacity
+from managers.deciders.scheduling.child_jobs import decide_rivals
+from managers.deciders.scheduling.dispatcher import Dispatcher
 from managers.deciders.scheduling.job_reaper import expire_silent_leases
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.shadow_tournament import ShadowTournament
-from managers.deciders.training_coordinator import TrainingCoordinator
-from managers.deciders.training_groups import decide_helpers
+from managers.deciders.scheduling.queue_populator import QueuePopulator
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.training_groups import decide_helpers
 from managers.pipeline import PASS_S, ROLLBACK_S
 from managers.runtime.condition import Condition
 from managers.runtime.live_settings import LiveSettings

@@ -2,8 +2,8 @@
 
 from dataclasses import dataclass, field
 
-from managers.deciders.job_memory import job_memory_bytes
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.job_resources import job_memory_bytes
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind
 from managers.state.commands import Assign, Command, CommandPayload, Complete, Enqueue, Promote, RollBack
 from managers.state.jobs import Job

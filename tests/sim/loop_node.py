@@ -10,10 +10,9 @@ from typing import TYPE_CHECKING
 
 from managers.cluster.heartbeats import NodeReport, RunningJob
 from managers.cluster.machine_reports import OWN_VERSIONS
-from managers.deciders import trust
-from managers.deciders.gpu_slots import slots_per_device, uses_gpu
-from managers.deciders.job_memory import GB, job_memory_bytes
-from managers.deciders.room import ReportedCapacity
+from managers.deciders.audit import trust
+from managers.deciders.scheduling.capacity import ReportedCapacity
+from managers.deciders.scheduling.job_resources import GB, job_memory_bytes, slots_per_device, uses_gpu
 from managers.jobs.data_counter import report_interval_s
 from managers.jobs.gpu_grants import GpuAllocator
 from managers.jobs.job_progress import JobProgress, ProgressMetrics

@@ -8,11 +8,11 @@ import json
 from collections.abc import Callable
 from time import process_time
 
-from managers.deciders.dispatcher import Dispatcher
-from managers.deciders.feedback_loop_controller import FeedbackLoopController
-from managers.deciders.queue_populator import QueuePopulator
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
+from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.scheduling.dispatcher import Dispatcher
+from managers.deciders.scheduling.queue_populator import QueuePopulator
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import encode_status
 from managers.state.apply import CLIENTS_MAX

@@ -8,7 +8,7 @@ from functools import partial
 from math import ceil
 from typing import TYPE_CHECKING
 
-from managers.deciders.net_traffic import run_copy_interval_s, should_install_champions, transfer_bytes
+from managers.deciders.learning.transfer_budgets import run_copy_interval_s, should_install_champions, transfer_bytes
 from p2p.exchange.net_eviction import choose_evicted_nets
 from p2p.exchange.refs import NET_CHUNK_BYTES
 from p2p.exchange.retention import GB

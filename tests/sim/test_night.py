@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from managers.deciders import trust
+from managers.deciders.audit import trust
 from managers.deciders.decision import Decision
-from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.rental import view_builder
 from managers.rental.demand import DemandLimit
 from tests.sim.night import NightResult, Scenario, simulate

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from managers.deciders.net_traffic import helper_traffic_bytes
-from managers.deciders.trusted_network import local_gpu_count
+from managers.deciders.learning.transfer_budgets import helper_traffic_bytes
+from managers.deciders.scheduling.ddp_network import local_gpu_count
 from managers.state.child_jobs import assigned_helpers
 from managers.state.commands import Fail, ReportTrainingPace
 from managers.state.jobs import Job, JobEndCause, JobStatus, TrainingPace

@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from managers.deciders.audit_schedule import AuditAssignment, AuditResult, AuditSchedule
-from managers.deciders.promotion_controller import PromotionBlocker
+from managers.deciders.audit.schedule import AuditAssignment, AuditResult, AuditSchedule
+from managers.deciders.learning.promotion_controller import PromotionBlocker
 from managers.promotion.evidence import VERIFYING
 from managers.promotion.verification_budget import new_verification_budget, search_limit_s
 from managers.state.learners import Learner, NetRecord

@@ -13,7 +13,7 @@ from collections.abc import Collection
 from time import sleep
 from typing import Any
 
-from managers.deciders.promotion_controller import PromotionController
+from managers.deciders.learning.promotion_controller import PromotionController
 from managers.runtime import resource_watch
 from managers.state import jobs as queue
 from managers.state.cluster_state import CommandResult

@@ -7,8 +7,8 @@ prove anything. Tests, records and decisions are the shipped ones.
 
 from dataclasses import replace
 
-from managers.deciders import feedback_loop_controller, training_coordinator
-from managers.deciders.training_coordinator import gate_options
+from managers.deciders.learning import feedback_loop_controller, training_coordinator
+from managers.deciders.learning.training_coordinator import gate_options
 from managers.state.tasks import GateOptions
 from ringrift_core.config.schema import Settings
 from ringrift_core.evaluation import thresholds

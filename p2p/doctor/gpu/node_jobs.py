@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from managers.deciders.gpu_slots import slots_per_device
+from managers.deciders.scheduling.job_resources import slots_per_device
 from managers.jobs.gpu_grants import POLL_S, GpuAllocator, cuda_device_id
 from managers.jobs.gpu_memory import PROCESS_BYTES, TRAINING_BYTES_MIN
 from managers.jobs.job_manager import JobHost

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import psutil
 
-from managers.deciders.learning_pace import SIMS_MIN
+from managers.deciders.learning.pace import SIMS_MIN
 from managers.jobs.gpu_grants import cuda_device_id
 from managers.jobs.job_manager import JobHost
 from managers.jobs.local_launcher import JOB_COMMAND, LocalLauncher

@@ -11,7 +11,7 @@ from math import ceil
 from pathlib import Path
 from time import monotonic
 
-from managers.deciders.audit_schedule import AuditRequest, AuditResult
+from managers.deciders.audit.schedule import AuditRequest, AuditResult
 from managers.files.guest_shard_rules import JOB_LAG_S, SHARD_BYTES_MAX
 from managers.files.ref import FileRef
 from managers.files.shard_table import remove_shard

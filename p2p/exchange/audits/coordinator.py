@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import numpy as np
 from pydantic import ValidationError
 
-from managers.deciders.audit_schedule import AuditAssignment, AuditResult, AuditSchedule
+from managers.deciders.audit.schedule import AuditAssignment, AuditResult, AuditSchedule
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec

@@ -1,7 +1,7 @@
 """A cluster whose node a judges a candidate while others could help."""
 
 from managers.cluster.machine_reports import PROTOCOL
-from managers.deciders.gauntlet_parts import PendingChunk
+from managers.deciders.scheduling.gauntlet_parts import PendingChunk
 from managers.state.commands import Enqueue, Join
 from managers.state.tasks import GauntletPartOutcome, GauntletPartTask, GauntletTask
 from tests.commanded import A, StateBuilder, origin_from_name

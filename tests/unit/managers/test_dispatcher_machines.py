@@ -6,12 +6,11 @@ from collections.abc import Mapping
 import pytest
 
 from managers.deciders.decision import Decision
-from managers.deciders.dispatcher import AGEING_S, Dispatcher
-from managers.deciders.gpu_slots import GPU_WAIT_S
-from managers.deciders.job_memory import GAMES_BYTES, GB, NET_BYTES
-from managers.deciders.node_selector import NodeSelector
-from managers.deciders.room import FreeCapacity, ReportedCapacity
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.capacity import FreeCapacity, ReportedCapacity
+from managers.deciders.scheduling.dispatcher import AGEING_S, Dispatcher
+from managers.deciders.scheduling.job_resources import GAMES_BYTES, GB, GPU_WAIT_S, NET_BYTES
+from managers.deciders.scheduling.node_selector import NodeSelector
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Assign, Cancel, Command, Complete, Fail, encode
 from managers.state.jobs import Job
 from managers.state.machine import StateMachine

@@ -4,7 +4,7 @@ import pytest
 
 from managers.cluster.heartbeats import HeartbeatTable, NodeReport, NodesSnapshot, RunningJob, reported_capacities
 from managers.cluster.machine_reports import OWN_VERSIONS, GpuReport, NodeGpus, NodeResources
-from managers.deciders.room import ReportedCapacity
+from managers.deciders.scheduling.capacity import ReportedCapacity
 from managers.report.cluster_rows import build_node_rows
 from managers.state.commands import Invite, Join
 from tests.commanded import StateBuilder

@@ -2,11 +2,10 @@
 
 import pytest
 
-from managers.deciders.child_jobs import EXCLUDED_S
-from managers.deciders.dispatcher import Dispatcher
-from managers.deciders.group_status import group_conditions
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.training_groups import HELPERS_MAX, decide_helpers
+from managers.deciders.scheduling.child_jobs import EXCLUDED_S
+from managers.deciders.scheduling.dispatcher import Dispatcher
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.training_groups import HELPERS_MAX, decide_helpers, group_conditions
 from managers.report.condition_rows import render_wait_row
 from managers.report.job_view import DispatchContext, explain_job_status
 from managers.state.commands import (

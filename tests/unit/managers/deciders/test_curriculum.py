@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.curriculum import curriculum_weights
+from managers.deciders.scheduling.selfplay_scheduler import curriculum_weights
 from tests.commanded import GAME, OTHER_GAME, A, B, C, StateBuilder
 from tests.game_settings import build_settings
 

@@ -4,8 +4,8 @@ from collections.abc import Mapping
 
 import pytest
 
-from managers.deciders.dispatcher import Dispatcher, aged_priority
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.dispatcher import Dispatcher, aged_priority
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Assign, Cancel, Drain, Enqueue, Fail, HaltAll
 from managers.state.tasks import CanaryTask
 from tests.commanded import GAME, OTHER_GAME, A, B, StateBuilder, selfplay, training

@@ -4,11 +4,10 @@ from collections import Counter
 
 import pytest
 
-from managers.deciders.dispatcher import Dispatcher
-from managers.deciders.game_assignment import assign_games
-from managers.deciders.queue_populator import QueuePopulator
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.training_machines import RUN_S
+from managers.deciders.scheduling.dispatcher import Dispatcher
+from managers.deciders.scheduling.queue_populator import QueuePopulator
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler, assign_games
+from managers.deciders.scheduling.training_machines import RUN_S
 from managers.state.commands import Cancel, Leave
 from managers.state.members import CLOCK_SESSION_MIN
 from ringrift_core.game.config_key import CONFIG_KEYS

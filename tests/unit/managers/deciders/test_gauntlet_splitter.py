@@ -2,9 +2,14 @@
 
 import pytest
 
-from managers.deciders.gauntlet_parts import PENDING_MAX, PendingChunk, count_chunks_by_node, parse_pending_chunks
-from managers.deciders.gauntlet_splitter import GauntletSplitter
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.gauntlet_parts import (
+    PENDING_MAX,
+    PendingChunk,
+    count_chunks_by_node,
+    parse_pending_chunks,
+)
+from managers.deciders.scheduling.gauntlet_splitter import GauntletSplitter
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Cancel, Complete, Drain, Enqueue, ExpireLeases, Fail, HaltAll, Release
 from managers.state.jobs import JobStatus
 from managers.state.tasks import GauntletPartTask

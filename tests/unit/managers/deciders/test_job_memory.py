@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.deciders.job_memory import (
+from managers.deciders.scheduling.job_resources import (
     CUDA_BYTES,
     GAMES_BYTES,
     LARGE_GAMES_BYTES,

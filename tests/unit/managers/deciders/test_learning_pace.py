@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.learning_pace import CONTEST_S, NET_S, RUN_OVERHEAD_S, RUN_S, LearningPace, RunSize
+from managers.deciders.learning.pace import CONTEST_S, NET_S, RUN_OVERHEAD_S, RUN_S, LearningPace, RunSize
 from managers.state.commands import Complete
 from managers.state.members import CLOCK_SESSION_MIN
 from managers.state.tasks import SelfplayTask, TrainingOutcome, TrainingTask

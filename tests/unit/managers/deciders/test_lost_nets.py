@@ -1,8 +1,8 @@
 """A net that no node can send is not played with and not trained further."""
 
-from managers.deciders.lost_nets import lost_net_conditions, replace_lost_nets
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.deciders.learning.fallback_nets import lost_net_conditions, replace_lost_nets
+from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from tests.commanded import GAME, A, B, C, StateBuilder
 from tests.game_settings import build_settings
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.member_policy import HOUR_S, MemberExpiryPolicy, SilenceAccumulator
+from managers.deciders.member_expiry import HOUR_S, MemberExpiryPolicy, SilenceAccumulator
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Join, Leave, SetVoters
 from tests.commanded import StateBuilder

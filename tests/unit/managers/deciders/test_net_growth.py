@@ -2,7 +2,12 @@
 
 import pytest
 
-from managers.deciders.net_growth import STALLED_SAMPLES, choose_net_sizes, relative_step_cost, validate_larger_size
+from managers.deciders.learning.net_growth import (
+    STALLED_SAMPLES,
+    choose_net_sizes,
+    relative_step_cost,
+    validate_larger_size,
+)
 from managers.state.commands import Complete, Fail
 from managers.state.learners import Learner, NetRecord, Reign
 from managers.state.tasks import TrainingOutcome

@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.net_traffic import (
+from managers.deciders.learning.transfer_budgets import (
     affordable_helpers,
     helper_traffic_bytes,
     net_interval_s,

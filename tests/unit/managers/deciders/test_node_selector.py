@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.node_selector import NodeSelector, job_throughput, rival_holder
+from managers.deciders.scheduling.node_selector import NodeSelector, job_throughput, rival_holder
 from managers.state.commands import Complete, Drain, Fail, ReportDataCount
 from managers.state.jobs import Job
 from managers.state.learners import DataCount

@@ -2,9 +2,9 @@
 
 import pytest
 
-from managers.deciders.dispatcher import PINNED_WAIT_S
-from managers.deciders.queue_populator import QueuePopulator
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.dispatcher import PINNED_WAIT_S
+from managers.deciders.scheduling.queue_populator import QueuePopulator
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Enqueue, Leave
 from tests.commanded import GAME, A, StateBuilder, selfplay, training
 from tests.game_settings import build_settings

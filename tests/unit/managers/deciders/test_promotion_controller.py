@@ -3,9 +3,9 @@
 import pytest
 
 from managers.deciders.decision import Decision
-from managers.deciders.feedback_loop_controller import FeedbackLoopController
-from managers.deciders.promotion_controller import DAY_S, FETCH_S, PromotionController
-from managers.deciders.training_coordinator import gate_options
+from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
+from managers.deciders.learning.promotion_controller import DAY_S, FETCH_S, PromotionController
+from managers.deciders.learning.training_coordinator import gate_options
 from managers.report.condition_rows import render_wait_row
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Promote, QueueGauntlet, RollBack

@@ -4,9 +4,9 @@ from collections.abc import Mapping
 
 import pytest
 
-from managers.deciders.node_selector import NodeSelector
-from managers.deciders.queue_populator import BOOTSTRAPPED, QueuePopulator
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.node_selector import NodeSelector
+from managers.deciders.scheduling.queue_populator import BOOTSTRAPPED, QueuePopulator
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.bounds import COUNT_MAX
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Assign, Cancel, Drain, Enqueue, HaltAll, Leave

@@ -1,6 +1,6 @@
 """Which champion a configuration without a net begins with."""
 
-from managers.deciders.related_nets import find_related_champion
+from managers.deciders.learning.fallback_nets import find_related_champion
 from managers.state.commands import AddNet, Promote
 from tests.commanded import A, B, C, StateBuilder
 

@@ -3,7 +3,7 @@
 import pytest
 
 from managers.deciders.decision import Decision
-from managers.deciders.rollback_manager import RollbackManager, get_rollback_history
+from managers.deciders.learning.rollback_manager import RollbackManager, get_rollback_history
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import HoldRollbacks, RollBack
 from managers.state.learners import CanaryJobGames, ChampionBaseline, Learner, ReportedCanaryBlocks

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 
 import pytest
 
-from managers.deciders.selfplay_scheduler import JobTargets, SelfplayScheduler
+from managers.deciders.scheduling.selfplay_scheduler import JobTargets, SelfplayScheduler
 from managers.state.commands import Cancel, Enqueue, QualifyCandidate, QueueGauntlet
 from managers.state.members import Member
 from managers.state.tasks import AgentRating, CanaryTask, GateOptions, SelfplayOpponent

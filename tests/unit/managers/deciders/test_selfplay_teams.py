@@ -2,11 +2,11 @@
 
 import pytest
 
-from managers.deciders import queue_populator, selfplay_teams
-from managers.deciders.dispatcher import Dispatcher
-from managers.deciders.job_memory import GAMES_BYTES
-from managers.deciders.queue_populator import TEAM_WAIT_S, QueuePopulator
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling import queue_populator, selfplay_job_size
+from managers.deciders.scheduling.dispatcher import Dispatcher
+from managers.deciders.scheduling.job_resources import GAMES_BYTES
+from managers.deciders.scheduling.queue_populator import TEAM_WAIT_S, QueuePopulator
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.members import CLOCK_SESSION_MIN
 from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.commanded import StateBuilder, selfplay, training
@@ -20,7 +20,7 @@ DISPATCHER = Dispatcher(SETTINGS, SelfplayScheduler(SETTINGS))
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> StateBuilder:
     """Machines for which teams have up to 16 cores."""
-    monkeypatch.setattr(selfplay_teams, "JOBS_WANTED", 4)
+    monkeypatch.setattr(selfplay_job_size, "JOBS_WANTED", 4)
     made = StateBuilder("a")
     for name, cores in (("a", 4), ("b", 40), ("c", 4)):
         made.join(name, cores)

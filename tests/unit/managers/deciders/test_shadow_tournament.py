@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.shadow_tournament import ShadowTournament, canary_opponents
+from managers.deciders.learning.shadow_tournament import ShadowTournament, canary_opponents
 from managers.state.commands import AddNet, Cancel, Enqueue, Promote
 from managers.state.tasks import CanaryTask
 from tests.commanded import GAME, A, B, C, StateBuilder, canary_outcome

@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.training_coordinator import TrainingCoordinator, gate_options
+from managers.deciders.learning.training_coordinator import TrainingCoordinator, gate_options
 from managers.state.commands import AddNet, Enqueue, Promote
 from managers.state.learners import DataCount, NetStatus
 from managers.state.tasks import GateOptions, TrainingOutcome, TrainingTask

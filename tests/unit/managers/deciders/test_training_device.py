@@ -2,12 +2,12 @@
 
 import pytest
 
-from managers.deciders.dispatcher import Dispatcher
-from managers.deciders.gpu_slots import GPU_WAIT_S
-from managers.deciders.room import ReportedCapacity
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.training_coordinator import TrainingCoordinator
-from managers.deciders.training_device import RESIZED, has_usable_gpu
+from managers.deciders.learning.gpu_requirement import RESIZED, has_usable_gpu
+from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.scheduling.capacity import ReportedCapacity
+from managers.deciders.scheduling.dispatcher import Dispatcher
+from managers.deciders.scheduling.job_resources import GPU_WAIT_S
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.report.condition_rows import render_wait_row
 from managers.state.commands import Fail, Release
 from managers.state.jobs import JobEndCause

@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.training_machines import concurrent_runs_max, diloco_group_size, rank_helper_nodes
+from managers.deciders.scheduling.training_machines import concurrent_runs_max, diloco_group_size, rank_helper_nodes
 from managers.state.commands import Drain
 from managers.state.members import CLOCK_SESSION_MIN
 from ringrift_core.config.loading import load_settings

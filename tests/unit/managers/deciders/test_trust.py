@@ -2,10 +2,10 @@
 
 import pytest
 
-from managers.deciders.dispatcher import AGEING_S, Dispatcher
-from managers.deciders.node_selector import OTHER_NODE_WAIT_S, NodeSelector
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.trust import TrustPolicy, is_trusted_net
+from managers.deciders.audit.trust import TrustPolicy, is_trusted_net
+from managers.deciders.scheduling.dispatcher import AGEING_S, Dispatcher
+from managers.deciders.scheduling.node_selector import OTHER_NODE_WAIT_S, NodeSelector
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import AddNet, Assign, Complete
 from managers.state.tasks import GateOptions, TrainingOutcome
 from p2p.membership.invitation import create_join_token

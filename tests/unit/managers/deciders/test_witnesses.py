@@ -3,9 +3,9 @@
 import pytest
 
 from managers.deciders.decision import Decision
-from managers.deciders.node_selector import NodeSelector
-from managers.deciders.rollback_manager import RollbackManager
-from managers.deciders.shadow_tournament import ShadowTournament
+from managers.deciders.learning.rollback_manager import RollbackManager
+from managers.deciders.learning.shadow_tournament import ShadowTournament
+from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.report.condition_rows import render_wait_row
 from managers.state.commands import Complete, Enqueue, Fail, TakeRole
 from managers.state.members import RENTER

@@ -2,9 +2,9 @@
 
 import pytest
 
-from managers.deciders.dispatcher import Dispatcher
-from managers.deciders.experiments import decide_experiments
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
+from managers.deciders.scheduling.dispatcher import Dispatcher
+from managers.deciders.scheduling.experiment_trials import decide_experiments
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.experiments.planner import plan_experiment
 from managers.experiments.records import ExperimentRequest
 from managers.experiments.report import build_report

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.jobs import own_training
 from managers.jobs.distillation import DAY_S, RETRY_S, DistillationService
 from managers.state.cluster_role import ExclusiveRole

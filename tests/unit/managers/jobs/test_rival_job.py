@@ -5,9 +5,9 @@ import json
 
 import pytest
 
-from managers.deciders.child_jobs import decide_rivals
-from managers.deciders.net_growth import RivalNet, find_rival
-from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.deciders.learning.net_growth import RivalNet, find_rival
+from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.scheduling.child_jobs import decide_rivals
 from managers.runtime.gpu_probe import Gpu
 from managers.state.commands import Cancel, Complete
 from managers.state.ports import ExitCause

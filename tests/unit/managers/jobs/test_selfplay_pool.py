@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from managers.deciders.gpu_slots import GPU_WAIT_S
+from managers.deciders.scheduling.job_resources import GPU_WAIT_S
 from managers.jobs.gpu_grants import GpuAllocator
 from managers.jobs.gpu_ledger import COOLDOWN_S
 from managers.jobs.gpu_memory import GIB, estimate_training_bytes

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from managers.deciders.doubts import Quarantine
-from managers.deciders.feedback_loop_controller import FeedbackLoopController
-from managers.deciders.promotion_controller import PromotionController
+from managers.deciders.audit.trust import Quarantine
+from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
+from managers.deciders.learning.promotion_controller import PromotionController
 from managers.promotion import evidence
 from managers.promotion.evidence import MISSING_S, RETRY_S, GauntletVerifier
 from managers.promotion.unrated_matches import update_unrated_matches

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from managers.deciders.promotion_controller import FETCH_S, PromotionController
+from managers.deciders.learning.promotion_controller import FETCH_S, PromotionController
 from managers.log.local_consensus import LocalConsensus
 from managers.promotion.manual_promotion import REQUESTS_MAX, ManualPromotion
 from managers.promotion.promotion_result import PromotionResult, manual_gate_options, plan_gauntlet

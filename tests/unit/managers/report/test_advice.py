@@ -1,6 +1,6 @@
 """What is wrong, what it costs, and a remedy that there is."""
 
-from managers.deciders.signal_computer import CANDIDATES_STUCK
+from managers.deciders.learning.signal_computer import CANDIDATES_STUCK
 from managers.files.shard_table import MissingShards
 from managers.report.advice import ADVICE_MAX, build_advice, build_advice_rows
 from managers.report.advice_records import AdviceRow

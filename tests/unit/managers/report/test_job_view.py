@@ -2,11 +2,11 @@
 
 import pytest
 
-from managers.deciders.dispatcher import Dispatcher
-from managers.deciders.job_memory import GB, NET_BYTES
-from managers.deciders.room import ReportedCapacity
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.scheduling.capacity import ReportedCapacity
+from managers.deciders.scheduling.dispatcher import Dispatcher
+from managers.deciders.scheduling.job_resources import GB, NET_BYTES
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.report.job_view import DispatchContext, explain_job_status
 from managers.state.commands import Assign, Cancel, Complete, Drain, Fail
 from managers.state.jobs import Job

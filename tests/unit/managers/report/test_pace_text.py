@@ -1,6 +1,6 @@
 """What people read about how a configuration learns."""
 
-from managers.deciders.learning_pace import LearningPace
+from managers.deciders.learning.pace import LearningPace
 from managers.report.pace_text import describe_learning_pace
 from tests.commanded import GAME
 from tests.game_settings import build_settings

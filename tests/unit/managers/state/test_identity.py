@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from managers.deciders.trust import is_audited
+from managers.deciders.audit.trust import is_audited
 from managers.state.codec import decode_command, decode_state, encode_state
 from managers.state.commands import (
     Command,

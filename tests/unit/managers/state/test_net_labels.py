@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.promotion_controller import passed_nets
+from managers.deciders.learning.promotion_controller import passed_nets
 from managers.promotion.promotion_result import last_evaluation
 from managers.state import learners, net_labels
 from managers.state.commands import LabelNet, QueueGauntlet

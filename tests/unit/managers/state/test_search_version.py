@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.deciders.shadow_tournament import ShadowTournament
+from managers.deciders.learning.shadow_tournament import ShadowTournament
 from managers.state.codec import encode_state
 from managers.state.commands import FinalizeUpgrade
 from managers.state.ratings import search_adjusted_elo

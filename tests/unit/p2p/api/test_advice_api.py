@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 from aiohttp import web
 
-from managers.deciders.group_status import group_conditions
+from managers.deciders.scheduling.training_groups import group_conditions
 from managers.report.advice import build_advice
 from managers.report.advice_records import Advice
 from managers.report.status_records import DaemonRow, NodeRow, NodeStatus

@@ -10,8 +10,8 @@ from functools import cached_property
 from math import ceil, inf
 from typing import NamedTuple
 
-from managers.deciders.gpu_slots import SAMPLES_PER_DEVICE
-from managers.deciders.training_machines import active_run_count
+from managers.deciders.scheduling.job_resources import SAMPLES_PER_DEVICE
+from managers.deciders.scheduling.training_machines import active_run_count
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import JobEndCause
 from managers.state.members import Member

@@ -5,10 +5,9 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 
 from managers.deciders.decision import INSUFFICIENT_MEMORY
-from managers.deciders.experiments import trial_slots
-from managers.deciders.gpu_slots import usable_devices, uses_gpu
-from managers.deciders.job_memory import GB, job_memory_bytes
-from managers.deciders.selfplay_teams import is_preemptible, process_count
+from managers.deciders.scheduling.experiment_trials import trial_slots
+from managers.deciders.scheduling.job_resources import GB, job_memory_bytes, usable_devices, uses_gpu
+from managers.deciders.scheduling.selfplay_job_size import is_preemptible, process_count
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.state.commands import Assign, Cancel, CommandPayload

@@ -7,10 +7,10 @@ can do without either, so each is tried once. The state ends them with their run
 from collections.abc import Mapping
 
 from managers.deciders.decision import Decision, build_wait
-from managers.deciders.net_growth import RETRY_S, RivalNet, find_rival
-from managers.deciders.training_coordinator import TrainingCoordinator
-from managers.deciders.training_machines import rank_helper_nodes
-from managers.deciders.trusted_network import DdpNetwork
+from managers.deciders.learning.net_growth import RETRY_S, RivalNet, find_rival
+from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.scheduling.ddp_network import DdpNetwork
+from managers.deciders.scheduling.training_machines import rank_helper_nodes
 from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue

@@ -1,4 +1,4 @@
-"""LearningPace: chooses steps, batches and simulations from the speed of the cluster's machines; pure.
+"""Chooses steps, batches, simulations and the pauses between gauntlets from the cluster's speed; pure.
 
 A loop learns best when each new row is sampled about PASSES times. So a run learns from all rows that are new since the
 last one, unless that would take longer than RUN_S. Where training cannot keep up with selfplay, selfplay searches more
@@ -12,10 +12,10 @@ from dataclasses import dataclass, replace
 from itertools import chain, takewhile
 from typing import NamedTuple
 
-from managers.deciders.gpu_slots import SAMPLES_PER_DEVICE, usable_devices
-from managers.deciders.net_traffic import net_interval_s
-from managers.deciders.training_machines import RUN_S, SHARE_S, concurrent_runs_max, training_gpus
-from managers.deciders.trusted_network import DDP_SHARE_S, DdpNetwork
+from managers.deciders.learning.transfer_budgets import net_interval_s
+from managers.deciders.scheduling.ddp_network import DDP_SHARE_S, DdpNetwork
+from managers.deciders.scheduling.job_resources import SAMPLES_PER_DEVICE, usable_devices
+from managers.deciders.scheduling.training_machines import RUN_S, SHARE_S, concurrent_runs_max, training_gpus
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus, JobTable
 from managers.state.tasks import NET_FREE_EVALUATORS, TrainingOutcome, TrainingTask
@@ -25,6 +25,9 @@ from ringrift_core.jobs.spec import resolve_playout_cap
 from ringrift_core.nn.net_size import inference_cost
 from ringrift_core.training.window_size import replay_window_size
 
+FIRST_CHAMPION_SHARE = 0.5  # everybody waits for the first champion
+FULL_TIME_SHARE = 1.0  # the share with which every candidate has a gauntlet at once
+COOLDOWN_S_MAX = 1800.0  # a gauntlet may have taken hours because its node was lost
 PASSES = 2.0  # how often each new row is drawn
 SLACK = 0.9  # of what `training.passes` allows, where that is less: a run that wants all of it would wait for ever
 RUN_OVERHEAD_S = 10.0  # about what a run takes to begin and to end
@@ -41,6 +44,22 @@ CPU_COST_PER_S = 5e9  # samples per second of a run on one core, times the cost 
 SIMS_MIN, SIMS_MAX = 16, 2048
 LOAD_HIGH = 1.5  # searches get deeper when training would have to be this many times faster
 LOAD_LOW = 1.0  # and less deep when even then it would need less than this part of its speed
+
+
+def gauntlet_time_share(state: ClusterState, game: str, share: float) -> float:
+    """The share of the time that gauntlets may take: `share`, or at least FIRST_CHAMPION_SHARE without a champion."""
+    return max(share, FIRST_CHAMPION_SHARE) if state.learner(game).champion is None else share
+
+
+def gauntlet_cooldown_s(state: ClusterState, game: str, share: float, now: float) -> float:
+    """Seconds until the next gauntlet may begin, so that they take at most `share` of the time."""
+    if share >= FULL_TIME_SHARE:
+        return 0.0
+    last = next((it for it in reversed(state.jobs.finished.values()) if (it.kind, it.game) == ("gauntlet", game)), None)
+    if last is None or last.started_at is None or last.ended_at is None:
+        return 0.0
+    rest = min(COOLDOWN_S_MAX, (1 / share - 1) * (last.ended_at - last.started_at))
+    return max(0.0, last.ended_at + rest - now)
 
 
 @dataclass(frozen=True, slots=True)

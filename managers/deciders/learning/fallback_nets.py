@@ -1,6 +1,9 @@
-"""Lost nets: nets that the state names and no node can send, because their machines are gone or never had them.
+"""Chooses the net to start from where a configuration's current net is lost, or it has none yet; pure.
 
 The leader decides as if they did not exist: selfplay and the next training continue from the last net that does.
+
+Nets work on every board of their shape and with any number of players, once they are adapted (ringrift_core/nn/
+adaptation.py). Such a net passes its gauntlet long before one that begins with games of the heuristic. Pure.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -9,6 +12,8 @@ from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.geometry import SHAPES
 
 
 def replace_lost_nets(state: ClusterState, lost: Collection[str]) -> ClusterState:
@@ -41,3 +46,27 @@ def lost_net_conditions(state: ClusterState, lost: Mapping[str, str]) -> Iterato
         yield Condition(
             type=ConditionType.NET_UNAVAILABLE, message=text, game=game, detail=detail, remedy="restart those machines"
         )
+
+
+def find_related_champion(state: ClusterState, game: str) -> tuple[str, str] | None:
+    """A related configuration with its champion's digest; None without one, or when `game` has had a net already.
+
+    A larger board changes less than another player does, so the nearest number of players comes first.
+    """
+    if state.learner(game).has_started:
+        return None
+    key = ConfigKey.parse(game)
+
+    def distance(learner: Learner) -> tuple[int, int]:
+        champion = learner.nets.get(learner.champion or "")
+        return abs(ConfigKey.parse(learner.game).players - key.players), -(champion.samples_total if champion else 0)
+
+    related = [
+        it for it in state.learners.values() if it.champion and _is_same_board_shape(ConfigKey.parse(it.game), key)
+    ]
+    nearest = min(related, key=distance, default=None)
+    return None if nearest is None or nearest.champion is None else (nearest.game, nearest.champion)
+
+
+def _is_same_board_shape(one: ConfigKey, other: ConfigKey) -> bool:
+    return SHAPES[one.board_type].hexagonal == SHAPES[other.board_type].hexagonal

@@ -7,8 +7,8 @@ share of the time. Gauntlets that ended without a verdict or met a former champi
 from collections.abc import Callable, Iterator
 
 from managers.deciders.decision import Decision, build_wait, failure_backoff
-from managers.deciders.gauntlet_pace import gauntlet_cooldown_s, gauntlet_time_share
-from managers.deciders.training_coordinator import gate_options
+from managers.deciders.learning.pace import gauntlet_cooldown_s, gauntlet_time_share
+from managers.deciders.learning.training_coordinator import gate_options
 from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, QueueGauntlet

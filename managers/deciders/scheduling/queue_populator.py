@@ -4,9 +4,9 @@ Selfplay jobs run until they are cancelled: when their time is up and another co
 the first net is ready, when their settings change, or when another job needs the core. Their node gives them each new
 net while they run. Nodes of older versions do not, so a job also ends when its first net has long been outdated.
 
-In a large cluster a job has many cores (selfplay_teams.py). Such a team is sized for a machine's current free capacity;
+In a large cluster a job has many cores (selfplay_job_size.py). Such a team is sized for a machine's current free capacity;
 if that capacity is gone before the team starts, it is cancelled. Rented machines have teams too, and play only the
-configurations that are assigned to them (game_assignment.py).
+configurations that are assigned to them (selfplay_scheduler.py).
 """
 
 from collections import Counter
@@ -14,18 +14,22 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from math import ceil
 
 from managers.deciders.decision import Decision, build_wait
-from managers.deciders.dispatcher import NO_HEARTBEATS, NO_UNFIT
-from managers.deciders.game_assignment import GameAssignment
-from managers.deciders.job_memory import process_memory_bytes
-from managers.deciders.room import ReportedCapacity, free_memory_bytes, usable_gpus
-from managers.deciders.selfplay_scheduler import BOOTSTRAPPED, SelfplayScheduler, ShareBalance
-from managers.deciders.selfplay_teams import (
+from managers.deciders.scheduling.capacity import ReportedCapacity, free_memory_bytes, usable_gpus
+from managers.deciders.scheduling.dispatcher import NO_HEARTBEATS, NO_UNFIT
+from managers.deciders.scheduling.job_resources import process_memory_bytes
+from managers.deciders.scheduling.selfplay_job_size import (
     TEAM_MAX,
     cores_per_job_max,
     is_open_ended,
     is_preemptible,
     process_count,
     split_cores,
+)
+from managers.deciders.scheduling.selfplay_scheduler import (
+    BOOTSTRAPPED,
+    GameAssignment,
+    SelfplayScheduler,
+    ShareBalance,
 )
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue

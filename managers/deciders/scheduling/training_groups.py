@@ -1,4 +1,4 @@
-"""Chooses the engine and the size of each training run's group, and queues its helper jobs; pure.
+"""Plans the group of machines that shares each training run, queues its helpers, and describes it; pure.
 
 Groups are elastic: a run starts alone and never waits for a queued helper, so two groups cannot deadlock. All inputs
 are in the replicated state, so a new leader continues where the old one stopped.
@@ -8,18 +8,29 @@ from collections.abc import Collection, Iterator
 from math import ceil
 from typing import NamedTuple
 
-from managers.deciders.child_jobs import CHILD_PRIORITY, FAILURES
 from managers.deciders.decision import Decision, build_wait
-from managers.deciders.training_machines import diloco_group_size, exclude_silent
-from managers.deciders.trusted_network import DdpNetwork, local_gpu_count
+from managers.deciders.scheduling.child_jobs import CHILD_PRIORITY, FAILURES
+from managers.deciders.scheduling.ddp_network import SLOW_PAUSE_S, DdpNetwork, local_gpu_count
+from managers.deciders.scheduling.training_machines import (
+    diloco_group_size,
+    diloco_machines_max,
+    exclude_silent,
+    trainers_max,
+)
+from managers.runtime.condition import Condition
+from managers.runtime.condition_type import ConditionType
 from managers.state.apply import derive_seed
+from managers.state.child_jobs import assigned_helpers
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
-from managers.state.jobs import Job, JobEndCause, TrainingPace
-from managers.state.tasks import HelperTask, TrainingEngine, TrainingTask
+from managers.state.jobs import Job, JobEndCause, JobStatus, TrainingPace
+from managers.state.schema import FINALIZE_COMMAND
+from managers.state.tasks import ChildTask, HelperTask, TrainingEngine, TrainingTask
 from ringrift_core.config.schema import Settings
 
 HELPERS_MAX = 32  # for one net of a run, replacements included
+ENGINE_NAMES = {"ddp": "torch.distributed", "diloco": "DiLoCo"}
+REPORT_S = 30.0  # after joining, in which a member reports its address
 
 
 class GroupPlan(NamedTuple):
@@ -110,3 +121,49 @@ def _enqueue_helper(run: Job, pace: TrainingPace, plan: GroupPlan, rank: int, nu
         devices=plan.devices,
     )
     return Enqueue(task=task, priority=CHILD_PRIORITY, cores=run.cores, attempts_max=1)
+
+
+def describe_group(state: ClusterState, settings: Settings, run: Job) -> str:
+    """The helpers of a running job, or why it has none despite a trusted network; "" if there is nothing to say."""
+    if run.pace is None:
+        return ""
+    helpers = assigned_helpers(state.jobs, run)
+    if helpers and helpers[0].task.kind == "helper":
+        nodes = (f"{job.node}{'' if job.status is JobStatus.RUNNING else ' (preparing)'}" for job in helpers)
+        return f"shared with {', '.join(nodes)} through {ENGINE_NAMES[helpers[0].task.engine]}"
+    if queued := state.jobs.for_game(run.game, "helper"):
+        return f"on one machine: {queued[0].id} is waiting for a node"
+    reason = plan_group(state, settings, run, run.pace).reason
+    return f"on one machine: {reason}" if reason else ""
+
+
+def group_conditions(state: ClusterState, settings: Settings, now: float) -> Iterator[Condition]:
+    """Report that training uses fewer machines than the settings call for."""
+    cidr = None if settings.training.machines == 1 else settings.training.trusted_network
+    if state.schema_version < ChildTask.SINCE:
+        if cidr or trainers_max(state, settings) > 1:
+            is_shared = cidr or diloco_machines_max(state, settings) > 1
+            effect = "train alone" if is_shared else "train no larger net beside the loop"
+            text = f"until the upgrade is finalized, upgraded nodes {effect}"
+            yield Condition(
+                type=ConditionType.SHARED_TRAINING_DEGRADED,
+                message=text,
+                remedy=f"upgrade all nodes, then run `{FINALIZE_COMMAND}`",
+            )
+        return
+    if cidr is None:
+        return
+    network = DdpNetwork(state, settings)
+    own = (member for member in state.members.values() if not member.is_guest)
+    if sum(not network.exclusion_reason(member) or now - member.joined_at < REPORT_S for member in own) < 2:
+        text = f"torch.distributed is not in use: fewer than two of your own machines report an address in {cidr}"
+        yield Condition(
+            type=ConditionType.SHARED_TRAINING_DEGRADED,
+            message=text,
+            remedy="compare training.trusted_network with `ip address` on each machine",
+        )
+    elif network.slow_gpu_models:
+        hardware = ", ".join(sorted(model or "CPUs" for model in network.slow_gpu_models))
+        text = f"a training run with helpers on {hardware} was slower than on one machine"
+        remedy = f"use a faster network or equal machines; the cluster tries again after {SLOW_PAUSE_S / 3600:g} hours"
+        yield Condition(type=ConditionType.SHARED_TRAINING_DEGRADED, message=text, remedy=remedy)

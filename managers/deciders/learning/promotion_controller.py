@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from managers.deciders.decision import Decision, build_wait
-from managers.deciders.feedback_loop_controller import newest_candidate
+from managers.deciders.learning.feedback_loop_controller import newest_candidate
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState

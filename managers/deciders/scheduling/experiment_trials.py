@@ -8,9 +8,9 @@ from functools import partial
 from math import floor
 from statistics import fmean
 
+from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision
-from managers.deciders.training_machines import GUEST_GPUS_MAX
-from managers.deciders.trust import TrustPolicy
+from managers.deciders.scheduling.training_machines import GUEST_GPUS_MAX
 from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandPayload, DiscardTrials, EndExperiment, Enqueue, ReportExperimentUsage

@@ -7,10 +7,10 @@ when the judge no longer needs it.
 
 from collections.abc import Iterable, Iterator, Mapping
 
+from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision, failure_backoff
-from managers.deciders.gauntlet_parts import PendingChunk, find_parts, part_chunk
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.trust import TrustPolicy
+from managers.deciders.scheduling.gauntlet_parts import PendingChunk, find_parts, part_chunk
+from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, Enqueue

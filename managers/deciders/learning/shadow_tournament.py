@@ -6,8 +6,8 @@ one does not wait for them. When the results of a guest are withdrawn, the champ
 plays the first batch again.
 """
 
+from managers.deciders.audit.canary_cross_check import GetWithdrawn
 from managers.deciders.decision import Decision, build_wait, failure_backoff
-from managers.deciders.witnesses import GetWithdrawn
 from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue

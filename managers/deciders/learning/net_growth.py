@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from math import ceil
 from typing import NamedTuple
 
-from managers.deciders.training_machines import concurrent_runs_max, trainers_max
+from managers.deciders.scheduling.training_machines import concurrent_runs_max, trainers_max
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.learners import Learner, NetRecord

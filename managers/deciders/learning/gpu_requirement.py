@@ -3,9 +3,9 @@
 from collections.abc import Collection, Mapping
 
 from managers.deciders.decision import Decision, build_wait
-from managers.deciders.gpu_slots import GPU_WAIT_S
-from managers.deciders.room import FreeCapacity, ReportedCapacity, usable_gpus
-from managers.deciders.training_machines import gpu_trainers
+from managers.deciders.scheduling.capacity import FreeCapacity, ReportedCapacity, usable_gpus
+from managers.deciders.scheduling.job_resources import GPU_WAIT_S
+from managers.deciders.scheduling.training_machines import gpu_trainers
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel
 from managers.state.jobs import Job, JobStatus

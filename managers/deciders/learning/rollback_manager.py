@@ -10,9 +10,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 from datetime import UTC, datetime
 
+from managers.deciders.audit.canary_cross_check import GetWithdrawn, exclude_guest_games, leave_one_guest_out
+from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision, build_wait
-from managers.deciders.trust import TrustPolicy
-from managers.deciders.witnesses import GetWithdrawn, exclude_guest_games, leave_one_guest_out
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import HoldRollbacks, RollBack
 from managers.state.learners import Learner

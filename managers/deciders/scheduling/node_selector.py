@@ -13,8 +13,8 @@ from itertools import islice
 from statistics import median
 from types import MappingProxyType
 
-from managers.deciders.gpu_slots import uses_gpu
-from managers.deciders.trust import TRUST_SETTINGS, TrustPolicy, trainer_node
+from managers.deciders.audit.trust import TRUST_SETTINGS, TrustPolicy, trainer_node
+from managers.deciders.scheduling.job_resources import uses_gpu
 from managers.state.bounds import bounded_sum
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus

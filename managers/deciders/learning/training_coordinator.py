@@ -8,9 +8,8 @@ net has a gauntlet (`evaluation.time_share` is 1) the next run waits for the las
 from collections.abc import Collection
 
 from managers.deciders.decision import Decision, build_wait, failure_backoff, failure_streak
-from managers.deciders.gauntlet_pace import FULL_TIME_SHARE
-from managers.deciders.learning_pace import BATCH_MIN, LearningPace, RunSize
-from managers.deciders.net_growth import (
+from managers.deciders.learning.gpu_requirement import decide_without_gpu
+from managers.deciders.learning.net_growth import (
     FIRST_SIZE,
     NetSizes,
     choose_net_sizes,
@@ -19,8 +18,8 @@ from managers.deciders.net_growth import (
     require_known_size,
     validate_larger_size,
 )
-from managers.deciders.training_device import decide_without_gpu
-from managers.deciders.training_machines import concurrent_runs_max, exclude_silent, gpu_trainers
+from managers.deciders.learning.pace import BATCH_MIN, FULL_TIME_SHARE, LearningPace, RunSize
+from managers.deciders.scheduling.training_machines import concurrent_runs_max, exclude_silent, gpu_trainers
 from managers.runtime.condition import Condition
 from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState

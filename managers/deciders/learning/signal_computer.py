@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from enum import StrEnum
 
-from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner, NetStatus
 from ringrift_core.config.schema import Settings

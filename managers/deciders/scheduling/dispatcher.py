@@ -21,21 +21,19 @@ from dataclasses import dataclass, field
 from itertools import islice, takewhile
 from types import MappingProxyType
 
-from managers.deciders.child_jobs import rank_child_nodes
+from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision, build_wait, describe_retry
-from managers.deciders.experiments import trial_slots
-from managers.deciders.game_assignment import GameAssignment
-from managers.deciders.gpu_slots import gpu_slots
-from managers.deciders.job_memory import GB, job_memory_bytes, process_memory_bytes
-from managers.deciders.net_growth import find_rival
-from managers.deciders.node_selector import NodeSelector, RankedNode
-from managers.deciders.room import NO_GPU, TOO_LITTLE_MEMORY, FreeCapacity, ReportedCapacity, usable_gpus
-from managers.deciders.selfplay_scheduler import SelfplayScheduler
-from managers.deciders.selfplay_teams import is_open_ended, process_count
-from managers.deciders.training_device import nodes_without_gpu
-from managers.deciders.training_machines import RUN_S, rank_helper_nodes
-from managers.deciders.trust import TrustPolicy
-from managers.deciders.trusted_network import DdpNetwork, local_gpu_count
+from managers.deciders.learning.gpu_requirement import nodes_without_gpu
+from managers.deciders.learning.net_growth import find_rival
+from managers.deciders.scheduling.capacity import NO_GPU, TOO_LITTLE_MEMORY, FreeCapacity, ReportedCapacity, usable_gpus
+from managers.deciders.scheduling.child_jobs import rank_child_nodes
+from managers.deciders.scheduling.ddp_network import DdpNetwork, local_gpu_count
+from managers.deciders.scheduling.experiment_trials import trial_slots
+from managers.deciders.scheduling.job_resources import GB, gpu_slots, job_memory_bytes, process_memory_bytes
+from managers.deciders.scheduling.node_selector import NodeSelector, RankedNode
+from managers.deciders.scheduling.selfplay_job_size import is_open_ended, process_count
+from managers.deciders.scheduling.selfplay_scheduler import GameAssignment, SelfplayScheduler
+from managers.deciders.scheduling.training_machines import RUN_S, rank_helper_nodes
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, Release

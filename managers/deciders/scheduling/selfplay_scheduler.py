@@ -1,4 +1,10 @@
-"""SelfplayScheduler: chooses the configuration that selfplay plays next, and its net.
+"""Chooses the configuration and the net that selfplay plays next, and on which rented machines; pure.
+
+The weights are computed from the state on each call and stored nowhere. Through an exponential moving average, each net
+moves the weight towards its largest value (promoted, passed) or its smallest one (not passed, rolled back).
+
+A machine downloads every new net of each configuration that it plays, and loses its unfinished games when it changes to
+another. A rented one pays for both, so it plays as few as possible and stays with them.
 
 A configuration's score is a weighted sum of five parts in [0, 1]: how stale its games are, how fast its Elo grows, its
 curriculum weight, how few of its champion's games failed, and how many games the next training lacks. Scores become
@@ -6,32 +12,93 @@ shares with a floor each, and the next job goes to the configuration that is fur
 random, so the same state gives the same choice and no configuration starves.
 """
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import takewhile
+from itertools import chain, islice, takewhile
 from math import ceil
 
-from managers.deciders.curriculum import curriculum_weight
 from managers.deciders.decision import build_wait, failure_backoff, failure_streak
-from managers.deciders.game_assignment import GameAssignment, assign_games
-from managers.deciders.gpu_slots import gpu_slots
-from managers.deciders.learning_pace import LearningPace
-from managers.deciders.signal_computer import elo_velocity
-from managers.deciders.training_coordinator import TrainingCoordinator
+from managers.deciders.learning.pace import LearningPace
+from managers.deciders.learning.signal_computer import elo_velocity
+from managers.deciders.learning.training_coordinator import TrainingCoordinator
+from managers.deciders.scheduling.job_resources import gpu_slots
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
-from managers.state.learners import Learner
+from managers.state.learners import Learner, NetStatus
 from managers.state.members import Member
 from managers.state.tasks import SelfplayOpponent, SelfplayTask
 from ringrift_core.config.schema import Settings
 
+IMPROVING = frozenset({NetStatus.PASSED, NetStatus.PROMOTED})
+STAGNANT = frozenset({NetStatus.NOT_PASSED, NetStatus.ROLLED_BACK})
+IMBALANCE = 1.5  # machines by which two configurations may differ from their shares; above 1, so that none moves back
+ENDED_JOBS_MAX = 2000  # that are searched for what an idle machine played last
+GameAssignment = Mapping[str, tuple[str, ...]]  # configurations by machine
 STALE_H = 6.0  # age of the newest games at which staleness reaches 1
 VELOCITY_ELO_PER_H = 100.0  # gain at which the Elo part reaches 1
 USAGE_WINDOW_S = 3600.0  # the shortest time for which past selfplay counts as received
 USAGE_WINDOW_ROUNDS = 2.0  # or for as long as one core needs to give every configuration its floor this many times
 ASSIGNED_MIN = 8  # rented machines, from which they are assigned even to a single configuration, to have one job each
 BOOTSTRAPPED = "enough games have been played for the first training run"
+
+
+def curriculum_weights(state: ClusterState, settings: Settings, now: float) -> Mapping[str, float]:
+    """The weight of each configuration."""
+    return {game: curriculum_weight(state.learner(game), settings, now) for game in settings.games}
+
+
+def curriculum_weight(learner: Learner, settings: Settings, now: float) -> float:
+    """The weight of one configuration; a net counts from the first rebalancing after it was made."""
+    curriculum, weight = settings.curriculum, 1.0
+    if not curriculum.adaptive:
+        return weight
+    settled = now - now % curriculum.rebalance_seconds
+    for net in learner.nets.values():
+        if net.at > settled or net.status not in IMPROVING | STAGNANT:
+            continue
+        target = curriculum.weight_max if net.status in IMPROVING else curriculum.weight_min
+        weight += curriculum.ema_alpha * (target - weight)
+    return weight
+
+
+def assign_games(state: ClusterState, nodes: Sequence[str], shares: Mapping[str, float]) -> GameAssignment:
+    """Give each machine one configuration, in proportion to `shares` and at least one machine for each.
+
+    Too few machines divide the configurations evenly; one that would have more of them than cores is left out.
+    """
+    games = tuple(shares)
+    if len(games) <= 1:
+        return dict.fromkeys(nodes, games) if games else {}
+    if len(nodes) < len(games):
+        groups = {node: games[index :: len(nodes)] for index, node in enumerate(nodes)}
+        return {node: group for node, group in groups.items() if len(group) <= state.members[node].cores}
+    played, scale = _find_last_played(state, set(nodes)), len(nodes) / (sum(shares.values()) or 1.0)
+    players = {game: [node for node in nodes if played.get(node) == game] for game in games}
+
+    def surplus(game: str) -> float:
+        return len(players[game]) - scale * shares[game] if players[game] else -float("inf")
+
+    for node in nodes:
+        if played.get(node) not in players:
+            players[min(games, key=surplus)].append(node)
+    while donors := [game for game in games if len(players[game]) > 1]:
+        ahead, behind = max(donors, key=surplus), min(games, key=surplus)
+        if surplus(ahead) - surplus(behind) <= IMBALANCE:
+            break
+        players[behind].append(players[ahead].pop())
+    return {node: (game,) for game in games for node in players[game]}
+
+
+def _find_last_played(state: ClusterState, nodes: Collection[str]) -> dict[str, str]:
+    played: dict[str, str] = {}
+    ended = islice(reversed(state.jobs.finished.values()), ENDED_JOBS_MAX)
+    for job in chain(reversed(state.jobs.active.values()), ended):
+        if job.node is not None and job.node in nodes and job.kind == "selfplay":
+            played.setdefault(job.node, job.game)
+            if len(played) == len(nodes):
+                break
+    return played
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,9 +3,9 @@
 from collections.abc import Collection
 from math import ceil
 
-from managers.deciders.gpu_slots import usable_devices
-from managers.deciders.net_traffic import affordable_helpers, net_interval_s
-from managers.deciders.trust import TrustPolicy
+from managers.deciders.audit.trust import TrustPolicy
+from managers.deciders.learning.transfer_budgets import affordable_helpers, net_interval_s
+from managers.deciders.scheduling.job_resources import usable_devices
 from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
