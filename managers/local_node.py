@@ -18,8 +18,7 @@ from managers.cluster.membership import Membership
 from managers.cluster.self_report import OwnMemberFields, build_node_report
 from managers.deciders.scheduling.capacity import ReportedCapacity
 from managers.events.event_router import EventRouter
-from managers.events.node_events import NodeEventPublisher
-from managers.events.service_events import ServiceEventPublisher
+from managers.events.publishers import NodeEventPublisher, ServiceEventPublisher
 from managers.jobs.gpu_fallbacks import GpuFallbackTracker
 from managers.jobs.gpu_grants import GpuAllocator
 from managers.jobs.job_manager import JobManager, NodeIdentity, OnReport

@@ -23,11 +23,11 @@ from operator import attrgetter
 
 from pydantic import ValidationError
 
+from managers.events.catalog import INCIDENT_TYPES
 from managers.events.event import DataEventType, Event, EventType
-from managers.events.event_source import derive_events
 from managers.events.event_text import describe_event, event_importance
-from managers.events.events import INCIDENT_TYPES
-from managers.events.outcomes import Importance
+from managers.events.transition_events import derive_events
+from managers.events.transition_text import Importance
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.line import Line
 from managers.state.record import StateRecord

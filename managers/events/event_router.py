@@ -16,9 +16,9 @@ from itertools import count
 from types import TracebackType
 from typing import Any, Self, TypeVar, overload
 
+from managers.events.catalog import make_event
 from managers.events.event import CUSTOM, Event, parse_event_type
 from managers.events.event_journal import EVENTS_KEPT_MAX, LAST, EventJournal
-from managers.events.events import make_event
 from managers.events.subscriber import DeadLetter, Handler, Subscriber, SubscriberStatus, current_subscriber
 from ringrift_core.errors import InvalidArgumentError, PreconditionError
 

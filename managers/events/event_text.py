@@ -5,10 +5,7 @@ from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Any
 
-from managers.events.custom_event import CustomEvent
-from managers.events.event import DataEventType as Type
-from managers.events.event import Event
-from managers.events.events import (
+from managers.events.catalog import (
     ConditionEvent,
     DaemonEvent,
     DaemonStatusChanged,
@@ -21,7 +18,9 @@ from managers.events.events import (
     WorkFailed,
     WorkLost,
 )
-from managers.events.outcomes import Importance, short_digest
+from managers.events.event import CustomEvent, Event
+from managers.events.event import DataEventType as Type
+from managers.events.transition_text import Importance, short_digest
 from managers.runtime.condition import Severity
 
 OUTCOMES = frozenset(

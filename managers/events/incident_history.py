@@ -5,10 +5,10 @@ from collections.abc import Iterator, Mapping
 
 from pydantic import BaseModel, ValidationError
 
+from managers.events.catalog import ConditionCleared, ConditionEvent, make_event
 from managers.events.event import Event
 from managers.events.event_journal import Cursor, JournalEntry
 from managers.events.event_router import EventRouter
-from managers.events.events import ConditionCleared, ConditionEvent, make_event
 from managers.runtime.condition import Condition, ConditionKey
 from managers.runtime.state_manager import StateManager
 from ringrift_core.errors import RulesError

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 
 from managers.deciders.decision import INSUFFICIENT_MEMORY
 from managers.deciders.learning.signal_computer import CANDIDATES_STUCK
-from managers.events.outcomes import short_digest
+from managers.events.transition_text import short_digest
 from managers.report.condition_rows import parse_findings
 from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
 from managers.report.words import (

@@ -18,7 +18,7 @@ from managers.deciders.learning.pace import LearningPace
 from managers.deciders.learning.signal_computer import UnifiedSignalComputer
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.events.event_journal import JournalEntry
-from managers.events.outcomes import ActivityLine
+from managers.events.transition_text import ActivityLine
 from managers.files.shard_table import MissingShards
 from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.pipeline import PASS_S, Pipeline

@@ -16,7 +16,7 @@ from managers.cluster.forwarded_conditions import LEADER_TYPES
 from managers.cluster.game_rates import GameRate, ThroughputMeter
 from managers.cluster.gpu_efficiency import EfficiencyMeter, GpuEfficiency
 from managers.cluster.heartbeats import NodesSnapshot
-from managers.events.outcomes import ActivityLine, describe_transitions
+from managers.events.transition_text import ActivityLine, describe_transitions
 from managers.pipeline import Pipeline
 from managers.report.curves import CurveSample, CurveSampler
 from managers.report.resume_times import GameResumeTracker

@@ -11,7 +11,7 @@ from managers.cluster.gpu_efficiency import GpuEfficiency
 from managers.cluster.machine_reports import GpuReport, NodeResources, NodeVersions
 from managers.cluster.net_reports import NetDownloadReceipt, PendingNetDownload
 from managers.events.event_journal import EventRow
-from managers.events.outcomes import ActivityLine
+from managers.events.transition_text import ActivityLine
 from managers.files.shard_table import MissingShards
 from managers.promotion.promotion_result import PromotionResult
 from managers.promotion.promotion_ticket import PromotionTicket

@@ -15,7 +15,7 @@ from aiohttp import web
 from managers.events.event import EventType, parse_event_type
 from managers.events.event_journal import Cursor, EventFilter, EventJournal, JournalPage, format_cursor, parse_cursor
 from managers.events.event_router import EventRouter
-from managers.events.outcomes import Importance
+from managers.events.transition_text import Importance
 from p2p.api.answers import EventsResponse, PublishEventResponse
 from p2p.api.cluster_api import parse_game_param
 from p2p.api.event_stream import EventStreams

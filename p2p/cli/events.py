@@ -49,7 +49,7 @@ def incidents(
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per line.")] = False,
 ) -> None:
     """Print the incident history of a node: outages, leader changes and other problems, oldest first."""
-    from managers.events.events import INCIDENT_TYPES
+    from managers.events.catalog import INCIDENT_TYPES
 
     with suppress(KeyboardInterrupt):
         count = _print_events(choose_node(url, data_dir), None, sorted(INCIDENT_TYPES), as_json=as_json, follow=follow)

@@ -19,7 +19,7 @@ from rich.console import Console, RenderableType
 from rich.live import Live
 from rich.text import Text
 
-from managers.events.outcomes import ActivityLine
+from managers.events.transition_text import ActivityLine
 from managers.state.line import one_line
 from managers.state.record import StateRecord
 from p2p.cli.loop_view import StatusRenderer, StatusT, format_outcome

@@ -10,7 +10,7 @@ from rich.console import Group, RenderableType
 from rich.table import Table as Grid
 from rich.text import Text
 
-from managers.events.outcomes import ActivityLine, short_digest
+from managers.events.transition_text import ActivityLine, short_digest
 from managers.report.advice import build_advice
 from managers.report.milestones import format_short_duration
 from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, NodeStatus

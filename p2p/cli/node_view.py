@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 from statistics import fmean
 
 from managers.cluster.usage_history import RESOURCES
+from managers.events.catalog import INCIDENT_TYPES
 from managers.events.event_journal import EventRow
-from managers.events.events import INCIDENT_TYPES
 from managers.report.milestones import format_short_duration
 from managers.report.model_rows import ModelRow
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, NodeStatus

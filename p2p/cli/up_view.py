@@ -5,7 +5,7 @@ from collections.abc import Hashable, Iterator
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from managers.events.outcomes import short_digest
+from managers.events.transition_text import short_digest
 from managers.report.milestones import format_short_duration
 from managers.report.status_records import NodeStatus
 from managers.state.line import one_line

@@ -16,9 +16,9 @@ from typing import TypeVar
 
 from pydantic import Field, ValidationError
 
+from managers.events.catalog import make_event
 from managers.events.event import Event
 from managers.events.event_router import EventRouter
-from managers.events.events import make_event
 from p2p.client.node_http import NodeAnswer, NodeHttp
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import RingriftError, RulesError

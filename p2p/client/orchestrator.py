@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from managers.deciders.scheduling.selfplay_scheduler import JobTargets
-from managers.events.events import TrainingCompleted
+from managers.events.catalog import TrainingCompleted
 from managers.promotion.net_intake import version_path
 from managers.promotion.promotion_result import PromotionResult
 from managers.promotion.promotion_ticket import PromotionTicket, ticket_number

@@ -17,7 +17,7 @@ from typing import Protocol
 
 import numpy as np
 
-from managers.events.outcomes import ActivityLine
+from managers.events.transition_text import ActivityLine
 from managers.runtime.every import every
 from managers.runtime.service import Beat, RestartBudget, Service, ServiceState, ServiceStatus
 from managers.runtime.supervisor import Supervisor

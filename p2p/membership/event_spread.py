@@ -16,11 +16,11 @@ from urllib.parse import quote
 
 from pydantic import ValidationError
 
+from managers.events.catalog import make_event
 from managers.events.event import Event
 from managers.events.event_journal import EventRow
 from managers.events.event_router import EventRouter
-from managers.events.event_source import SOURCE
-from managers.events.events import make_event
+from managers.events.transition_events import SOURCE
 from managers.runtime.service import Beat
 from managers.state.ports import BusyError, StateSource
 from managers.state.record import StateRecord

@@ -9,9 +9,9 @@ from contextlib import asynccontextmanager, suppress
 from pydantic import BaseModel, ValidationError
 
 from managers.cluster.reachability import Reachability
-from managers.events.events import ConditionCleared, ConditionRaised, LeaderChanged, NodeRestarted
+from managers.events.catalog import ConditionCleared, ConditionRaised, LeaderChanged, NodeRestarted
 from managers.events.incident_history import IncidentHistory
-from managers.events.outcomes import ActivityLine
+from managers.events.transition_text import ActivityLine
 from managers.report.incidents import IncidentChange, IncidentTracker, TrackerContext, summarize_changes
 from managers.report.outages import Connectivity, OutageDetector
 from managers.report.status_board import StatusCache

@@ -6,7 +6,7 @@ import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 
-from managers.events.outcomes import ActivityLine
+from managers.events.transition_text import ActivityLine
 from managers.jobs.log_tail_store import LogTailStore
 from managers.jobs.move_workers import MoveWorkerPool
 from managers.jobs.play_process import create_play_client

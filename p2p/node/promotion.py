@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
-from managers.events.outcomes import describe_transitions
+from managers.events.transition_text import describe_transitions
 from managers.jobs.job_outcome import parse_outcome
 from managers.jobs.job_spec import build_job_spec
 from managers.local_node import LocalNode

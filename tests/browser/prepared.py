@@ -12,7 +12,7 @@ from managers.cluster.machine_reports import OWN_VERSIONS
 from managers.cluster.net_reports import PendingNetDownload
 from managers.cluster.usage_history import MachineUsage, UsageSample
 from managers.events.event_journal import EventRow
-from managers.events.outcomes import ActivityLine, Importance
+from managers.events.transition_text import ActivityLine, Importance
 from managers.jobs.log_tail_store import LogTail
 from managers.rental.costs import CostReport, MachineCosts, MachineTypeCosts
 from managers.rental.ledger import RentalPhase

@@ -19,8 +19,8 @@ import config
 import managers
 import p2p
 import ringrift_core
+from managers.events.catalog import EVENTS
 from managers.events.event import DataEventType
-from managers.events.events import EVENTS
 from managers.report.status import StatusInputs, build_node_status
 from managers.state.machine import StateMachine
 from p2p import client

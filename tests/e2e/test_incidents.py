@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from managers.events.events import INCIDENT_TYPES
+from managers.events.catalog import INCIDENT_TYPES
 from managers.runtime.node_folder import NodeFolder
 from tests.mesh_cluster import SETTINGS, ProcessCluster, is_converged
 from tests.waiting import wait_until

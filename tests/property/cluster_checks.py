@@ -2,7 +2,7 @@
 
 from pydantic import ValidationError
 
-from managers.events.event_source import derive_events
+from managers.events.transition_events import derive_events
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind
 from managers.state.jobs import ASSIGNED, Job, JobStatus

@@ -26,8 +26,8 @@ from managers.deciders.scheduling.queue_populator import QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler, curriculum_weights
 from managers.deciders.voter_policy import VoterPolicy, describe_voter_wait
 from managers.events.event_router import EventRouter
-from managers.events.node_events import NodeEventPublisher
-from managers.events.outcomes import describe_transitions
+from managers.events.publishers import NodeEventPublisher
+from managers.events.transition_text import describe_transitions
 from managers.jobs.job_manager import NodeIdentity
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import encode_status

@@ -8,7 +8,7 @@ from managers.events import subscriber
 from managers.events.event import Event
 from managers.events.event_journal import EventJournal
 from managers.events.event_router import EventRouter, PublishResult
-from managers.events.node_events import NodeEventPublisher
+from managers.events.publishers import NodeEventPublisher
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import HaltAll
 from ringrift_core.config.schema import Settings

@@ -2,8 +2,8 @@
 
 from typing import Any
 
+from managers.events.catalog import EVENTS
 from managers.events.event import DataEventType, Event
-from managers.events.events import EVENTS
 from tests.tidy import ROOT
 
 HEAD = """\

@@ -1,8 +1,7 @@
 """The table of events is total, and the page about them is generated from it."""
 
-from managers.events.custom_event import CustomEvent
-from managers.events.event import DataEventType, Event, GameEvent
-from managers.events.events import EVENTS
+from managers.events.catalog import EVENTS
+from managers.events.event import CustomEvent, DataEventType, Event, GameEvent
 from tests.tidy import ROOT
 from tests.tidy.event_reference import FIELDS, event_reference, fields_of
 

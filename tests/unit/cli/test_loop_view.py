@@ -7,7 +7,7 @@ import threading
 from rich.console import Console
 
 from managers.deciders.decision import build_wait
-from managers.events.outcomes import ActivityLine
+from managers.events.transition_text import ActivityLine
 from managers.jobs.job_progress import JobProgress
 from managers.promotion.model_installer import file_condition
 from managers.report.status import JobActivity, StatusInputs, build_node_status

@@ -9,7 +9,7 @@ from rich.console import Console
 
 from managers.cluster.game_rates import NodeThroughput
 from managers.cluster.heartbeats import NodesSnapshot
-from managers.events.outcomes import ActivityLine, describe_transitions
+from managers.events.transition_text import ActivityLine, describe_transitions
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import CandidateStage, JobStatusRow, NetDistribution, NodeStatus
 from managers.state.commands import Join

@@ -1,7 +1,7 @@
 """A commanded state and the events that its transitions are told as."""
 
 from managers.events.event import Event
-from managers.events.event_source import derive_events
+from managers.events.transition_events import derive_events
 from managers.state import commands as asked
 from managers.state.cluster_state import CommandResult, TransitionKind
 from managers.state.jobs import TrainingPace

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
+from managers.events.catalog import make_event
 from managers.events.event import DataEventType
 from managers.events.event_router import EventRouter
-from managers.events.events import make_event
 from ringrift_core.errors import RulesError
 
 

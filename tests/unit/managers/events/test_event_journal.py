@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from managers.events.catalog import make_event
 from managers.events.event import DataEventType
 from managers.events.event_journal import (
     BEGINNING,
@@ -16,7 +17,6 @@ from managers.events.event_journal import (
     format_cursor,
     parse_cursor,
 )
-from managers.events.events import make_event
 from managers.state.apply import apply
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Command, CommandPayload, Enqueue, HaltAll, Join, ResumeAll

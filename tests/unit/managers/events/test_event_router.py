@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from managers.events import event_router, subscriber
+from managers.events.catalog import EloUpdated, LoopResumed, TrainingCompleted
 from managers.events.event import DataEventType, Event
 from managers.events.event_journal import EventJournal
 from managers.events.event_router import EventRouter
-from managers.events.events import EloUpdated, LoopResumed, TrainingCompleted
 from ringrift_core.errors import RulesError
 from tests.virtual_time import run_virtual
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from managers.events.event_source import GAME_EVENTS, JOB_EVENTS, NO_REASON
-from managers.events.events import EVENTS
+from managers.events.catalog import EVENTS
+from managers.events.transition_events import GAME_EVENTS, JOB_EVENTS, NO_REASON
 from managers.state import commands as asked
 from managers.state import jobs
 from managers.state.cluster_state import TransitionKind

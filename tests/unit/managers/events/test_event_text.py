@@ -6,11 +6,11 @@ import pytest
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
+from managers.events.catalog import EVENTS, make_event
 from managers.events.event import DataEventType, Event
 from managers.events.event_journal import EventFilter
 from managers.events.event_text import describe_event, event_importance
-from managers.events.events import EVENTS, make_event
-from managers.events.outcomes import Importance
+from managers.events.transition_text import Importance
 from tests.commanded import GAME, digest
 
 VALUES: dict[str, object] = {

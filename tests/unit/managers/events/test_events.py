@@ -7,8 +7,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from pydantic import ValidationError
 
+from managers.events.catalog import CurriculumRebalanced, LoopHalted, TrainingCompleted, make_event
 from managers.events.event import DataEventType
-from managers.events.events import CurriculumRebalanced, LoopHalted, TrainingCompleted, make_event
 from ringrift_core.errors import RulesError
 
 

@@ -7,9 +7,9 @@ from contextlib import closing
 import pytest
 
 from managers.events import event_journal
+from managers.events.catalog import INCIDENT_TYPES, ConditionCleared, ConditionRaised, LeaderChanged
 from managers.events.event_journal import BEGINNING, EventFilter, EventJournal
 from managers.events.event_router import EventRouter
-from managers.events.events import INCIDENT_TYPES, ConditionCleared, ConditionRaised, LeaderChanged
 from managers.events.incident_history import IncidentHistory
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType

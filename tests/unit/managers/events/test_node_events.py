@@ -5,11 +5,10 @@ from collections.abc import Callable
 
 import pytest
 
+from managers.events.catalog import INCIDENT_TYPES
 from managers.events.event import DataEventType
 from managers.events.event_router import EventRouter
-from managers.events.events import INCIDENT_TYPES
-from managers.events.node_events import PROGRESS_S, NodeEventPublisher
-from managers.events.service_events import ServiceEventPublisher
+from managers.events.publishers import PROGRESS_S, NodeEventPublisher, ServiceEventPublisher
 from managers.promotion.model_installer import file_condition
 from managers.runtime.resource_watch import ResourceSnapshot
 from managers.runtime.service import ServiceState, ServiceStatus

@@ -5,7 +5,7 @@ import asyncio
 import numpy as np
 
 from managers.events.event_router import EventRouter
-from managers.events.service_events import ServiceEventPublisher
+from managers.events.publishers import ServiceEventPublisher
 from managers.runtime.service import Beat, RestartBudget, Service
 from managers.runtime.supervisor import Supervisor
 from tests.virtual_time import run_virtual

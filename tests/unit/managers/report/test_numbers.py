@@ -9,7 +9,7 @@ import pytest
 from managers.cluster.heartbeats import NodeReport, RunningJob
 from managers.cluster.leader_summary import JOBS_MAX
 from managers.cluster.machine_reports import OWN_VERSIONS
-from managers.events.outcomes import describe_transitions
+from managers.events.transition_text import describe_transitions
 from managers.jobs.job_progress import JobProgress, ProgressMetrics, RunTimeEstimate
 from managers.report.curves import EVERY_S, POINTS_MAX, CurveSampler, build_live_curves
 from managers.report.job_view import JobFilter, list_job_rows

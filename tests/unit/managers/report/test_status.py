@@ -9,7 +9,7 @@ from managers.cluster.heartbeats import NodeReport, NodesSnapshot
 from managers.cluster.machine_reports import GPUS_MAX, OWN_VERSIONS, NodeGpus
 from managers.cluster.net_reports import NetReports, PendingNetDownload
 from managers.deciders.decision import build_wait
-from managers.events.outcomes import ActivityLine, describe_transitions
+from managers.events.transition_text import ActivityLine, describe_transitions
 from managers.jobs.job_progress import JobProgress
 from managers.promotion.model_installer import file_condition
 from managers.report.advice import build_advice_rows

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from managers.events.event_journal import EventJournal
-from managers.events.event_source import derive_events
+from managers.events.transition_events import derive_events
 from managers.state.commands import Drain, Fail, HaltAll, Join
 from p2p.api.cluster_api import ResultCache
 from ringrift_core.config.catalog import all_settings

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from managers.events.event_journal import EventJournal
-from managers.events.event_source import derive_events
+from managers.events.transition_events import derive_events
 from managers.jobs.job_log import RotatingJobLog
 from managers.report.status import JobActivity
 from managers.state.commands import Assign, Complete, Fail, Join, Start

@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 import p2p.client
+from managers.events.catalog import make_event
 from managers.events.event import DataEventType, Event
-from managers.events.events import make_event
 from p2p.client.event_stream import EventFollower, Message, messages
 from p2p.client.events import RemoteRouter
 from p2p.client.node_http import NodeHttp

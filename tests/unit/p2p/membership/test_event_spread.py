@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from managers.events.catalog import make_event
 from managers.events.event_router import EventRouter
-from managers.events.events import make_event
 from managers.state.ports import BusyError
 from p2p.membership.event_seal import BroadcastEvent, EventSigner
 from p2p.membership.event_spread import EVENTS_PER_NODE_MAX, EventBroadcaster

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.events.outcomes import ActivityLine
+from managers.events.transition_text import ActivityLine
 from p2p.node import coordination_log
 from p2p.node.coordination_log import NAME, BoundedQueueHandler, RotatingLogHandler, SecretsFilter, log_to_folder
 from p2p.node.node_server import log_outcome

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import p2p.client
-from managers.events.outcomes import ActivityLine
+from managers.events.transition_text import ActivityLine
 from managers.report.status_records import NodeStatus
 from managers.state.commands import Promote
 from managers.state.tally import count_promotions

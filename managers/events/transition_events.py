@@ -2,14 +2,14 @@
 
 Only the states before and after a command are used, so every node derives the same events with the same ids, and no
 information is lost when a node publishes none. Facts about a single node (progress of its jobs, its disk) are published
-in node_events.py.
+in publishers.py.
 """
 
 from collections.abc import Callable, Iterator, Mapping
 
 from managers.deciders.learning.signal_computer import elo_with_margin
+from managers.events.catalog import EVENTS
 from managers.events.event import DataEventType, Event
-from managers.events.events import EVENTS
 from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind
 from managers.state.jobs import Job
 from managers.state.record import truncate

@@ -1,6 +1,6 @@
-"""Publishes the events of a node: state changes, progress of its jobs, problems with its machine and files.
+"""Publishes the events of one node: state changes, job progress, its services, its machine and its files.
 
-An event that cannot be built is logged and skipped, since nothing that must happen depends on events. service_events.py
+An event that cannot be built is logged and skipped, since nothing that must happen depends on events. publishers.py
 publishes those of services.
 """
 
@@ -9,11 +9,13 @@ from collections.abc import Callable, Mapping
 
 from pydantic import ValidationError
 
+from managers.events.catalog import DaemonStarted, DaemonStatusChanged, DaemonStopped
 from managers.events.event import DataEventType
 from managers.events.event_router import EventRouter
-from managers.events.event_source import derive_events
+from managers.events.transition_events import derive_events
 from managers.runtime.condition import Condition
 from managers.runtime.resource_watch import ResourceSnapshot
+from managers.runtime.service import ServiceState, ServiceStatus
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.jobs import Job
 from managers.state.ports import JobMessage
@@ -21,6 +23,7 @@ from managers.state.tasks import GauntletTask, TrainingTask
 from ringrift_core.errors import RulesError
 
 PROGRESS_S = 5.0  # between two progress events of a job
+TRANSIENT_STATES = {ServiceState.WAITING, ServiceState.STOPPING}  # not published: another state follows soon
 
 logger = logging.getLogger(__name__)
 
@@ -116,3 +119,27 @@ def _win_rate(report: JobMessage) -> float | None:
     """The share of games won, if a report contains both numbers."""
     games, wins = report.get("games"), report.get("wins")
     return wins / games if isinstance(games, int) and isinstance(wins, int) and 0 <= wins <= games > 0 else None
+
+
+class ServiceEventPublisher:
+    """A Supervisor's `on_change` that publishes DAEMON_STARTED, DAEMON_STOPPED and DAEMON_STATUS_CHANGED."""
+
+    def __init__(self, router: EventRouter, node_id: str) -> None:
+        self._router = router
+        self._node_id = node_id
+        self._last: dict[str, ServiceState] = {}  # one entry per service
+
+    def __call__(self, status: ServiceStatus) -> None:
+        """Publish the new state of a service."""
+        before, self._last[status.name] = self._last.get(status.name), status.state
+        if status.state in TRANSIENT_STATES:
+            return
+        payload: dict[str, object] = {"daemon": status.name, "node_id": self._node_id}
+        if status.state is ServiceState.RUNNING and before is not ServiceState.RUNNING:
+            self._router.publish_here(DaemonStarted, {**payload, "restarts": status.restarts})
+        elif status.state in {ServiceState.STOPPED, ServiceState.DONE}:
+            self._router.publish_here(DaemonStopped, {**payload, "reason": status.state.value})
+        else:
+            reason = None if status.state is ServiceState.RUNNING else status.last_error
+            more = {"status": status.state.value, "stalled": status.stalled, "reason": reason}
+            self._router.publish_here(DaemonStatusChanged, {**payload, **more})

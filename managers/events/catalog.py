@@ -10,9 +10,9 @@ from typing import Literal
 
 from pydantic import ValidationError
 
-from managers.events.custom_event import CustomEvent, encode_payload
 from managers.events.event import (
     Count,
+    CustomEvent,
     CustomEventType,
     DataEventType,
     Event,
@@ -22,6 +22,7 @@ from managers.events.event import (
     Reason,
     Seconds,
     Share,
+    encode_payload,
     invalid_event_error,
     parse_event_type,
 )
