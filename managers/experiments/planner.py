@@ -1,23 +1,31 @@
-"""Plans an experiment: its arms, and how many seeds and games its budget buys."""
+"""Plans an experiment: its arms, the cost of a trial, and how many seeds and games its budget buys."""
 
 from collections.abc import Collection, Sequence
+from dataclasses import dataclass
 from math import ceil
 
 from managers.deciders.learning.net_growth import FIRST_SIZE
-from managers.deciders.learning.pace import LearningPace
+from managers.deciders.learning.pace import CPU_COST_PER_S, LearningPace, LearningSpeed
 from managers.deciders.scheduling.experiment_trials import count_trial_slots
 from managers.experiments.arms import PlannedArm, plan_match_arms, plan_training_arms
-from managers.experiments.cost import TrialCostModel, format_cost
 from managers.experiments.records import GAMES_MAX, SEEDS_MIN, ExperimentRequest
+from managers.report.first_guess import NET_GAME, scale_to_board
 from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.experiments import ExperimentPlan
-from managers.state.tasks import TRIALS_MAX, TrialDesign
+from managers.state.tasks import TRIALS_MAX, TrainingTask, TrialDesign
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.nn.net_size import inference_cost
 from ringrift_core.players.names import EXPERT, parse_player
 
+CPU_START_S, GPU_START_S = 5.0, 30.0  # to start a process, or a run in it
+DECISIONS = (63.0, NET_GAME[1])  # searched per game, and the power of the number of cells with which they grow
+SEARCH_S = 2e-5  # per simulation, without the net
+# Multiplications of a net's forward pass per second. Those of a GPU are assumed, not measured.
+CPU_PLAY_PER_S, GPU_PLAY_PER_S, GPU_TRAIN_PER_S = 5e10, 1e13, 3e12
+GPU_SAMPLES_PER_S_MAX = 20_000  # small nets wait for their loaders
 SEEDS = 8
 SEED_GAMES = 400  # their noise is then about as large as that between seeds
 MATCH_GAMES = 1000
@@ -26,6 +34,53 @@ MATCH_TRIAL_S = 120.0  # little is lost with a machine, and starting the process
 PLANNED_SHARE = 0.8  # of a budget; the rest covers lost trials and errors of the estimate
 BUDGET_FACTOR, BUDGET_MIN_S = 8.0, 3600.0  # without a given budget: times the estimate, and at least
 ESTIMATE_MAX_S = 1e10
+
+
+@dataclass(frozen=True, slots=True)
+class TrialCostModel:
+    """The speed of one slot; `speed` is that of the loop's own runs with a net of `loop_size`."""
+
+    game: str
+    on_gpu: bool
+    speed: LearningSpeed | None
+    loop_size: str
+
+    @property
+    def startup_s(self) -> float:
+        """Seconds before a process or a run works at full speed."""
+        return GPU_START_S if self.on_gpu else CPU_START_S
+
+    def decision_s(self, size: str | None, effort: float) -> float:
+        """Seconds per decision with a net, or none; `effort` is simulations if it is an int, else seconds."""
+        if not isinstance(effort, int):
+            return effort
+        net_s = (
+            0.0
+            if size is None
+            else inference_cost(self.game, size) / (GPU_PLAY_PER_S if self.on_gpu else CPU_PLAY_PER_S)
+        )
+        return (1 + effort) * (SEARCH_S + net_s)
+
+    def block_s(self, decisions_s: Sequence[float], players: int) -> float:
+        """Seconds for all variants to play one opening in every seat; the base is the first of `decisions_s`."""
+        base_s, *variants_s = decisions_s
+        return scale_to_board(self.game, DECISIONS) * sum(own_s + (players - 1) * base_s for own_s in variants_s)
+
+    def training_s(self, run: TrainingTask, size: str) -> float:
+        """Seconds for one training run."""
+        cost = inference_cost(self.game, size)
+        if self.speed is not None and self.speed.on_gpu == self.on_gpu:
+            samples_per_s = (
+                self.speed.samples_per_s / self.speed.speedup * inference_cost(self.game, self.loop_size) / cost
+            )
+        else:
+            samples_per_s = min(GPU_SAMPLES_PER_S_MAX, (GPU_TRAIN_PER_S if self.on_gpu else CPU_COST_PER_S) / cost)
+        return self.startup_s + run.steps * run.batch / samples_per_s
+
+
+def format_cost(seconds: float, unit: str) -> str:
+    """Slot time for people, such as "2.5 GPU-hours"."""
+    return f"{seconds / 60:.1f} {unit}-minutes" if seconds < 3600 else f"{seconds / 3600:,.1f} {unit}-hours"
 
 
 def plan_experiment(

@@ -5,7 +5,7 @@ from dataclasses import asdict, replace
 
 from managers.deciders.scheduling.experiment_trials import SHARES_MAX, admitted_experiments
 from managers.experiments.arms import describe_net
-from managers.experiments.cost import format_cost
+from managers.experiments.planner import format_cost
 from managers.experiments.records import ExperimentReport, TrialReport, VariantReport
 from managers.report.words import pluralize
 from managers.state.cluster_state import ClusterState
