@@ -10,7 +10,7 @@ from pathlib import Path
 
 from aiohttp import web
 
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
 from managers.files.shard_table import ShardTable
 from managers.runtime.node_folder import NodeFolder
 from p2p.exchange.arriving import IncomingFiles

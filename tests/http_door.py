@@ -14,7 +14,7 @@ from managers.cluster.heartbeats import EMPTY_SNAPSHOT, NodesSnapshot
 from managers.deciders.scheduling.capacity import ReportedCapacity
 from managers.events.event_journal import EventJournal
 from managers.events.event_router import EventRouter
-from managers.files.ref import FileKind, FileRef
+from managers.files.file_ref import FileKind, FileRef
 from managers.jobs.log_tail_store import LogTailStore
 from managers.report.status import JobActivity, StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus, encode_status

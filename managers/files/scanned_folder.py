@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
 from ringrift_core.storage import UnreadableError, stat_if_exists
 
 SCAN_S = 1.0  # between two scans of a folder; also the coarsest clock of a file system that is expected

@@ -19,8 +19,8 @@ from functools import partial
 from pathlib import Path
 from threading import Lock
 
-from managers.files.guest_games import GuestShardLog
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
+from managers.files.guest_shard_log import GuestShardLog
 from managers.files.scanned_folder import SCAN_S, ScannedFolder, file_stamp
 from managers.runtime.node_folder import NodeFolder
 from managers.state.record import StateRecord

@@ -1,6 +1,6 @@
 """How much of the leader's time the verification of gauntlets may take. Pure."""
 
-from managers.files.token_bucket import TokenBucket
+from managers.runtime.token_bucket import TokenBucket
 
 DUTY = 0.35  # of one core, on average
 BURST_S = 300.0

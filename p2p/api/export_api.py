@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 from aiohttp import web
 
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
 from managers.files.shard_table import remove_shard, shard_path
 from managers.runtime.node_folder import NodeFolder
 from p2p.api.node_facade import NodeFacade

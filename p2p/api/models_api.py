@@ -10,7 +10,7 @@ from typing import Protocol
 
 from aiohttp import web
 
-from managers.files.ref import FileKind, FileRef
+from managers.files.file_ref import FileKind, FileRef
 from managers.report.model_history import (
     GateReport,
     NetAncestor,

@@ -2,7 +2,7 @@
 
 from aiohttp import web
 
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
 from p2p.api.guard import SENDER
 from p2p.exchange.shard_keeper import ShardReplicator
 from p2p.net.errors import RequestError, parse_request_body

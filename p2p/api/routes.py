@@ -14,7 +14,7 @@ from pydantic import BaseModel
 from managers.cluster.heartbeats import NodeReport
 from managers.deciders.audit.schedule import AuditRequest, AuditResult
 from managers.experiments.records import AdoptRequest, ExperimentList, ExperimentReport, ExperimentRequest
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
 from managers.jobs.log_tail_store import UPLOAD_BYTES_MAX, LogTailUpload
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.promotion_ticket import PromotionTicket

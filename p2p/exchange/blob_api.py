@@ -16,7 +16,7 @@ from time import monotonic
 from aiohttp import web
 
 from managers.cluster.net_reports import PendingNetDownload, Receipts
-from managers.files.ref import KINDS, FileKind
+from managers.files.file_ref import KINDS, FileKind
 from p2p.exchange.arriving import IncomingFile, IncomingFiles
 from p2p.exchange.byte_planes import ENCODING, encode_frame
 from p2p.exchange.byte_range import UnsatisfiableRangeError, parse_range_header

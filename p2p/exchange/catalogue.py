@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from managers.files.ref import SIZE_MAX, FileKind, FileRef
+from managers.files.file_ref import SIZE_MAX, FileKind, FileRef
 from managers.files.scanned_folder import SCAN_S, FileStamp, ScannedFolder, file_stamp
 from managers.files.shard_table import ShardTable
 from managers.runtime.condition import Condition, Severity

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from managers.files.ref import FileKind
+from managers.files.file_ref import FileKind
 from managers.files.shard_table import remove_shard, shard_path
 from managers.runtime.node_folder import NodeFolder
 from p2p.exchange.download import FetchError

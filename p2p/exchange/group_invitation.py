@@ -7,7 +7,7 @@ import asyncio
 
 from pydantic import ValidationError
 
-from managers.files.ref import PeerMessage
+from managers.files.file_ref import PeerMessage
 from managers.state.jobs import Job
 from managers.state.ports import LaunchError
 from managers.state.tasks import HelperTask

@@ -12,7 +12,7 @@ import logging
 from collections.abc import Collection, Iterator
 
 from managers.deciders.audit.trust import TrustPolicy
-from managers.files.ref import KINDS, FileRef
+from managers.files.file_ref import KINDS, FileRef
 from managers.files.scanned_folder import SCAN_S
 from managers.runtime.every import periodic_service
 from p2p.exchange.audits.guest_handover import GuestHandover

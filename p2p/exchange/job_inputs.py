@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
 from managers.files.shard_table import shard_path
 from managers.jobs.distillation import JOB_PREFIX as DISTILLATION
 from managers.jobs.job_manager import LOCAL_JOB_PREFIX

@@ -4,7 +4,7 @@ from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
 from p2p.exchange.refs import PAGE_MAX
 
 CHANGES_MAX = 256  # that are remembered: most come a second after the other

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Mapping
 
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
 from managers.files.shard_table import MissingShards
 
 ROWS_MAX = 50

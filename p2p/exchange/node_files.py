@@ -4,10 +4,10 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterable
 
+from managers.audit.guest_shard_rules import BUILT_IN_PLAYERS, RequestedSelfplay
 from managers.deciders.audit.trust import trainer_node
 from managers.deciders.sync_strategy import choose_net_strategy
-from managers.files.guest_shard_rules import BUILT_IN_PLAYERS, RequestedSelfplay
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
 from managers.files.shard_table import ShardTable
 from managers.local_node import LocalNode
 from managers.state.cluster_state import ClusterState, is_large_cluster

@@ -19,7 +19,7 @@ from dataclasses import dataclass, field, replace
 from pydantic import ValidationError
 
 from managers.cluster.net_reports import PendingNetDownload, Receipts
-from managers.files.ref import FileKind, FileRef
+from managers.files.file_ref import FileKind, FileRef
 from p2p.exchange.refs import PAGE_MAX, GuestWithdrawal, ManifestPage, compute_root_digest
 from p2p.net.node_calls import CallError, SignedClient
 

@@ -13,7 +13,7 @@ from pydantic import AfterValidator, Field
 
 from managers.cluster.heartbeats import CHAMPIONS_MAX
 from managers.cluster.net_reports import NetDownloadReceipt, PendingNetDownload
-from managers.files.ref import SIZE_MAX, FileRef, PeerMessage
+from managers.files.file_ref import SIZE_MAX, FileRef, PeerMessage
 from managers.state.line import Line
 from managers.state.record import Digest, Game, Time
 from managers.state.tokens import GUEST_NAME

@@ -16,7 +16,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
 from p2p.exchange.ring import ReplicaRing
 
 REPLICAS = 2

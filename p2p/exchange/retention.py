@@ -10,8 +10,8 @@ import logging
 import shutil
 from collections.abc import Collection, Iterable, Mapping
 
-from managers.files.guest_shard_rules import replay_window_start
-from managers.files.ref import FileRef
+from managers.audit.guest_shard_rules import replay_window_start
+from managers.files.file_ref import FileRef
 from managers.local_node import LocalNode
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec

@@ -13,7 +13,7 @@ from typing import Annotated
 
 from pydantic import Field, ValidationError
 
-from managers.files.ref import PeerMessage
+from managers.files.file_ref import PeerMessage
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER
 from managers.state.record import Name

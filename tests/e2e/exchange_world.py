@@ -9,7 +9,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from managers.files.guest_shard_rules import RequestedSelfplay
+from managers.audit.guest_shard_rules import RequestedSelfplay
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import DutyRegistry
 from managers.runtime.live_settings import LiveSettings

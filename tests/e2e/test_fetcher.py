@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
 from p2p.exchange import fetcher as module
 from p2p.exchange.download import FetchError
 from p2p.exchange.fetcher import SMALL_S, FileFetcher

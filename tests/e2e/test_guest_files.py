@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
 from managers.state.commands import ReportDataCount
 from p2p.exchange import replicas
 from p2p.exchange.replicas import Holders

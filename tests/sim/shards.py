@@ -12,7 +12,7 @@ from math import ceil
 from random import Random
 from typing import TYPE_CHECKING
 
-from managers.files.guest_shard_rules import replay_window_start
+from managers.audit.guest_shard_rules import replay_window_start
 from managers.state.tasks import TrainingTask
 from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S, ARCHIVE_FILE_BYTES
 from p2p.exchange.job_inputs import AT_ONCE

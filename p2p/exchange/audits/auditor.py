@@ -11,9 +11,9 @@ from math import ceil
 from pathlib import Path
 from time import monotonic
 
+from managers.audit.guest_shard_rules import JOB_LAG_S, SHARD_BYTES_MAX
 from managers.deciders.audit.schedule import AuditRequest, AuditResult
-from managers.files.guest_shard_rules import JOB_LAG_S, SHARD_BYTES_MAX
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
 from managers.files.shard_table import remove_shard
 from managers.jobs.gpu_grants import cuda_visible_devices
 from p2p.exchange.audits.guest_shards import GuestShardSource

@@ -3,7 +3,7 @@
 from itertools import takewhile
 
 from managers.deciders.audit.trust import trainer_node
-from managers.files.ref import FileKind, FileRef
+from managers.files.file_ref import FileKind, FileRef
 from managers.state.cluster_state import ClusterState
 from p2p.exchange.audits.guest_replicator import GuestReplicator
 from p2p.exchange.audits.guest_shards import GuestShardSource

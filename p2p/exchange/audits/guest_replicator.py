@@ -9,8 +9,8 @@ import logging
 from collections.abc import Sequence
 from math import inf
 
-from managers.files.guest_shard_rules import is_auditable, replay_window_start
-from managers.files.ref import FileRef
+from managers.audit.guest_shard_rules import is_auditable, replay_window_start
+from managers.files.file_ref import FileRef
 from managers.jobs.data_counter import GameCounter
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec

@@ -13,7 +13,7 @@ from math import inf
 from pydantic import Field, ValidationError
 
 from managers.deciders.audit.trust import TrustPolicy, is_audited
-from managers.files.ref import PeerMessage
+from managers.files.file_ref import PeerMessage
 from managers.local_node import LocalNode
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType

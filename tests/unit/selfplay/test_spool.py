@@ -5,7 +5,7 @@ from itertools import count
 
 import pytest
 
-from managers.files.guest_shard_rules import JOB_LAG_S
+from managers.audit.guest_shard_rules import JOB_LAG_S
 from ringrift_core.selfplay import spool
 from ringrift_core.selfplay.check import check_folder
 from ringrift_core.selfplay.shard import read_manifest

@@ -2,13 +2,13 @@
 
 import pytest
 
+from managers.audit.guest_shard_rules import replay_window_start
 from managers.deciders.scheduling.dispatcher import Dispatcher
 from managers.deciders.scheduling.experiment_trials import decide_experiments
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.experiments.planner import plan_experiment
 from managers.experiments.records import ExperimentRequest
 from managers.experiments.report import build_report
-from managers.files.guest_shard_rules import replay_window_start
 from managers.state import commands
 from managers.state.experiments import EXPERIMENTS_MAX, RUNNING_MAX
 from managers.state.tasks import TrialOutcome

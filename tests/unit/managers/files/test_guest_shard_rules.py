@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
 
-from managers.files.guest_shard_rules import COUNT_LAG_S, JOB_LAG_S, RequestedSelfplay, replay_window_start
+from managers.audit.guest_shard_rules import COUNT_LAG_S, JOB_LAG_S, RequestedSelfplay, replay_window_start
 from managers.jobs.job_spec import build_job_spec
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Cancel

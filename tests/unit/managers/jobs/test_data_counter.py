@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.files.guest_games import GuestShardLog
+from managers.files.guest_shard_log import GuestShardLog
 from managers.files.shard_table import ShardTable
 from managers.jobs import data_counter
 from managers.jobs.data_counter import INCOMING_AGE_S, GameCounter

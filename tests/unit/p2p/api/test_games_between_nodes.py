@@ -10,7 +10,7 @@ from typing import Any
 
 from aiohttp import ClientSession
 
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
 from managers.jobs.play_process import PlayResponse
 from p2p.api.games_api import GamesApi
 from p2p.net.node_calls import SignedClient

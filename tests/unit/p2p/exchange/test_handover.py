@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.files.ref import FileKind, FileRef
+from managers.files.file_ref import FileKind, FileRef
 from p2p.exchange import handover
 from p2p.exchange.download import FetchError
 from p2p.exchange.handover import DrainHandover

@@ -2,7 +2,7 @@
 
 import random
 
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
 from p2p.exchange.manifest_changes import CHANGES_MAX, ManifestChangeLog
 from p2p.exchange.peer_manifests import PeerManifest
 from p2p.exchange.refs import PAGE_MAX, ManifestPage, compute_root_digest

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 from pydantic import ValidationError
 
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
 from p2p.exchange import peer_manifests
 from p2p.exchange.peer_manifests import MISMATCHES_MAX, ManifestLimits, PeerManifest, PeerManifestCache
 from p2p.exchange.refs import PAGE_MAX, ChunkList, ManifestPage, compute_root_digest, paginate_refs

@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
 from p2p.exchange.replicas import LiveNodes, choose_replica_nodes, fit_shards_to_quota, shards_to_replicate
 
 NODES = frozenset("abcdefgh")

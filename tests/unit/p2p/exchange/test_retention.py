@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
 from managers.files.shard_table import ShardTable
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import ReportDataCount

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from managers.files.ref import FileKind
+from managers.files.file_ref import FileKind
 from p2p.exchange import transfer_slots as module
 from p2p.exchange.transfer_slots import TransferSlots
 from tests.virtual_time import run_virtual

@@ -9,7 +9,7 @@ from typing import TypeVar
 import pytest
 
 from managers.deciders.voter_policy import choose_voters
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
 from managers.state.cluster_state import CommandResult
 from managers.state.commands import CommandPayload, Complete, ReportDataCount, SetVoters, TakeRole
 from managers.state.learners import DataCount

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from threading import Lock
 
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
 from managers.state.learners import DataCount
 from managers.state.tokens import GUEST_NAME
 from ringrift_core.errors import StorageError

@@ -4,7 +4,7 @@ import json
 from dataclasses import asdict
 from functools import lru_cache
 
-from managers.files.ref import FileRef
+from managers.files.file_ref import FileRef
 from managers.state.cluster_state import ClusterState
 from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, TrainingTask
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
