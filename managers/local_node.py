@@ -19,8 +19,8 @@ from managers.cluster.self_report import OwnMemberFields, build_node_report
 from managers.deciders.scheduling.capacity import ReportedCapacity
 from managers.events.event_router import EventRouter
 from managers.events.publishers import NodeEventPublisher, ServiceEventPublisher
-from managers.jobs.gpu_fallbacks import GpuFallbackTracker
-from managers.jobs.gpu_grants import GpuAllocator
+from managers.jobs.gpu.allocator import GpuAllocator
+from managers.jobs.gpu.fallback_tracker import GpuFallbackTracker
 from managers.jobs.job_manager import JobManager, NodeIdentity, OnReport
 from managers.promotion.model_installer import ModelInstaller
 from managers.runtime.circuit_breaker import CircuitBreaker

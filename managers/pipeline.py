@@ -32,11 +32,10 @@ from managers.deciders.scheduling.gauntlet_parts import PendingChunks, parse_pen
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler, curriculum_weights
 from managers.deciders.scheduling.training_groups import decide_helpers, group_conditions
 from managers.deciders.voter_policy import VoterPolicy, describe_voter_wait, find_better_leader
-from managers.jobs.data_counter import COUNTING_DUTY, GameCounter
-from managers.jobs.distillation import DistillationService
-from managers.jobs.gpu_use import count_jobs_per_gpu
-from managers.jobs.own_selfplay import OfflineSelfplay
-from managers.jobs.own_training import BackgroundTraining
+from managers.jobs.distillation import BackgroundTraining, DistillationService
+from managers.jobs.game_counter import COUNTING_DUTY, GameCounter
+from managers.jobs.gpu.usage import count_jobs_per_gpu
+from managers.jobs.offline_selfplay import OfflineSelfplay
 from managers.local_node import LocalNode
 from managers.promotion.evidence import GauntletVerifier
 from managers.promotion.first_nets import WarmStarter

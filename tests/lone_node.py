@@ -5,7 +5,7 @@ from typing import Any
 
 from managers.cluster.last_contact import NoGossip
 from managers.files.shard_table import ShardTable
-from managers.jobs.data_counter import GameCounter
+from managers.jobs.game_counter import GameCounter
 from managers.local_node import LocalNode, NodeSession
 from managers.pipeline import EVERYTHING, Pipeline
 from managers.runtime.circuit_breaker import CircuitBreaker

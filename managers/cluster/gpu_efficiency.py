@@ -18,7 +18,7 @@ from typing import TypeVar
 from managers.cluster.heartbeats import NodeReport
 from managers.cluster.machine_reports import GpuReport
 from managers.cluster.selfplay_backlogs import SampleOutcomes, UncountedGames, UntrainedSamples
-from managers.jobs.data_counter import COUNTS_PER_S_MAX, PAUSE_S
+from managers.jobs.game_counter import COUNTS_PER_S_MAX, PAUSE_S
 from managers.runtime.gpu_monitor import IDLE_SHARE
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus

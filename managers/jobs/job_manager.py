@@ -3,7 +3,7 @@
 Level-triggered: on every state change it starts assigned jobs that do not run and stops jobs that it should no longer
 run (released, cancelled, reassigned, halted). Each running job has one task, which reads its reports and proposes
 its outcome at the end; if the state refuses a completion, the job has failed. Selfplay continues with the next net of
-its configuration (next_nets.py), and runs one process on each of its cores (team.py). After a restart the node first
+its configuration (selfplay_net_updater.py), and runs one process on each of its cores (selfplay_team.py). After a restart the node first
 runs a sweep that stops leftover processes; training and gauntlets then resume from their folders.
 """
 
@@ -20,7 +20,7 @@ from pydantic import ValidationError
 
 from managers.deciders.scheduling.job_resources import uses_gpu
 from managers.deciders.scheduling.selfplay_job_size import is_open_ended
-from managers.jobs.gpu_grants import (
+from managers.jobs.gpu.allocator import (
     CPU,
     POLL_S,
     GpuAllocator,
@@ -29,18 +29,18 @@ from managers.jobs.gpu_grants import (
     describe_device_mismatch,
     reported_device,
 )
-from managers.jobs.job_meter import ProgressEstimator
+from managers.jobs.gpu.selfplay_pool import SelfplayPool
 from managers.jobs.job_outcome import build_completion
 from managers.jobs.job_progress import ProgressMetrics
-from managers.jobs.job_spec import build_job_spec, ddp_group_options, shard_writing_options
-from managers.jobs.lost_games import GamesLostError
-from managers.jobs.memory_share import job_memory_budget
-from managers.jobs.next_nets import NetSymlink, SelfplayNetUpdater, initial_net_link, repoint_symlink
-from managers.jobs.play_process import recorded_bytes_max
-from managers.jobs.selfplay_pool import SelfplayPool
-from managers.jobs.team import PROCESS_KEY, PROCESS_SEPARATOR, SelfplayTeam, split_into_processes
+from managers.jobs.lost_training_data import GamesLostError
+from managers.jobs.memory_budget import job_memory_budget
+from managers.jobs.progress_estimator import ProgressEstimator
+from managers.jobs.selfplay_net_updater import NetSymlink, SelfplayNetUpdater, initial_net_link, repoint_symlink
+from managers.jobs.selfplay_team import PROCESS_KEY, PROCESS_SEPARATOR, SelfplayTeam, split_into_processes
+from managers.jobs.spec_builder import build_job_spec, ddp_group_options, shard_writing_options
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
+from managers.serving.play_process import recorded_bytes_max
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Enqueue, Fail, QualifyCandidate, Release, Start
 from managers.state.jobs import Job, JobEndCause, JobStatus, ReportedCause

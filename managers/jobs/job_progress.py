@@ -26,7 +26,7 @@ class RunTimeEstimate(StateRecord):
 
 
 class ProgressMetrics(StateRecord):
-    """What the node of a job has measured (job_meter.py); None: not known, or not of this kind of job."""
+    """What the node of a job has measured (progress_estimator.py); None: not known, or not of this kind of job."""
 
     share: Share | None = None  # that is done; it never falls within an attempt
     per_s: Amount | None = None  # steps of a training run, games of other jobs

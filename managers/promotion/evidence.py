@@ -22,7 +22,7 @@ from managers.deciders.audit.trust import Quarantine, is_trusted_net
 from managers.deciders.learning.promotion_controller import PromotionBlocker
 from managers.deciders.scheduling.gauntlet_parts import find_parts, part_chunk
 from managers.jobs.job_manager import LOCAL_JOB_PREFIX
-from managers.jobs.job_spec import build_job_spec
+from managers.jobs.spec_builder import build_job_spec
 from managers.promotion.unrated_matches import update_unrated_matches
 from managers.promotion.verification_budget import new_verification_budget, search_limit_s
 from managers.runtime.every import every

@@ -13,7 +13,7 @@ from managers.cluster.selfplay_backlogs import TRAINED_S
 from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import failure_streak
 from managers.deciders.learning.pace import LearningPace
-from managers.jobs.data_counter import COUNTS_PER_S_MAX
+from managers.jobs.game_counter import COUNTS_PER_S_MAX
 from managers.state.cluster_state import ClusterState
 from managers.state.members import Member, NodeOrigin
 from ringrift_core.config.schema import Settings

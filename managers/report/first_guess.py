@@ -7,7 +7,7 @@ board.
 from dataclasses import dataclass
 
 from managers.deciders.learning.pace import BATCH_MIN, RUN_OVERHEAD_S
-from managers.jobs.job_meter import MatchupForecast, gauntlet_opponent_roles
+from managers.jobs.progress_estimator import MatchupForecast, gauntlet_opponent_roles
 from managers.report.estimate import UNKNOWN, TimeEstimate
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from managers.cluster.machine_reports import GpuReport, MachineReport, NodeGpus
 from managers.deciders.scheduling.job_resources import uses_gpu
-from managers.jobs.gpu_memory import required_gpu_bytes
+from managers.jobs.gpu.ledger import required_gpu_bytes
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState

@@ -17,7 +17,7 @@ from urllib.parse import urlencode
 from aiohttp import web
 from pydantic import ValidationError
 
-from managers.jobs.play_process import PlayProcessClient, PlayResponse
+from managers.serving.play_process import PlayProcessClient, PlayResponse
 from managers.state.tasks import GauntletTask
 from p2p.api.cluster_api import parse_choice, parse_digest_prefix, parse_game_param
 from p2p.api.guard import SENDER

@@ -6,7 +6,7 @@ from functools import partial
 import orjson
 from aiohttp import web
 
-from managers.jobs.play_process import PlayProcessClient
+from managers.serving.play_process import PlayProcessClient
 from p2p.api.forms import EmptyBody
 from p2p.api.games_api import GamesApi, unwrap_response
 from p2p.api.play_forms import LessonRequest

@@ -17,8 +17,8 @@ from aiohttp import web
 from pydantic import BaseModel
 from pydantic_core import PydanticSerializationError
 
-from managers.jobs.move_workers import ChampionFile, MoveWorkerPool
-from managers.jobs.play_process import PlayResponse
+from managers.serving.move_workers import ChampionFile, MoveWorkerPool
+from managers.serving.play_process import PlayResponse
 from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response, raw_json_response
 from ringrift_core.game.config_key import CONFIG_KEYS

@@ -4,7 +4,7 @@ import asyncio
 
 from aiohttp import web
 
-from managers.jobs.move_workers import ChampionFile, MoveWorkerPool
+from managers.serving.move_workers import ChampionFile, MoveWorkerPool
 from managers.state.ratings import promotion_elo
 from p2p.api.move_api import LoadedChampion, move_handlers
 from p2p.api.node_facade import NodeFacade

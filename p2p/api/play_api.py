@@ -10,8 +10,8 @@ import asyncio
 import orjson
 from aiohttp import web
 
-from managers.jobs.play_process import PlayProcessClient
 from managers.report.model_rows import ModelRow, list_model_rows
+from managers.serving.play_process import PlayProcessClient
 from p2p.api.cluster_api import parse_game_param, run_in_thread
 from p2p.api.forms import EmptyBody
 from p2p.api.games_api import GamesApi, parse_first_ply, unwrap_response

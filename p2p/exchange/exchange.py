@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Mapping, Set
 
 from managers.cluster.net_reports import PendingNetDownload, Receipts
 from managers.deciders.learning.transfer_budgets import should_install_champions
-from managers.jobs.data_counter import GameCounter
+from managers.jobs.game_counter import GameCounter
 from managers.local_node import LocalNode
 from managers.runtime.condition import Condition
 from p2p.exchange.audits.auditor import Auditor

@@ -3,7 +3,7 @@
 A job cannot start without its nets. A training that started elsewhere continues from its last copied state
 (run_mover.py) and gets the shards of its window; if one of them is lost it starts over. A new training gets the shards
 that it will choose (`ringrift_core/training/shard_choice.py`); one that no node can send is left out with a line in the
-log, and the training takes another. With too few games it does not start (`managers/jobs/lost_games.py`).
+log, and the training takes another. With too few games it does not start (`managers/jobs/lost_training_data.py`).
 """
 
 import asyncio
@@ -17,7 +17,7 @@ from managers.files.file_ref import FileRef
 from managers.files.shard_table import shard_path
 from managers.jobs.distillation import JOB_PREFIX as DISTILLATION
 from managers.jobs.job_manager import LOCAL_JOB_PREFIX
-from managers.jobs.lost_games import GamesLostError, count_required_samples
+from managers.jobs.lost_training_data import GamesLostError, count_required_samples
 from managers.state.cluster_state import is_large_cluster
 from managers.state.jobs import Job
 from managers.state.learners import DataCount

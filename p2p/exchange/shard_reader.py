@@ -11,8 +11,8 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from managers.jobs.job_environment import DEVICE_ORDER_VAR, DEVICES_VAR, THREAD_VARS
-from managers.jobs.process_group import OOM_SCORE
+from managers.jobs.local.environment import DEVICE_ORDER_VAR, DEVICES_VAR, THREAD_VARS
+from managers.jobs.local.process_group import OOM_SCORE
 from managers.runtime.service import Beat, Service
 from ringrift_core.config.environment import SECRETS, process_environment
 from ringrift_core.errors import StorageError

@@ -8,12 +8,12 @@ from contextlib import asynccontextmanager
 
 from managers.events.transition_text import ActivityLine
 from managers.jobs.log_tail_store import LogTailStore
-from managers.jobs.move_workers import MoveWorkerPool
-from managers.jobs.play_process import create_play_client
 from managers.report.status_board import StatusCache
 from managers.runtime.every import every
 from managers.runtime.redaction import find_secrets
 from managers.runtime.service import Beat, Service
+from managers.serving.move_workers import MoveWorkerPool
+from managers.serving.play_process import create_play_client
 from managers.state.machine import StateMachine
 from p2p.api.access import ListenerSecurity
 from p2p.api.admin_api import halt_and_daemon_handlers

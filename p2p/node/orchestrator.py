@@ -17,7 +17,7 @@ from functools import partial
 
 from managers.deciders.audit.trust import is_trusted_net
 from managers.events.event_router import EventRouter
-from managers.jobs.local_launcher import LauncherSettings, LocalLauncher, job_command
+from managers.jobs.local.launcher import LauncherSettings, LocalLauncher, job_command
 from managers.local_node import LocalNode, NodeSession
 from managers.log.local_consensus import LocalConsensus
 from managers.pipeline import EVERYTHING, Pipeline

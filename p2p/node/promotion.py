@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 
 from managers.events.transition_text import describe_transitions
 from managers.jobs.job_outcome import parse_outcome
-from managers.jobs.job_spec import build_job_spec
+from managers.jobs.spec_builder import build_job_spec
 from managers.local_node import LocalNode
 from managers.pipeline import EVALUATION, REQUESTED_PROMOTIONS, Pipeline
 from managers.promotion.manual_rollback import RollbackResult

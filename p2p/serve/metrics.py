@@ -6,9 +6,9 @@ from prometheus_client import CollectorRegistry, Counter, Histogram, generate_la
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from managers.jobs.move_workers import MoveWorkerPool
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import DutyRegistry
+from managers.serving.move_workers import MoveWorkerPool
 from p2p.api.condition_metric import build_condition_gauge
 from p2p.api.duty_metrics import collect_duty_metrics
 from p2p.api.move_api import ChampionProvider

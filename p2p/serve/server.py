@@ -19,12 +19,12 @@ import numpy as np
 from aiohttp import web
 from pydantic import BaseModel, ValidationError
 
-from managers.jobs.move_workers import PENDING_MAX, MoveWorkerPool
 from managers.runtime.condition import Condition, ConditionChange, ConditionRegistry, Severity
 from managers.runtime.duty import DutyRegistry, DutyStatus
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.runtime.supervisor import Supervisor
+from managers.serving.move_workers import PENDING_MAX, MoveWorkerPool
 from p2p.api.answers import OpenApiResponse
 from p2p.api.move_api import move_handlers
 from p2p.api.openapi import openapi_json

@@ -13,8 +13,8 @@ import aiohttp
 from pydantic import ValidationError
 from yarl import URL
 
-from managers.jobs.move_workers import ChampionFile
 from managers.runtime.node_folder import NodeFolder
+from managers.serving.move_workers import ChampionFile
 from p2p.net.credentials import CLUSTER_VARIABLE, Credentials
 from p2p.net.http_client import HttpClient
 from p2p.net.tls import create_client_context

@@ -10,7 +10,7 @@ from typing import TypeVar
 import msgspec
 from aiohttp import web
 
-from managers.jobs.move_workers import MoveWorkerPool
+from managers.serving.move_workers import MoveWorkerPool
 from managers.state.ports import BusyError
 from p2p.api.move_api import ChampionProvider, LoadedChampion, cancel_on_disconnect, unwrap_worker_response
 from p2p.api.routes import GAME_BYTES_MAX

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from managers.jobs.gpu_grants import GpuAllocator
+from managers.jobs.gpu.allocator import GpuAllocator
 from managers.pipeline import Pipeline
 from managers.runtime.gpu_probe import GpuProbe
 from managers.runtime.node_folder import NodeFolder

@@ -18,7 +18,7 @@ from typing import Any
 
 from managers.deciders.learning import feedback_loop_controller, training_coordinator
 from managers.deciders.learning.training_coordinator import gate_options
-from managers.jobs.local_launcher import LocalLauncher
+from managers.jobs.local.launcher import LocalLauncher
 from managers.log.durable_log import DurableLog
 from managers.pipeline import Pipeline
 from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind

@@ -10,7 +10,7 @@ import sys
 
 from managers.cluster import machine_reports, membership
 from managers.deciders import voter_policy
-from managers.jobs.local_launcher import LocalLauncher
+from managers.jobs.local.launcher import LocalLauncher
 from managers.state import machine
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Command, HaltAll

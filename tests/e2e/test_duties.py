@@ -18,7 +18,7 @@ import aiohttp
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from managers.jobs.local_launcher import JOB_COMMAND
+from managers.jobs.local.launcher import JOB_COMMAND
 from managers.rental.costs import BudgetRequest
 from managers.rental.provider import ListedMachine, MachineStatus, ProviderError
 from managers.runtime.duty import DutySpec

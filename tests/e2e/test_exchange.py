@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from managers.cluster.net_reports import PendingNetDownload
-from managers.jobs.job_spec import build_job_spec
+from managers.jobs.spec_builder import build_job_spec
 from managers.state.commands import Cancel, Leave
 from managers.state.ports import LaunchError
 from managers.state.tasks import GateOptions, GauntletTask, SelfplayTask

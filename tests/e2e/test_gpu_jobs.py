@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from managers.jobs.job_environment import build_job_environment
 from managers.jobs.job_manager import ActiveJob
+from managers.jobs.local.environment import build_job_environment
 from managers.pipeline import Pipeline
 from managers.runtime.gpu_probe import GpuProbe
 from managers.runtime.node_folder import NodeFolder
@@ -103,7 +103,7 @@ def test_a_grant_that_is_dropped_on_the_way_is_found(tmp_path: Path, monkeypatch
             return made | {"RINGRIFT_PLANTED": "cpu-torch"}
         return {name: value for name, value in made.items() if name != "CUDA_VISIBLE_DEVICES"}
 
-    monkeypatch.setattr("managers.jobs.local_launcher.build_job_environment", dropping)
+    monkeypatch.setattr("managers.jobs.local.launcher.build_job_environment", dropping)
 
     async def run() -> None:
         async with node_with_net(tmp_path, 2) as (pipeline, _):

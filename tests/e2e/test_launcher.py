@@ -15,10 +15,10 @@ from typing import Any
 import psutil
 import pytest
 
-from managers.jobs.leftovers import RECORD_FILE, SPEC_FILE
-from managers.jobs.local_child import LocalChild
-from managers.jobs.local_launcher import LauncherSettings, LocalLauncher
-from managers.jobs.memory_kills import OomKillDetector
+from managers.jobs.local.child import LocalChild
+from managers.jobs.local.launcher import LauncherSettings, LocalLauncher
+from managers.jobs.local.orphan_sweeper import RECORD_FILE, SPEC_FILE
+from managers.jobs.local.process_group import OomKillDetector
 from managers.state.ports import ExitCause, JobExit, JobMessage, JobProcess, Launcher, LaunchError, LaunchRequest
 from ringrift_core.errors import InvariantError, RulesError, StorageError
 from tests.killer import killed

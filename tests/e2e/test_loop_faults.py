@@ -16,7 +16,7 @@ import pytest
 
 from managers.cluster.self_report import OwnMemberFields
 from managers.events.event_router import EventRouter
-from managers.jobs.local_launcher import JOB_COMMAND, LauncherSettings, LocalLauncher
+from managers.jobs.local.launcher import JOB_COMMAND, LauncherSettings, LocalLauncher
 from managers.local_node import NodeSession
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus

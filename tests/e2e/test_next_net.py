@@ -16,8 +16,8 @@ from typing import Any
 
 import pytest
 
-from managers.jobs.local_launcher import JOB_COMMAND, SLURM_COMMAND
-from managers.jobs.next_nets import repoint_symlink
+from managers.jobs.local.launcher import JOB_COMMAND, SLURM_COMMAND
+from managers.jobs.selfplay_net_updater import repoint_symlink
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import SelfplaySpec

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from managers.deciders.learning import transfer_budgets
-from managers.jobs.job_spec import build_job_spec
+from managers.jobs.spec_builder import build_job_spec
 from managers.state.commands import Cancel, Release, TakeRole
 from managers.state.jobs import Job
 from p2p.api.run_copies_api import run_replica_handlers

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from managers.deciders.sync_strategy import AUTO_MEMBERS_MAX, resolve_auto
-from managers.jobs.job_spec import shard_writing_options
+from managers.jobs.spec_builder import shard_writing_options
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import SetSyncStrategy, TakeRole

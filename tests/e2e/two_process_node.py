@@ -1,6 +1,6 @@
 """A node as `python -m p2p` that trains in two processes, as one with two GPUs does."""
 
-from managers.jobs.local_launcher import JOB_COMMAND
+from managers.jobs.local.launcher import JOB_COMMAND
 from p2p.cli.node import main
 from p2p.node import orchestrator
 

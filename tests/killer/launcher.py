@@ -17,8 +17,8 @@ from typing import Any
 
 import psutil
 
-from managers.jobs import leftovers
-from managers.jobs.local_launcher import LauncherSettings, LocalLauncher
+from managers.jobs.local import orphan_sweeper
+from managers.jobs.local.launcher import LauncherSettings, LocalLauncher
 from managers.state.ports import LaunchRequest
 from tests.killer import Line, say
 from tests.killer.processes import die, exit_code, fork, living, signal_process
@@ -84,7 +84,7 @@ async def sweep(folder: Path) -> None:
 
 def alive(folder: Path) -> list[psutil.Process]:
     """The processes of jobs in this folder, found by their command line."""
-    spec = str(folder / "jobs" / "job" / leftovers.SPEC_FILE)
+    spec = str(folder / "jobs" / "job" / orphan_sweeper.SPEC_FILE)
     return living(lambda process: spec in process.cmdline())
 
 
@@ -109,7 +109,7 @@ def options(parser: argparse.ArgumentParser) -> None:
 def run(asked: argparse.Namespace) -> Line:
     """All the lives, one after the other."""
     if asked.planted:
-        setattr(leftovers, "iter_marked_processes", lambda: iter(()))  # noqa: B010
+        setattr(orphan_sweeper, "iter_marked_processes", lambda: iter(()))  # noqa: B010
     faults = []
     for instant in INSTANTS:
         say(life := kill_at(asked.folder, instant))

@@ -13,8 +13,8 @@ from managers.cluster.machine_reports import OWN_VERSIONS
 from managers.deciders.audit import trust
 from managers.deciders.scheduling.capacity import ReportedCapacity
 from managers.deciders.scheduling.job_resources import GB, job_memory_bytes, slots_per_device, uses_gpu
-from managers.jobs.data_counter import report_interval_s
-from managers.jobs.gpu_grants import GpuAllocator
+from managers.jobs.game_counter import report_interval_s
+from managers.jobs.gpu.allocator import GpuAllocator
 from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.runtime.gpu_probe import Gpu
 from managers.state.cluster_state import CommandResult

@@ -10,7 +10,7 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from managers.jobs.local_launcher import LocalLauncher
+from managers.jobs.local.launcher import LocalLauncher
 from p2p.cli.node import main as node_main
 from ringrift_core.jobs import __main__ as job
 from ringrift_core.jobs.job_control import JobControl

@@ -28,7 +28,7 @@ import aiohttp
 from benchmarks.node_process import NodeProcess, running_node
 from managers.cluster.heartbeats import NodeReport, RunningJob
 from managers.cluster.machine_reports import OWN_VERSIONS, GpuReport, MachineReport, NodeGpus, NodeResources
-from managers.jobs.data_counter import report_interval_s
+from managers.jobs.game_counter import report_interval_s
 from managers.jobs.job_progress import ProgressMetrics, build_job_progress
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Command, Complete, Join, ReportDataCount, Start, encode

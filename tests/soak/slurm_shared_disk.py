@@ -18,7 +18,7 @@ from collections import Counter
 from pathlib import Path
 from time import monotonic, sleep
 
-from managers.jobs.local_launcher import LauncherSettings
+from managers.jobs.local.launcher import LauncherSettings
 from tests.killer.loop import LoopKiller, LoopProcess
 from tests.slurm import CONFIGURATION, START_S, run_command
 from tests.soak.servers import hosts

@@ -7,8 +7,8 @@ import sys
 
 import pytest
 
-from managers.jobs.connected_process import open_socket_process
-from managers.jobs.process_group import JOB_MARK_VAR, ProcessGroup
+from managers.jobs.local.process_group import JOB_MARK_VAR, ProcessGroup
+from managers.serving.socket_process import open_socket_process
 from ringrift_core.priority import AUTOGROUP
 
 LOWER = "from ringrift_core.priority import *; lower_priority(19); print(os.nice(0), AUTOGROUP.read_text().split()[-1])"

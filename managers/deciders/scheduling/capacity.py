@@ -50,7 +50,7 @@ class FreeCapacity:
     """What a node has left for jobs.
 
     Selfplay gets free GPU slots only. Other jobs may also use the slots that selfplay has, and share the device with
-    it: the node grants devices by the same rule (managers/jobs/gpu_grants.py).
+    it: the node grants devices by the same rule (managers/jobs/gpu/allocator.py).
     """
 
     member: Member

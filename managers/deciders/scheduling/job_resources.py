@@ -43,7 +43,7 @@ def slots_per_device(cores: int, gpus: int, settings: Settings) -> int:
     """How many jobs may share each of the `gpus` GPUs of a node with this many cores.
 
     While a job of one process grows its trees, its GPU waits for it. So by default each core may feed a GPU, and the
-    node starts as many processes as fill it (managers/jobs/selfplay_pool.py).
+    node starts as many processes as fill it (managers/jobs/gpu/selfplay_pool.py).
     """
     slots = settings.jobs.gpu_slots_per_device
     if slots != "auto":

@@ -4,7 +4,7 @@ import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from managers.jobs.gpu_grants import GpuAllocator
+from managers.jobs.gpu.allocator import GpuAllocator
 from managers.state.ports import JobExit, JobMessage, JobProcess
 
 COUNTS: Mapping[str, tuple[str, ...]] = {"selfplay": ("judged", "decisions"), "training": ("step",)}

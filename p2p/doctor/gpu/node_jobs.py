@@ -7,12 +7,12 @@ from dataclasses import replace
 from pathlib import Path
 
 from managers.deciders.scheduling.job_resources import slots_per_device
-from managers.jobs.gpu_grants import POLL_S, GpuAllocator, cuda_device_id
-from managers.jobs.gpu_memory import PROCESS_BYTES, TRAINING_BYTES_MIN
+from managers.jobs.gpu.allocator import POLL_S, GpuAllocator, cuda_device_id
+from managers.jobs.gpu.ledger import PROCESS_BYTES, TRAINING_BYTES_MIN
+from managers.jobs.gpu.selfplay_pool import SelfplayPool
 from managers.jobs.job_manager import JobHost
-from managers.jobs.memory_share import selfplay_processes_max
-from managers.jobs.next_nets import LINK_FILE, repoint_symlink
-from managers.jobs.selfplay_pool import SelfplayPool
+from managers.jobs.memory_budget import selfplay_processes_max
+from managers.jobs.selfplay_net_updater import LINK_FILE, repoint_symlink
 from managers.runtime.gpu_probe import Gpu
 from managers.state.jobs import Job
 from managers.state.ports import JobProcess, Launcher

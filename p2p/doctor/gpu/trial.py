@@ -16,9 +16,9 @@ from pathlib import Path
 import psutil
 
 from managers.deciders.learning.pace import SIMS_MIN
-from managers.jobs.gpu_grants import cuda_device_id
+from managers.jobs.gpu.allocator import cuda_device_id
 from managers.jobs.job_manager import JobHost
-from managers.jobs.local_launcher import JOB_COMMAND, LocalLauncher
+from managers.jobs.local.launcher import JOB_COMMAND, LocalLauncher
 from managers.runtime.gpu_probe import Gpu, GpuProbe, GpuSnapshot
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder

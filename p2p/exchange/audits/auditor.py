@@ -15,7 +15,7 @@ from managers.audit.guest_shard_rules import JOB_LAG_S, SHARD_BYTES_MAX
 from managers.deciders.audit.schedule import AuditRequest, AuditResult
 from managers.files.file_ref import FileRef
 from managers.files.shard_table import remove_shard
-from managers.jobs.gpu_grants import cuda_visible_devices
+from managers.jobs.gpu.allocator import cuda_visible_devices
 from p2p.exchange.audits.guest_shards import GuestShardSource
 from p2p.exchange.download import FetchError
 from p2p.exchange.download_installer import validate_manifest

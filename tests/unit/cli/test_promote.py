@@ -12,7 +12,7 @@ from typer.testing import CliRunner
 
 from managers.cluster.self_report import OwnMemberFields
 from managers.events.event_router import EventRouter
-from managers.jobs.local_launcher import LocalLauncher
+from managers.jobs.local.launcher import LocalLauncher
 from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
 from managers.pipeline import EVALUATION, EVERYTHING, REQUESTED_PROMOTIONS, Pipeline

@@ -7,7 +7,7 @@ from pathlib import Path
 from managers.cluster.self_report import OwnMemberFields
 from managers.events.event_journal import LAST
 from managers.events.event_router import EventRouter
-from managers.jobs.local_launcher import LocalLauncher
+from managers.jobs.local.launcher import LocalLauncher
 from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
 from managers.pipeline import REQUESTED_PROMOTIONS

@@ -14,7 +14,7 @@ from managers.deciders.scheduling.job_resources import (
     NET_BYTES,
     process_memory_bytes,
 )
-from managers.jobs.process_ending import StderrTail, classify_exit, memory_limit_message
+from managers.jobs.local.exit_cause import StderrTail, classify_exit, memory_limit_message
 from managers.state.ports import ExitCause
 from ringrift_core.jobs.__main__ import NO_MEMORY
 from tests.commanded import A, StateBuilder, selfplay, training

@@ -8,8 +8,8 @@ import pytest
 
 from managers.files.guest_shard_log import GuestShardLog
 from managers.files.shard_table import ShardTable
-from managers.jobs import data_counter
-from managers.jobs.data_counter import INCOMING_AGE_S, GameCounter
+from managers.jobs import game_counter
+from managers.jobs.game_counter import INCOMING_AGE_S, GameCounter
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import ReportDataCount
 from managers.state.learners import DataCount
@@ -125,12 +125,12 @@ def test_a_node_counts_for_guests_and_a_guest_reports_seldom(folder: NodeFolder,
     assert [len(own.decide(uncounted.state).commands) for _ in range(3)] == [1, 0, 0]
 
 
-@pytest.mark.parametrize(("members", "is_paced"), [(data_counter.UNPACED_MAX, False), (200, True)])
+@pytest.mark.parametrize(("members", "is_paced"), [(game_counter.UNPACED_MAX, False), (200, True)])
 def test_the_nodes_of_a_large_cluster_report_their_counts_less_often(
     folder: NodeFolder, monkeypatch: pytest.MonkeyPatch, members: int, is_paced: bool
 ):
     settings, cluster, now = build_settings(GAME), StateBuilder("a"), [1000.0]
-    monkeypatch.setattr(data_counter, "time", SimpleNamespace(monotonic=lambda: now[0]))
+    monkeypatch.setattr(game_counter, "time", SimpleNamespace(monotonic=lambda: now[0]))
     for name in (settings.node.node_id, *(f"n{number}" for number in range(1, members))):
         cluster.join(name)
     counter = counter_of(settings, folder)
@@ -138,7 +138,7 @@ def test_the_nodes_of_a_large_cluster_report_their_counts_less_often(
     cluster.do(*counter.decide(cluster.state).commands)
     counter.shards.announce([write_fake_shard(folder.shards(GAME), b"two").stem])
     assert bool(counter.decide(cluster.state).commands) != is_paced
-    now[0] += 2 * members / data_counter.COUNTS_PER_S_MAX
+    now[0] += 2 * members / game_counter.COUNTS_PER_S_MAX
     assert counter.decide(cluster.state).commands
 
 

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
-from managers.jobs import own_training
+from managers.jobs import distillation
 from managers.jobs.distillation import DAY_S, RETRY_S, DistillationService
 from managers.state.cluster_role import ExclusiveRole
 from managers.state.commands import HaltAll, ResumeAll, TakeRole
@@ -36,7 +36,7 @@ class Trainer(JobManagerHarness):
         self.arch = "micro"
         write = Proposer(self.consensus, "a/1/DISTILLATION", lambda: cluster.now).propose_once
         role = ExclusiveRole(DISTILLATION_LEADER, "a", 1, cluster, write, lambda: cluster.now)
-        training = own_training.BackgroundTraining(self.manager, self.inputs, cluster, self.machine)
+        training = distillation.BackgroundTraining(self.manager, self.inputs, cluster, self.machine)
         self.made = DistillationService(training, role, lambda: cluster.now)
         self.made._registry = SimpleNamespace(production=lambda _: SimpleNamespace(arch=self.arch))
         net = self.manager.host.folder.net(SMALL)
@@ -63,7 +63,7 @@ def succeed(child: FakeChild) -> None:
 
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> StateBuilder:
-    monkeypatch.setattr(own_training, "CHECK_S", 0.001)
+    monkeypatch.setattr(distillation, "CHECK_S", 0.001)
     made = StateBuilder("a")
     made.join()
     made.count_games(1000)

@@ -4,7 +4,7 @@ import logging
 
 import pytest
 
-from managers.jobs.gpu_fallbacks import LINGER_S, GpuFallbackTracker
+from managers.jobs.gpu.fallback_tracker import LINGER_S, GpuFallbackTracker
 from ringrift_core.fallback import ComputeFallback, reporting_fallbacks
 
 

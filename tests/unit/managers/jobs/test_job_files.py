@@ -10,7 +10,13 @@ import psutil
 import pytest
 
 from managers.jobs.job_log import LINE_CHARS_MAX, PAGE_BYTES, LogPage, RotatingJobLog, prune_old_logs, read_log_page
-from managers.jobs.leftovers import RECORD_FILE, JobPidRecord, is_recorded_process, kill_orphaned_jobs, write_pid_record
+from managers.jobs.local.orphan_sweeper import (
+    RECORD_FILE,
+    JobPidRecord,
+    is_recorded_process,
+    kill_orphaned_jobs,
+    write_pid_record,
+)
 from managers.runtime.hardware import read_boot_id
 
 

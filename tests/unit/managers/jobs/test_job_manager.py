@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from managers.jobs.gpu_grants import GpuAllocator
+from managers.jobs.gpu.allocator import GpuAllocator
 from managers.jobs.job_manager import END_S, PAUSED_STOP_S, PROCESSES_PER_GPU, JobManager, NodeIdentity
 from managers.runtime.gpu_probe import Gpu
 from managers.runtime.live_settings import LiveSettings

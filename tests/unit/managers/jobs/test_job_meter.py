@@ -5,8 +5,8 @@ import math
 import pytest
 from pydantic import ValidationError
 
-from managers.jobs.job_meter import FINISH_S, ProgressEstimator
 from managers.jobs.job_progress import ProgressMetrics, build_job_progress
+from managers.jobs.progress_estimator import FINISH_S, ProgressEstimator
 from managers.state.tasks import CanaryTask, GateOptions, GauntletTask, SelfplayTask, Task, TrainingTask
 from tests.commanded import GAME, digest
 

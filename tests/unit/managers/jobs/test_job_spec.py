@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.jobs.job_spec import build_job_spec
+from managers.jobs.spec_builder import build_job_spec
 from managers.runtime.node_folder import NodeFolder
 from managers.state.jobs import Job
 from managers.state.tasks import (

@@ -1,6 +1,6 @@
 """Which processes the kernel has ended for lack of memory, by its count."""
 
-from managers.jobs.memory_kills import OOM_RECENT_S, OomKillDetector
+from managers.jobs.local.process_group import OOM_RECENT_S, OomKillDetector
 
 
 class Kernel:

@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from managers.jobs import move_workers
-from managers.jobs.move_workers import ChampionFile, MoveWorkerPool
+from managers.serving import move_workers
+from managers.serving.move_workers import ChampionFile, MoveWorkerPool
 from managers.state.ports import BusyError
 from ringrift_core.errors import StorageError
 

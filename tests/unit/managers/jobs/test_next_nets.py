@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.jobs.next_nets import RETRY_S
+from managers.jobs.selfplay_net_updater import RETRY_S
 from managers.runtime.node_folder import NodeFolder
 from managers.state.jobs import Job
 from managers.state.ports import ExitCause

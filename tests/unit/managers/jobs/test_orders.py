@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from managers.jobs.job_environment import build_job_environment
-from managers.jobs.process_group import JOB_MARK_VAR, find_job_pids
+from managers.jobs.local.environment import build_job_environment
+from managers.jobs.local.process_group import JOB_MARK_VAR, find_job_pids
 from managers.state.ports import LaunchRequest
 from ringrift_core.errors import RulesError
 

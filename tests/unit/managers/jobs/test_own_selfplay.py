@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.jobs.own_selfplay import JOB_PREFIX, OFFLINE_MAX_S, START_DELAY_S, OfflineSelfplay
+from managers.jobs.offline_selfplay import JOB_PREFIX, OFFLINE_MAX_S, START_DELAY_S, OfflineSelfplay
 from managers.runtime.gpu_probe import Gpu
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Cancel, Drain, HaltAll

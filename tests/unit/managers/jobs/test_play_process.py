@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from managers.jobs import play_process
-from managers.jobs.play_process import PlayProcessClient
+from managers.serving import play_process
+from managers.serving.play_process import PlayProcessClient
 from ringrift_core.errors import StorageError
 
 ECHO = """

@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-from managers.jobs.process_ending import LINE_BYTES_MAX, LINES_KEPT, StderrTail, classify_exit, memory_limit_message
+from managers.jobs.local.exit_cause import LINE_BYTES_MAX, LINES_KEPT, StderrTail, classify_exit, memory_limit_message
 from managers.state.ports import ExitCause
 
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from managers.jobs.reports import (
+from managers.jobs.report_stream import (
     PROGRESS_S,
     ActivityTracker,
     LineSplitter,

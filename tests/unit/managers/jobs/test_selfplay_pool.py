@@ -7,12 +7,11 @@ from dataclasses import dataclass
 import pytest
 
 from managers.deciders.scheduling.job_resources import GPU_WAIT_S
-from managers.jobs.gpu_grants import GpuAllocator
-from managers.jobs.gpu_ledger import COOLDOWN_S
-from managers.jobs.gpu_memory import GIB, estimate_training_bytes
+from managers.jobs.gpu.allocator import GpuAllocator
+from managers.jobs.gpu.ledger import COOLDOWN_S, GIB, estimate_training_bytes
+from managers.jobs.gpu.selfplay_pool import ROTATION_S
 from managers.jobs.job_progress import format_progress
-from managers.jobs.memory_share import selfplay_processes_max
-from managers.jobs.selfplay_pool import ROTATION_S
+from managers.jobs.memory_budget import selfplay_processes_max
 from managers.runtime.gpu_probe import Gpu
 from managers.state.commands import Assign, Enqueue
 from managers.state.jobs import JobStatus

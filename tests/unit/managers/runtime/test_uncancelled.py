@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from managers.jobs.connected_process import open_socket_process
+from managers.serving.socket_process import open_socket_process
 from p2p.consensus import raft_child
 from p2p.consensus.raft_child import RaftChildProcess
 

@@ -11,7 +11,7 @@ from typing import Any
 from aiohttp import ClientSession
 
 from managers.files.file_ref import FileRef
-from managers.jobs.play_process import PlayResponse
+from managers.serving.play_process import PlayResponse
 from p2p.api.games_api import GamesApi
 from p2p.net.node_calls import SignedClient
 from ringrift_core.game import Game

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.jobs.job_environment import build_job_environment
+from managers.jobs.local.environment import build_job_environment
 from managers.state.ports import LaunchRequest
 from p2p.net.credentials import Credentials, SecretToken, load_credentials, parse_bearer_token
 from p2p.net.principals import Principal

@@ -11,12 +11,12 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 from yarl import URL
 
-from managers.jobs.move_workers import ChampionFile
-from managers.jobs.play_process import PlayResponse
 from managers.log.local_consensus import LocalConsensus
 from managers.runtime.condition import Condition, ConditionRegistry
 from managers.runtime.duty import DutyRegistry
 from managers.runtime.node_folder import NodeFolder
+from managers.serving.move_workers import ChampionFile
+from managers.serving.play_process import PlayResponse
 from p2p.api import node_champions
 from p2p.net.credentials import Credentials, SecretToken
 from p2p.node.settings_sync import LastStartSettings

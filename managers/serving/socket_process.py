@@ -11,8 +11,8 @@ from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from managers.jobs.job_environment import THREAD_VARS
-from managers.jobs.process_group import OOM_SCORE
+from managers.jobs.local.environment import THREAD_VARS
+from managers.jobs.local.process_group import OOM_SCORE
 from managers.runtime.uncancelled import run_shielded
 from ringrift_core.config.environment import SECRETS, process_environment
 from ringrift_core.errors import StorageError

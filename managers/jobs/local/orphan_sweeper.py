@@ -15,7 +15,7 @@ from pathlib import Path
 import psutil
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
-from managers.jobs.process_group import iter_marked_processes, wait_for_exit
+from managers.jobs.local.process_group import iter_marked_processes, wait_for_exit
 from managers.runtime.hardware import read_boot_id
 from managers.state.ports import LeftoverJob
 from ringrift_core.errors import StorageError

@@ -8,9 +8,9 @@ from contextlib import aclosing
 from datetime import UTC, datetime
 from typing import IO
 
-from managers.jobs.process_ending import StderrTail, classify_exit
-from managers.jobs.process_group import ProcessExit, ProcessGroup, ProcessUsage
-from managers.jobs.reports import (
+from managers.jobs.local.exit_cause import StderrTail, classify_exit
+from managers.jobs.local.process_group import ProcessExit, ProcessGroup, ProcessUsage
+from managers.jobs.report_stream import (
     REPORT_BYTES_MAX,
     ActivityTracker,
     LineSplitter,

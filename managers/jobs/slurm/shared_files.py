@@ -16,7 +16,7 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
-from managers.jobs.reports import REPORT_BYTES_MAX, LineSplitter, parse_report
+from managers.jobs.report_stream import REPORT_BYTES_MAX, LineSplitter, parse_report
 from ringrift_core.game.config_key import ConfigKey
 
 WATCH_S = 60  # between two checks by the job of the file that the node renews

@@ -1,6 +1,6 @@
 """GpuAllocator: grants this node's GPUs to its jobs, and checks that their nets really compute there.
 
-A process gets a GPU when it starts: among those that admit it (gpu_ledger.py), preferably one without a training run,
+A process gets a GPU when it starts: among those that admit it (ledger.py), preferably one without a training run,
 then the one with the fewest processes. A run with large batches gets several. Training and matches ignore the slots
 that selfplay has, and selfplay makes room if they lack memory (selfplay_pool.py).
 """
@@ -12,10 +12,9 @@ from collections.abc import Callable, Iterable
 from math import inf
 
 from managers.deciders.scheduling.job_resources import GPU_WAIT_S, slots_per_device, usable_devices
-from managers.jobs.gpu_ledger import COOLDOWN_S, GpuGrant, GpuLedger
-from managers.jobs.gpu_memory import GIB as GIB  # noqa: PLC0414 - released under this module
-from managers.jobs.gpu_memory import estimate_training_bytes, required_gpu_bytes
-from managers.jobs.memory_share import selfplay_processes_max
+from managers.jobs.gpu.ledger import COOLDOWN_S, GpuGrant, GpuLedger, estimate_training_bytes, required_gpu_bytes
+from managers.jobs.gpu.ledger import GIB as GIB  # noqa: PLC0414 - released under this module
+from managers.jobs.memory_budget import selfplay_processes_max
 from managers.runtime.gpu_probe import Gpu
 from managers.runtime.live_settings import LiveSettings
 from managers.state.line import one_line

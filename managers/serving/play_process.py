@@ -14,10 +14,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from managers.jobs.connected_process import open_socket_process
-from managers.jobs.job_environment import DEVICES_VAR
+from managers.jobs.local.environment import DEVICES_VAR
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
+from managers.serving.socket_process import open_socket_process
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
 from ringrift_core.play.game_file import KINDS

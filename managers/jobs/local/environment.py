@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from managers.jobs.process_group import JOB_MARK_VAR
+from managers.jobs.local.process_group import JOB_MARK_VAR
 from managers.state.ports import LaunchRequest
 from ringrift_core.config.environment import BACKGROUND_JOB, GPU_LEASES, SECRETS
 

@@ -15,10 +15,10 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from managers.jobs.connected_process import SocketProcess, open_socket_process
-from managers.jobs.job_environment import DEVICES_VAR
-from managers.jobs.play_process import END_S, IDLE_S, PlayResponse
+from managers.jobs.local.environment import DEVICES_VAR
 from managers.runtime.service import Beat, Service
+from managers.serving.play_process import END_S, IDLE_S, PlayResponse
+from managers.serving.socket_process import SocketProcess, open_socket_process
 from managers.state.ports import BusyError
 from ringrift_core.errors import StorageError
 from ringrift_core.serving.orders import CANCEL, WorkerTask

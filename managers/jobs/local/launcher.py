@@ -22,9 +22,11 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self, TypeVar
 
-from managers.jobs.job_environment import build_job_environment
 from managers.jobs.job_log import RotatingJobLog, prune_old_logs
-from managers.jobs.leftovers import (
+from managers.jobs.local.child import LocalChild
+from managers.jobs.local.environment import build_job_environment
+from managers.jobs.local.exit_cause import hang_message, memory_limit_message
+from managers.jobs.local.orphan_sweeper import (
     SPEC_FILE,
     JobPidRecord,
     add_pid_to_record,
@@ -32,10 +34,7 @@ from managers.jobs.leftovers import (
     remove_pid_record,
     write_pid_record,
 )
-from managers.jobs.local_child import LocalChild
-from managers.jobs.memory_kills import OomKillDetector
-from managers.jobs.process_ending import hang_message, memory_limit_message
-from managers.jobs.process_group import ProcessGroup, ProcessUsage, sample_job_usage
+from managers.jobs.local.process_group import OomKillDetector, ProcessGroup, ProcessUsage, sample_job_usage
 from managers.runtime.hardware import read_boot_id
 from managers.state.ports import ExitCause, LaunchError, LaunchRequest, LeftoverJob
 from ringrift_core.config.environment import process_environment

@@ -12,8 +12,8 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
 from math import inf
 
-from managers.jobs.gpu_grants import POLL_S, GpuAllocator, cuda_visible_devices
-from managers.jobs.team import SUMMED_EVENTS
+from managers.jobs.gpu.allocator import POLL_S, GpuAllocator, cuda_visible_devices
+from managers.jobs.selfplay_team import SUMMED_EVENTS
 from managers.state.apply import derive_seed
 from managers.state.ports import (
     ExitCause,

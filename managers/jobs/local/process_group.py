@@ -1,16 +1,19 @@
-"""ProcessGroup: starts, signals and reaps the processes of one job, and never touches any other process.
+"""Starts, signals, samples and reaps the processes of one job, and detects kills by the OOM killer.
 
 Linux and macOS. A process belongs to a job by its group, by its ancestors, or by the mark in its environment, which
 children inherit even into a session of their own.
+
+Both end with SIGKILL. The kernel counts its kills, but not per process, so timing is used to attribute them.
 """
 
 import errno
+import math
 import os
 import signal
 import subprocess
 import threading
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,6 +21,7 @@ from pathlib import Path
 import psutil
 
 from managers.state.ports import LaunchError, LaunchMemoryError
+from ringrift_core.capacity import oom_kill_count
 
 JOB_MARK_VAR = "RINGRIFT_JOB_MARK"  # environment variable of a job's processes
 PIPE_BUFFER_BYTES = 0  # the pipes are read by the event loop
@@ -26,6 +30,7 @@ POLL_S = 0.1  # between checks of a process, where the system cannot wait for it
 END_POLL_S = 0.02  # between checks of processes that are being ended
 ROUND_S = 1.0  # for the processes of one round to end
 ROUNDS = 5  # of looking for processes that were started while others were ended
+OOM_RECENT_S = 10.0  # a process with much memory takes seconds to end
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,3 +198,27 @@ def _sum_usage(pids: Iterable[int]) -> ProcessUsage:
             times = process.cpu_times()
             cpu_s += times.user + times.system + times.children_user + times.children_system
     return ProcessUsage(rss_bytes, cpu_s)
+
+
+class OomKillDetector:
+    """Watches the count; look often, so that it is known when it rose. Reads files: not for the event loop's thread."""
+
+    def __init__(
+        self, count: Callable[[], int] = oom_kill_count, monotonic: Callable[[], float] = time.monotonic
+    ) -> None:
+        self._count = count
+        self._monotonic = monotonic
+        self._known: int | None = None
+        self._rose_at = -math.inf
+
+    def poll(self) -> None:
+        """Notice whether the count has risen since the last look."""
+        count = self._count()
+        if self._known is not None and count > self._known:
+            self._rose_at = self._monotonic()
+        self._known = count
+
+    def has_recent_kill(self) -> bool:
+        """Whether the kernel has ended a process for lack of memory within OOM_RECENT_S."""
+        self.poll()
+        return self._monotonic() - self._rose_at < OOM_RECENT_S

@@ -1,0 +1,4 @@
+"""Child processes that compute moves and play games for people, and the node's connection to them.
+
+Open first: move_workers.py.
+"""
