@@ -16,6 +16,7 @@ from functools import partial
 from types import TracebackType
 from typing import Protocol, Self
 
+from managers.audit.gauntlet_verifier import GauntletVerifier
 from managers.cluster.learning_watchdog import LearningSnapshot, LearningWatchdog
 from managers.cluster.net_reports import NetReports, PendingNetDownload, Receipts
 from managers.cluster.self_report import build_join_command
@@ -37,11 +38,10 @@ from managers.jobs.game_counter import COUNTING_DUTY, GameCounter
 from managers.jobs.gpu.usage import count_jobs_per_gpu
 from managers.jobs.offline_selfplay import OfflineSelfplay
 from managers.local_node import LocalNode
-from managers.promotion.evidence import GauntletVerifier
-from managers.promotion.first_nets import WarmStarter
 from managers.promotion.manual_promotion import ManualPromotion
 from managers.promotion.manual_rollback import ManualRollback
-from managers.promotion.net_intake import NetImporter
+from managers.promotion.net_importer import NetImporter
+from managers.promotion.warm_start import WarmStarter
 from managers.runtime.condition import Condition
 from managers.runtime.every import every
 from managers.runtime.gpu_probe import create_gpu_probe

@@ -1,6 +1,6 @@
 """MemberReliability: members that the leader cannot currently rely on, based on its own observations.
 
-Such nodes do not start jobs (job_reaper.py), submit results that fail verification (managers/promotion/evidence.py),
+Such nodes do not start jobs (job_reaper.py), submit results that fail verification (managers/audit/gauntlet_verifier.py),
 have trained nets that no node can fetch, or send games that do not match their net.
 """
 

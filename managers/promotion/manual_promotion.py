@@ -12,9 +12,10 @@ from itertools import islice
 
 from managers.deciders.learning.promotion_controller import PromotionController, build_policy_input, passed_nets
 from managers.promotion.model_installer import ModelInstaller
-from managers.promotion.net_intake import NetImporter
-from managers.promotion.promotion_result import PromotionResult, last_evaluation, manual_gate_options
-from managers.promotion.promotion_ticket import (
+from managers.promotion.net_importer import NetImporter
+from managers.promotion.request_log import RequestLog
+from managers.promotion.result import PromotionResult, last_evaluation, manual_gate_options
+from managers.promotion.tickets import (
     PromotionRequest,
     PromotionTicket,
     TicketStatus,
@@ -22,7 +23,6 @@ from managers.promotion.promotion_ticket import (
     find_ticket_net,
     ticket_number,
 )
-from managers.promotion.request_log import RequestLog
 from managers.runtime.service import Beat
 from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState, CommandResult

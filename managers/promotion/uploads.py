@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from managers.promotion.net_intake import NetImporter
+from managers.promotion.net_importer import NetImporter
 from managers.runtime.node_folder import NodeFolder
 from managers.state.ports import BusyError
 from ringrift_core.errors import InvalidArgumentError, StorageError

@@ -10,8 +10,8 @@ from managers.deciders.learning.training_coordinator import gate_options
 from managers.deciders.learning.transfer_budgets import should_install_champions
 from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.deciders.sync_strategy import get_selected_strategy
-from managers.promotion.promotion_result import last_evaluation
-from managers.promotion.promotion_ticket import PromotionTicket, list_tickets
+from managers.promotion.result import last_evaluation
+from managers.promotion.tickets import PromotionTicket, list_tickets
 from managers.report.status_records import (
     REQUESTS_MAX,
     ChampionRow,

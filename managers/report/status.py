@@ -22,8 +22,8 @@ from managers.events.transition_text import ActivityLine
 from managers.files.shard_table import MissingShards
 from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.pipeline import PASS_S, Pipeline
-from managers.promotion.promotion_result import opponent_results
-from managers.promotion.promotion_ticket import PromotionTicket
+from managers.promotion.result import opponent_results
+from managers.promotion.tickets import PromotionTicket
 from managers.report.cluster_rows import (
     build_champion_rows,
     build_elo_status,

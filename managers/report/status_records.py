@@ -13,8 +13,8 @@ from managers.cluster.net_reports import NetDownloadReceipt, PendingNetDownload
 from managers.events.event_journal import EventRow
 from managers.events.transition_text import ActivityLine
 from managers.files.shard_table import MissingShards
-from managers.promotion.promotion_result import PromotionResult
-from managers.promotion.promotion_ticket import PromotionTicket
+from managers.promotion.result import PromotionResult
+from managers.promotion.tickets import PromotionTicket
 from managers.report.condition_rows import FindingRow, SlowdownCause, WaitRow
 from managers.runtime.condition import Condition
 from managers.runtime.duty import DutyStatus

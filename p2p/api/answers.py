@@ -5,8 +5,8 @@ from pydantic import BaseModel, ConfigDict, Field
 from managers.cluster.usage_history import MachineUsage, UsageSeries
 from managers.events.event_journal import EventRow
 from managers.jobs.log_tail_store import LogTail
-from managers.promotion.promotion_result import GauntletPlan, PromotionResult
-from managers.promotion.promotion_ticket import PromotionTicket
+from managers.promotion.result import GauntletPlan, PromotionResult
+from managers.promotion.tickets import PromotionTicket
 from managers.report.job_view import JobDetail
 from managers.report.model_history import GateReport, NetAncestor
 from managers.report.model_rows import EloRow, ModelRow

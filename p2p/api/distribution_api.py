@@ -14,7 +14,7 @@ from pathlib import Path
 
 from aiohttp import web
 
-from managers.promotion.promotion_ticket import PromotionRequest
+from managers.promotion.tickets import PromotionRequest
 from managers.report.cluster_rows import champion_distribution
 from managers.state.commands import SetSyncStrategy
 from managers.state.learners import Learner, SyncOverride

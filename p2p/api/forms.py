@@ -5,7 +5,7 @@ from typing import Literal
 from pydantic import BaseModel, ConfigDict, Field
 
 from managers.events.event import Reason
-from managers.promotion.promotion_ticket import ModelPath
+from managers.promotion.tickets import ModelPath
 from managers.state.record import Name, StateRecord, Text
 from p2p.net.credentials import CHARS_MAX
 from ringrift_core.config.field_types import NetSize

@@ -15,8 +15,8 @@ from typing import TypeVar
 from pydantic import BaseModel, ValidationError
 
 from managers.promotion.manual_rollback import RollbackResult
-from managers.promotion.net_intake import VERSION, version_path
-from managers.promotion.promotion_ticket import PromotionTicket, ticket_number
+from managers.promotion.net_importer import VERSION, version_path
+from managers.promotion.tickets import PromotionTicket, ticket_number
 from managers.promotion.version_numbers import VersionNumbers
 from p2p.api.answers import PromotionsResponse
 from p2p.api.distribution_api import find_learner_for_net, find_net_file, require_strategy_support

@@ -19,8 +19,8 @@ from dataclasses import asdict
 from aiohttp import web
 from pydantic import TypeAdapter, ValidationError
 
-from managers.promotion.promotion_result import last_evaluation, plan_gauntlet
-from managers.promotion.promotion_ticket import PromotionRequest, list_tickets
+from managers.promotion.result import last_evaluation, plan_gauntlet
+from managers.promotion.tickets import PromotionRequest, list_tickets
 from managers.state.ports import BusyError
 from p2p.api.answers import (
     BaselineResponse,

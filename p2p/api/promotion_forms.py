@@ -5,7 +5,7 @@ from typing import Annotated, Self
 
 from pydantic import Field, model_validator
 
-from managers.promotion.promotion_ticket import ModelPath, PromotionRequest
+from managers.promotion.tickets import ModelPath, PromotionRequest
 from managers.state.record import StateRecord, Text
 from p2p.net.errors import RequestError
 from ringrift_core.errors import InvalidArgumentError

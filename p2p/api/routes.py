@@ -17,7 +17,7 @@ from managers.experiments.records import AdoptRequest, ExperimentList, Experimen
 from managers.files.file_ref import FileRef
 from managers.jobs.log_tail_store import UPLOAD_BYTES_MAX, LogTailUpload
 from managers.promotion.manual_rollback import RollbackResult
-from managers.promotion.promotion_ticket import PromotionTicket
+from managers.promotion.tickets import PromotionTicket
 from managers.rental.costs import BudgetRequest, CostReport
 from managers.rental.ledger import Ledger
 from managers.rental.spending import SpendingHistory

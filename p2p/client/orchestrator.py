@@ -17,9 +17,9 @@ from pathlib import Path
 
 from managers.deciders.scheduling.selfplay_scheduler import JobTargets
 from managers.events.catalog import TrainingCompleted
-from managers.promotion.net_intake import version_path
-from managers.promotion.promotion_result import PromotionResult
-from managers.promotion.promotion_ticket import PromotionTicket, ticket_number
+from managers.promotion.net_importer import version_path
+from managers.promotion.result import PromotionResult
+from managers.promotion.tickets import PromotionTicket, ticket_number
 from managers.report.status_records import NodeStatus
 from p2p.api.answers import JobResponse, QueuedJobResponse
 from p2p.api.scheduling_records import CleanupResponse, NodeSchedule, SchedulingResponse

@@ -3,8 +3,8 @@
 import asyncio
 from typing import Self
 
-from managers.promotion.promotion_result import PromotionResult
-from managers.promotion.promotion_ticket import PromotionRequest
+from managers.promotion.result import PromotionResult
+from managers.promotion.tickets import PromotionRequest
 from managers.state.ports import BusyError
 from p2p.api.answers import PromotionsResponse
 from p2p.client.attached import node_on_this_thread

@@ -17,9 +17,9 @@ from typing import Protocol, TypeVar
 from pydantic import BaseModel, ValidationError
 
 from managers.promotion.manual_rollback import RollbackResult
-from managers.promotion.net_intake import version_path
-from managers.promotion.promotion_result import GauntletPlan, PromotionResult
-from managers.promotion.promotion_ticket import NUMBER_MIN, PromotionRequest, PromotionTicket, TicketStatus
+from managers.promotion.net_importer import version_path
+from managers.promotion.result import GauntletPlan, PromotionResult
+from managers.promotion.tickets import NUMBER_MIN, PromotionRequest, PromotionTicket, TicketStatus
 from p2p.api.answers import DistributionResponse
 from p2p.api.promotion_forms import RollbackRequest
 from p2p.client.cluster_status import with_reports

@@ -21,7 +21,7 @@ from managers.jobs.local.launcher import LauncherSettings, LocalLauncher, job_co
 from managers.local_node import LocalNode, NodeSession
 from managers.log.local_consensus import LocalConsensus
 from managers.pipeline import EVERYTHING, Pipeline
-from managers.promotion.net_intake import NetImporter
+from managers.promotion.net_importer import NetImporter
 from managers.runtime.condition import Condition
 from managers.runtime.every import every
 from managers.runtime.live_settings import LiveSettings

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import typer
 
-from managers.promotion.net_intake import version_path
-from managers.promotion.promotion_result import PromotionResult
-from managers.promotion.promotion_ticket import PromotionRequest
+from managers.promotion.net_importer import version_path
+from managers.promotion.result import PromotionResult
+from managers.promotion.tickets import PromotionRequest
 from p2p.api.promotion_forms import RollbackRequest
 from p2p.client.nets import NetClient
 from p2p.client.node_http import NodeHttp

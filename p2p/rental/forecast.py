@@ -8,9 +8,9 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from managers.audit.verification_budget import DUTY
 from managers.deciders.audit.schedule import OWN_DUTY
 from managers.deciders.learning.transfer_budgets import LEADER_BYTES_S, PLAYER_BYTES_S
-from managers.promotion.verification_budget import DUTY
 from managers.rental.auto_scaling import AutoScaler, MatchedOffer
 from managers.rental.costs import CostReport
 from managers.rental.ledger import HOUR_S, AccountStatus, Ledger, RentalPhase

@@ -5,10 +5,10 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from managers.audit.gauntlet_verifier import VERIFYING
+from managers.audit.verification_budget import new_verification_budget, search_limit_s
 from managers.deciders.audit.schedule import AuditAssignment, AuditResult, AuditSchedule
 from managers.deciders.learning.promotion_controller import PromotionBlocker
-from managers.promotion.evidence import VERIFYING
-from managers.promotion.verification_budget import new_verification_budget, search_limit_s
 from managers.state.learners import Learner, NetRecord
 from managers.state.tasks import GauntletOutcome, GauntletTask
 from ringrift_core.evaluation import evidence

@@ -6,8 +6,8 @@ from functools import partial
 
 from aiohttp import web
 
-from managers.promotion.net_intake import VERSION
-from managers.promotion.promotion_result import manual_gate_options
+from managers.promotion.net_importer import VERSION
+from managers.promotion.result import manual_gate_options
 from managers.report.model_rows import ModelRow
 from managers.state.apply import derive_seed
 from managers.state.cluster_state import CommandResult

@@ -10,7 +10,7 @@ from functools import partial
 
 from aiohttp import web
 
-from managers.promotion.net_intake import version_path
+from managers.promotion.net_importer import version_path
 from managers.promotion.uploads import IDLE_S, Upload, UploadStore
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 import pytest
 import torch
 
-from managers.promotion.net_intake import NetImporter
+from managers.promotion.net_importer import NetImporter
 from managers.runtime.node_folder import NodeFolder
 from managers.state.schema import NotFinalizedError
 from ringrift_core.commands.net import create_net_file, export_net_file

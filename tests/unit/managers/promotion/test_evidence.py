@@ -7,13 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from managers.audit import gauntlet_verifier
+from managers.audit.gauntlet_verifier import MISSING_S, RETRY_S, GauntletVerifier, update_unrated_matches
+from managers.audit.verification_budget import BURST_S, DUTY
 from managers.deciders.audit.trust import Quarantine
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.learning.promotion_controller import PromotionController
-from managers.promotion import evidence
-from managers.promotion.evidence import MISSING_S, RETRY_S, GauntletVerifier
-from managers.promotion.unrated_matches import update_unrated_matches
-from managers.promotion.verification_budget import BURST_S, DUTY
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Assign, Complete, QueueGauntlet, Release
@@ -88,7 +87,7 @@ class Desk:
 
 @pytest.fixture(autouse=True)
 def quick_looks(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(evidence, "POLL_S", 0.01)
+    monkeypatch.setattr(gauntlet_verifier, "POLL_S", 0.01)
 
 
 def test_what_ones_own_machines_have_played_is_believed_without_a_process(tmp_path: Path):

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.promotion.first_nets import WarmStarter
-from managers.promotion.net_intake import NetImporter, version_path
+from managers.promotion.net_importer import NetImporter, version_path
+from managers.promotion.warm_start import WarmStarter
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import HaltAll

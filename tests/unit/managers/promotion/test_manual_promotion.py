@@ -12,8 +12,8 @@ import pytest
 from managers.deciders.learning.promotion_controller import FETCH_S, PromotionController
 from managers.log.local_consensus import LocalConsensus
 from managers.promotion.manual_promotion import REQUESTS_MAX, ManualPromotion
-from managers.promotion.promotion_result import PromotionResult, manual_gate_options, plan_gauntlet
-from managers.promotion.promotion_ticket import (
+from managers.promotion.result import PromotionResult, manual_gate_options, plan_gauntlet
+from managers.promotion.tickets import (
     PromotionRequest,
     PromotionTicket,
     TicketStatus,

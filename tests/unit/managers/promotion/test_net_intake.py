@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import torch
 
-from managers.promotion.net_intake import NetImporter, resolve_model_path
+from managers.promotion.net_importer import NetImporter, resolve_model_path
 from managers.runtime.node_folder import NodeFolder
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game

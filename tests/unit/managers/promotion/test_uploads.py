@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from managers.promotion.net_intake import NetImporter
+from managers.promotion.net_importer import NetImporter
 from managers.promotion.uploads import IDLE_S, UPLOADS_MAX, UploadStore
 from managers.runtime.node_folder import NodeFolder
 from managers.state.ports import BusyError

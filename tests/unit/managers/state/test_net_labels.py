@@ -3,7 +3,7 @@
 import pytest
 
 from managers.deciders.learning.promotion_controller import passed_nets
-from managers.promotion.promotion_result import last_evaluation
+from managers.promotion.result import last_evaluation
 from managers.state import learners, net_labels
 from managers.state.commands import LabelNet, QueueGauntlet
 from managers.state.net_labels import choose_free_name, normalize_name

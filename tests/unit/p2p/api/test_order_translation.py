@@ -11,9 +11,9 @@ import pytest
 
 from managers.pipeline import Pipeline
 from managers.promotion.manual_rollback import RollbackResult
-from managers.promotion.net_intake import version_path
-from managers.promotion.promotion_result import PromotionResult
-from managers.promotion.promotion_ticket import PromotionRequest, PromotionTicket, ticket_number
+from managers.promotion.net_importer import version_path
+from managers.promotion.result import PromotionResult
+from managers.promotion.tickets import PromotionRequest, PromotionTicket, ticket_number
 from p2p.api import order_translation
 from p2p.api.forwarding import FORWARDED_BY, BodyTranslation
 from p2p.api.order_translation import NOT_HERE_YET, OLD_LEADER_MESSAGE, NetPathTranslator

@@ -16,7 +16,7 @@ from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
 from managers.pipeline import REQUESTED_PROMOTIONS, Pipeline
 from managers.promotion import manual_promotion
-from managers.promotion.promotion_ticket import ticket_number
+from managers.promotion.tickets import ticket_number
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Promote
 from managers.state.machine import StateMachine

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from managers.promotion import manual_promotion
-from managers.promotion.promotion_ticket import PromotionRequest, PromotionTicket, ticket_number
 from managers.promotion.request_log import RequestLog
+from managers.promotion.tickets import PromotionRequest, PromotionTicket, ticket_number
 from tests.unit.p2p.api.test_order_translation import follower, told
 from tests.unit.p2p.api.test_promotion_api import HEX8, asked, get, post
 from tests.unit.registry.nets import family

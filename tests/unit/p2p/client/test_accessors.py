@@ -10,7 +10,7 @@ import pytest
 import p2p.client
 from managers.cluster.heartbeats import NodesSnapshot
 from managers.cluster.machine_reports import OWN_VERSIONS
-from managers.promotion.promotion_result import PromotionResult
+from managers.promotion.result import PromotionResult
 from managers.report.cluster_rows import build_node_rows
 from managers.report.status import StatusInputs, build_node_status
 from managers.state.cluster_state import ClusterState

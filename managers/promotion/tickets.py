@@ -10,8 +10,8 @@ from typing import Annotated
 
 from pydantic import Field
 
-from managers.promotion.net_intake import version_path
-from managers.promotion.promotion_result import PromotionResult, build_result
+from managers.promotion.net_importer import version_path
+from managers.promotion.result import PromotionResult, build_result
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner, NetRecord, NetStatus
 from managers.state.record import Count, StateRecord, Text

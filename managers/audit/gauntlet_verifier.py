@@ -1,7 +1,9 @@
-"""GauntletVerifier: verifies, on the leader, what guest machines have reported about nets.
+"""Verifies the gauntlets that guests have played, and takes refuted or withdrawn matches out of the ratings.
+
+The files stay, because a person may restore a guest, and because gauntlet results refer to them.
 
 A net trained by a guest must be on this node before it becomes champion, which means that it has been read in full
-(net_intake.py). A gauntlet that guests have played, in whole or in part, is checked with its matches by a child
+(net_importer.py). A gauntlet that guests have played, in whole or in part, is checked with its matches by a child
 process (ringrift_core/jobs/evidence.py), whether the net has passed or not. Nets and games from the cluster's own
 machines need neither check. On every node, the matches of withdrawn guests and of refuted gauntlets are taken out of
 the ratings.
@@ -13,18 +15,18 @@ gives its place to a newer one with the same verdict.
 import asyncio
 import logging
 import shutil
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from time import monotonic
 
+from managers.audit.verification_budget import new_verification_budget, search_limit_s
 from managers.deciders.audit.canary_cross_check import GetWithdrawn
 from managers.deciders.audit.trust import Quarantine, is_trusted_net
 from managers.deciders.learning.promotion_controller import PromotionBlocker
 from managers.deciders.scheduling.gauntlet_parts import find_parts, part_chunk
 from managers.jobs.job_manager import LOCAL_JOB_PREFIX
 from managers.jobs.spec_builder import build_job_spec
-from managers.promotion.unrated_matches import update_unrated_matches
-from managers.promotion.verification_budget import new_verification_budget, search_limit_s
 from managers.runtime.every import every
 from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
@@ -32,12 +34,14 @@ from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner, NetRecord
 from managers.state.ports import JobProcess, Launcher, LaunchRequest, StateSource
-from managers.state.tasks import GauntletOutcome, GauntletTask
+from managers.state.tasks import CanaryOutcome, GauntletOutcome, GauntletTask
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, read_gauntlet
 from ringrift_core.evaluation.sprt import SprtOutcome
+from ringrift_core.evaluation.unrated import read_unrated, write_unrated
 from ringrift_core.jobs.spec import GauntletSpec, VerificationSpec
 
+REFUTED = "refuted"  # in place of a guest's name
 POLL_S = 1.0
 MISSING_S = 600.0  # for the files to come from other nodes; then the gauntlet counts as refuted
 CHECK_S = 1800.0  # for a check; most take seconds
@@ -46,9 +50,36 @@ RETRY_S = 60.0  # before a check that could not be made is tried again
 KNOWN_MAX = 1000  # gauntlets whose findings are remembered
 BLOCKS_MAX = 1 << 30  # beyond the last block of any row
 VERIFYING = PromotionBlocker("verifying the gauntlet games that other machines played")
-
 BlockRange = tuple[int, int, int]  # index of a row, its first block, and the one after the last
+
 logger = logging.getLogger(__name__)
+
+
+def update_unrated_matches(
+    folder: NodeFolder, state: ClusterState, guests: Collection[str], refuted: Collection[str]
+) -> None:
+    """Update the list of each configuration; `refuted` are stems of gauntlets. StorageError if it cannot be stored."""
+    found: dict[str, dict[str, str]] = defaultdict(dict)
+    for job in state.jobs.finished.values() if guests or refuted else ():
+        if isinstance(job.outcome, GauntletOutcome) and job.outcome.result in refuted:
+            found[job.game] |= dict.fromkeys(_match_stems(job, folder), REFUTED)
+        elif job.node is not None and job.node in guests:
+            found[job.game] |= dict.fromkeys(_match_stems(job, folder), job.node)
+    for game in state.learners:
+        listed = read_unrated(folder.results(game))
+        kept = {stem: reason for stem, reason in listed.items() if reason == REFUTED or reason in guests}
+        if (unrated := found[game] | kept) != listed:
+            write_unrated(folder.results(game), unrated)
+
+
+def _match_stems(job: Job, folder: NodeFolder) -> list[str]:
+    """The stems of a job's matches; those of a gauntlet are known only if its result is on this node."""
+    if isinstance(job.outcome, CanaryOutcome):
+        return [it.match for it in job.outcome.blocks]
+    if isinstance(job.outcome, GauntletOutcome):
+        with suppress(StorageError):
+            return [row.match for row in read_gauntlet(folder.gauntlet(job.game, job.outcome.result)).rows]
+    return []
 
 
 class GauntletVerifier:

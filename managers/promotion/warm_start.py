@@ -9,8 +9,8 @@ from contextlib import suppress
 
 from managers.deciders.learning.fallback_nets import find_related_champion
 from managers.promotion.manual_promotion import ManualPromotion
-from managers.promotion.net_intake import READ_S, NetImporter, version_path
-from managers.promotion.promotion_ticket import PromotionRequest
+from managers.promotion.net_importer import READ_S, NetImporter, version_path
+from managers.promotion.tickets import PromotionRequest
 from managers.runtime.every import every
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.service import Beat, Service
