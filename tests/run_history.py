@@ -2,7 +2,7 @@
 
 from functools import cache
 
-from managers.rental.spending import SpendingHistory
+from managers.rental.spending_history import SpendingHistory
 from managers.report.learning_curves import build_learning_curves
 from managers.state.commands import Complete
 from managers.state.run_history import LossSample

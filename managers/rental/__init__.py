@@ -1,4 +1,4 @@
 """Rented machines: how many there should be, each one's life cycle, and what they cost.
 
-Everything here is pure: the service in p2p/rental calls the providers. Open first: provider.py, life_cycle.py.
+Everything here is pure: the service in p2p/rental calls the providers. Open first: provider.py, ledger_updates.py.
 """

@@ -12,13 +12,13 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from managers.rental.budget_limits import MINUTE_S, budget_runway_s, exceeds_limit, shutdown_reserve_s
 from managers.rental.cluster_view import ClusterView
 from managers.rental.demand import PROBES
 from managers.rental.ledger import HOUR_S, Ledger, Rental, RentalPhase
-from managers.rental.life_cycle import FORGIVEN_S, host_key, machine_type
-from managers.rental.limits import MINUTE_S, budget_runway_s, exceeds_limit, shutdown_reserve_s
+from managers.rental.ledger_updates import FORGIVEN_S, host_key, machine_type
 from managers.rental.provider import MachineOffer
-from managers.rental.traffic import TrafficMeter
+from managers.rental.traffic_costs import TrafficMeter
 from ringrift_core.backoff import backoff_s
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan, RentalSettings
 

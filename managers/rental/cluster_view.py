@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from managers.rental.traffic import TrafficReading
+from managers.rental.traffic_costs import TrafficReading
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,7 +20,7 @@ class RentedNode:
 
 @dataclass(frozen=True, slots=True)
 class ClusterView:
-    """The cluster at one moment; view_builder.py builds it."""
+    """The cluster at one moment; cluster_view_builder.py builds it."""
 
     nodes: Mapping[str, RentedNode] = field(default_factory=dict)  # by name
     work: str = ""  # what more machines would do; "": nothing

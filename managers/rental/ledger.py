@@ -4,7 +4,7 @@
         \\--> requested --^
 
 The node that rents stores the ledger before it sends an order, so no machine is forgotten. A rental leaves the ledger
-when its provider's listings have confirmed that the machine is gone. What changes a ledger is in life_cycle.py.
+when its provider's listings have confirmed that the machine is gone. What changes a ledger is in ledger_updates.py.
 """
 
 from enum import StrEnum
@@ -13,7 +13,7 @@ from typing import Annotated
 from pydantic import Field, field_validator
 
 from managers.rental.provider import MachineStatus
-from managers.rental.traffic import TrafficMeter
+from managers.rental.traffic_costs import TrafficMeter
 from managers.state.record import Count, Elo, Name, StateRecord, Text, Time
 from ringrift_core.config.rental_section import RentalPlan
 
@@ -78,7 +78,7 @@ class Rental(StateRecord):
 
     @property
     def is_billed(self) -> bool:
-        """False once it is destroyed and unlisted; life_cycle.py charges the gap if it is listed again."""
+        """False once it is destroyed and unlisted; ledger_updates.py charges the gap if it is listed again."""
         return not (self.phase is RentalPhase.ENDING and self.absent_at)
 
     @property

@@ -1,4 +1,4 @@
-"""Provider: the operations of a service that rents out machines, and what it reports about them.
+"""Provider: the interface to a service that rents out machines, its records, and the hardware that we require.
 
 p2p/rental has an adapter for each provider. No provider offers an idempotency key, so a machine is found again by its
 name, which is unique and chosen before the machine is asked for.
@@ -9,8 +9,14 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Protocol, runtime_checkable
 
-from managers.rental.traffic import FREE, TrafficPrice
+from managers.rental.traffic_costs import FREE, TrafficPrice
 from ringrift_core.errors import RingriftError
+
+COMPUTE_CAPABILITY_MIN = 7.5  # Turing: the CUDA 13 builds of PyTorch in constraints.txt have no code for older GPUs
+GPU_MEMORY_GB_MIN = 7.5  # an 8 GB model, of which the driver reserves a part; each process has its own CUDA context
+MEMORY_GB_PER_GPU = 8  # the node and four processes that use CUDA (managers/deciders/scheduling/job_resources.py)
+MEMORY_GB_MIN = 2
+LINK_MBIT_MIN = 100.0  # each way: PyTorch is installed in about five minutes, and a net is passed on in seconds
 
 
 class MachineStatus(StrEnum):
@@ -118,7 +124,7 @@ class Provider(Protocol):
         ...
 
     async def search_offers(self, search: OfferSearch) -> Sequence[MachineOffer]:
-        """Suitable machines (requirements.py) that could be rented now, the cheapest first."""
+        """Suitable machines (provider.py) that could be rented now, the cheapest first."""
         ...
 
     async def list_machines(self) -> Sequence[ListedMachine]:
@@ -154,3 +160,22 @@ class BulkDestroyer(Protocol):
     async def destroy_many(self, machine_ids: Sequence[str]) -> None:
         """Like `Provider.destroy`; after a ProviderError any of the machines may still exist."""
         ...
+
+
+def required_memory_gb(gpus: int) -> int:
+    """The host memory for a machine with this many GPUs."""
+    return max(MEMORY_GB_MIN, MEMORY_GB_PER_GPU * gpus)
+
+
+def meets_requirements(offer: MachineOffer, search: OfferSearch) -> bool:
+    """Whether an offer meets the requirements, as far as its provider describes it."""
+    hardware = offer.hardware
+    minimums = (
+        (hardware.compute_capability, COMPUTE_CAPABILITY_MIN if search.gpus else 0),
+        (hardware.gpu_memory_gb, GPU_MEMORY_GB_MIN if search.gpus else 0),
+        (hardware.memory_gb, required_memory_gb(search.gpus)),
+        (hardware.disk_gb, search.disk_gb),
+        (hardware.download_mbit, LINK_MBIT_MIN),
+        (hardware.upload_mbit, LINK_MBIT_MIN),
+    )
+    return all(value is None or value >= minimum for value, minimum in minimums)

@@ -1,6 +1,6 @@
 """LearningCurves: all training runs of a game, placed on the axes samples, time and cost. Pure."""
 
-from managers.rental.spending import SpendingHistory
+from managers.rental.spending_history import SpendingHistory
 from managers.state.cluster_state import ClusterState
 from managers.state.record import StateRecord
 from managers.state.run_history import LossSample, RunRecord, RunSummary, rebuild_history

@@ -6,7 +6,7 @@ from functools import partial
 from aiohttp import web
 
 from managers.deciders.learning.training_coordinator import gate_options
-from managers.rental.spending import read_spending
+from managers.rental.spending_history import read_spending
 from managers.report.curve_export import encode_csv, encode_tensorboard, tensorboard_filename
 from managers.report.curves import build_live_curves
 from managers.report.learning_curves import LearningCurves, build_learning_curves

@@ -18,10 +18,10 @@ from managers.files.file_ref import FileRef
 from managers.jobs.log_tail_store import UPLOAD_BYTES_MAX, LogTailUpload
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.tickets import PromotionTicket
-from managers.rental.costs import BudgetRequest, CostReport
+from managers.rental.cost_report import BudgetRequest, CostReport
 from managers.rental.ledger import Ledger
-from managers.rental.spending import SpendingHistory
-from managers.rental.traffic import TrafficCounters
+from managers.rental.spending_history import SpendingHistory
+from managers.rental.traffic_costs import TrafficCounters
 from managers.report.advice_records import Advice
 from managers.report.curves import LiveCurves
 from managers.report.learning_curves import LearningCurves

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from managers.rental.spending import copy_spending
+from managers.rental.spending_history import copy_spending
 from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from managers.log.durable_log import DurableLog
 from managers.log.log_files import DiskFolder
-from managers.rental.spending import copy_spending
+from managers.rental.spending_history import copy_spending
 from managers.runtime.node_folder import NodeFolder
 from managers.state.apply import apply
 from managers.state.cluster_state import ClusterState

@@ -9,7 +9,7 @@ import typer
 from p2p.cli.node_target import FolderOption, NodeTarget, RawJsonOption, UrlOption, call_node, choose_node, parse_json
 
 if TYPE_CHECKING:
-    from managers.rental.costs import CostReport
+    from managers.rental.cost_report import CostReport
     from managers.rental.ledger import Ledger
     from p2p.rental.ledger_file import LedgerFile
     from ringrift_core.config.loading import LoadedSettings
@@ -101,7 +101,7 @@ def fetch_costs(
     target: NodeTarget, path: str = "/costs", method: str = "GET", body: dict[str, object] | None = None
 ) -> "CostReport":
     """The costs, as a node answers."""
-    from managers.rental.costs import CostReport
+    from managers.rental.cost_report import CostReport
 
     return parse_json(CostReport, call_node(target, path, method, body))
 
@@ -110,7 +110,7 @@ def read_current_costs(loaded: "LoadedSettings", target: NodeTarget, *, is_remot
     """What the cluster has rented and spent, from its running node or else from the ledger on this disk."""
     import asyncio
 
-    from managers.rental.costs import CostReport, build_cost_report
+    from managers.rental.cost_report import CostReport, build_cost_report
     from p2p.net.node_errors import NodeUnreachable
     from ringrift_core.errors import StorageError
 

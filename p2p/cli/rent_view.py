@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from managers.rental.costs import CostReport
+from managers.rental.cost_report import CostReport
 from managers.state.line import one_line
 from p2p.cli.table import TerminalTable
 

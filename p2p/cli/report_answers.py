@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 from pydantic import BaseModel
 
-from managers.rental.costs import CostReport
+from managers.rental.cost_report import CostReport
 from managers.report.advice_records import Advice
 from managers.report.curves import LiveCurves
 from managers.report.learning_curves import LearningCurves

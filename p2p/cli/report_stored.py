@@ -7,7 +7,7 @@ from urllib.parse import parse_qs, urlsplit
 from pydantic import BaseModel
 
 from managers.deciders.learning.training_coordinator import gate_options
-from managers.rental.spending import SpendingHistory, read_spending
+from managers.rental.spending_history import SpendingHistory, read_spending
 from managers.report.advice import build_advice
 from managers.report.curves import build_live_curves
 from managers.report.job_view import JobFilter, list_job_rows

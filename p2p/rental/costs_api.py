@@ -13,7 +13,7 @@ import hmac
 from aiohttp import web
 from pydantic import ValidationError
 
-from managers.rental.costs import BudgetRequest, CostReport
+from managers.rental.cost_report import BudgetRequest, CostReport
 from p2p.api.elsewhere import PeerQueries
 from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response

@@ -12,11 +12,11 @@ from managers.audit.verification_budget import DUTY
 from managers.deciders.audit.schedule import OWN_DUTY
 from managers.deciders.learning.transfer_budgets import LEADER_BYTES_S, PLAYER_BYTES_S
 from managers.rental.auto_scaling import AutoScaler, MatchedOffer
-from managers.rental.costs import CostReport
+from managers.rental.budget_limits import MINUTE_S, shutdown_reserve_s
+from managers.rental.cost_report import CostReport
 from managers.rental.ledger import HOUR_S, AccountStatus, Ledger, RentalPhase
-from managers.rental.limits import MINUTE_S, shutdown_reserve_s
 from managers.rental.provider import MachineOffer, ProviderError
-from managers.rental.traffic import FREE, GB, TrafficPrice
+from managers.rental.traffic_costs import FREE, GB, TrafficPrice
 from managers.runtime.steady_clock import SteadyClock
 from managers.state.record import StateRecord
 from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S

@@ -9,7 +9,7 @@ from contextlib import suppress
 
 from managers.local_node import LocalNode
 from managers.rental.cluster_view import ClusterView
-from managers.rental.view_builder import RenterObservations, build_cluster_view
+from managers.rental.cluster_view_builder import RenterObservations, build_cluster_view
 from managers.state.commands import CommandPayload, Drain
 from managers.state.members import RENTER
 from p2p.membership.bootstrap import NodeContact, list_voter_contacts

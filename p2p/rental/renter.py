@@ -12,19 +12,10 @@ from functools import partial
 from typing import Protocol
 
 from managers.rental.auto_scaling import CLOSED_S, AutoScaler, MatchedOffer, count_useful_machines
+from managers.rental.budget_limits import enforce_limits
 from managers.rental.cluster_view import ClusterView
-from managers.rental.duties import (
-    machines_to_destroy,
-    machines_to_drain,
-    machines_to_extend,
-    mark_drained,
-    mark_resumed,
-    record_destroy_call,
-    record_expiry,
-)
-from managers.rental.idle_detection import extend_deadlines, update_rental_phases
 from managers.rental.ledger import Ledger, Rental
-from managers.rental.life_cycle import (
+from managers.rental.ledger_updates import (
     apply_charges,
     apply_machine_list,
     record_listing_error,
@@ -33,7 +24,16 @@ from managers.rental.life_cycle import (
     record_order_unconfirmed,
     record_planned_order,
 )
-from managers.rental.limits import enforce_limits
+from managers.rental.machine_health import extend_deadlines, update_rental_phases
+from managers.rental.pending_actions import (
+    machines_to_destroy,
+    machines_to_drain,
+    machines_to_extend,
+    mark_drained,
+    mark_resumed,
+    record_destroy_call,
+    record_expiry,
+)
 from managers.rental.provider import (
     AccountBlockedError,
     BulkDestroyer,

@@ -15,13 +15,19 @@ from typing import Any, Self
 from pydantic import ValidationError
 
 from managers.local_node import LocalNode
-from managers.rental.costs import BudgetRequest, CostReport, apply_budget_request, build_cost_report, is_all_destroyed
-from managers.rental.duties import find_upkeep_error
+from managers.rental.cluster_view_builder import RenterObservations
+from managers.rental.cost_report import (
+    BudgetRequest,
+    CostReport,
+    apply_budget_request,
+    build_cost_report,
+    is_all_destroyed,
+)
 from managers.rental.ledger import Ledger
-from managers.rental.life_cycle import RenterRoleGrant, take_over_ledger
+from managers.rental.ledger_updates import RenterRoleGrant, take_over_ledger
+from managers.rental.pending_actions import find_upkeep_error
 from managers.rental.provider import MachineOrder, Provider
-from managers.rental.traffic import READING_S
-from managers.rental.view_builder import RenterObservations
+from managers.rental.traffic_costs import READING_S
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutySpec

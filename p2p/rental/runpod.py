@@ -16,6 +16,7 @@ from datetime import UTC, datetime
 from pydantic import AliasPath, BaseModel, ConfigDict, Field, ValidationError
 
 from managers.rental.provider import (
+    MEMORY_GB_PER_GPU,
     AccountBlockedError,
     ListedMachine,
     MachineOffer,
@@ -26,8 +27,8 @@ from managers.rental.provider import (
     OfferSearch,
     OrderRefusedError,
     ProviderError,
+    meets_requirements,
 )
-from managers.rental.requirements import MEMORY_GB_PER_GPU, meets_requirements
 from managers.state.line import one_line
 from p2p.rental.order import CUDA_MIN, HOME
 from p2p.rental.own_machine import URLS

@@ -8,7 +8,7 @@ from aiohttp import web
 from pydantic import ValidationError
 
 from managers.local_node import LocalNode
-from managers.rental.spending import BYTES_MAX, SpendingHistory, read_spending, write_spending
+from managers.rental.spending_history import BYTES_MAX, SpendingHistory, read_spending, write_spending
 from managers.runtime.every import periodic_service
 from p2p.consensus.following import NodeRequester
 from p2p.exchange.node_files import current_leader

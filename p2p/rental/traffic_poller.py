@@ -1,4 +1,4 @@
-"""Reads the network counters of rented machines, from which managers/rental/traffic.py computes their cost."""
+"""Reads the network counters of rented machines, from which managers/rental/traffic_costs.py computes their cost."""
 
 import logging
 from collections.abc import Callable
@@ -7,7 +7,7 @@ import psutil
 from pydantic import ValidationError
 
 from managers.rental.ledger import Ledger, RentalPhase
-from managers.rental.traffic import FREE, READING_S, TrafficCounters, TrafficReading
+from managers.rental.traffic_costs import FREE, READING_S, TrafficCounters, TrafficReading
 from p2p.consensus.following import NodeRequester
 from p2p.net.node_calls import CallError
 from p2p.rental.worker_pool import run_concurrently

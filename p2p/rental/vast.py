@@ -12,6 +12,9 @@ from collections.abc import Mapping, Sequence
 from pydantic import BaseModel, Field, ValidationError
 
 from managers.rental.provider import (
+    COMPUTE_CAPABILITY_MIN,
+    GPU_MEMORY_GB_MIN,
+    LINK_MBIT_MIN,
     AccountBlockedError,
     ListedMachine,
     MachineOffer,
@@ -22,15 +25,10 @@ from managers.rental.provider import (
     OfferSearch,
     OrderRefusedError,
     ProviderError,
-)
-from managers.rental.requirements import (
-    COMPUTE_CAPABILITY_MIN,
-    GPU_MEMORY_GB_MIN,
-    LINK_MBIT_MIN,
     meets_requirements,
     required_memory_gb,
 )
-from managers.rental.traffic import FREE, TrafficPrice
+from managers.rental.traffic_costs import FREE, TrafficPrice
 from managers.state.line import one_line
 from p2p.rental.order import CUDA_MIN
 from p2p.rental.own_machine import URLS

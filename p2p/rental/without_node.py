@@ -5,9 +5,9 @@ from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack, suppress
 
 from managers.rental.cluster_view import ClusterView
-from managers.rental.costs import is_all_destroyed
+from managers.rental.cost_report import is_all_destroyed
 from managers.rental.ledger import Ledger
-from managers.rental.life_cycle import RenterRoleGrant, take_over_ledger
+from managers.rental.ledger_updates import RenterRoleGrant, take_over_ledger
 from managers.rental.provider import MachineOrder
 from managers.runtime.steady_clock import SteadyClock
 from p2p.net.credentials import SecretToken

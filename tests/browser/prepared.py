@@ -14,7 +14,7 @@ from managers.cluster.usage_history import MachineUsage, UsageSample
 from managers.events.event_journal import EventRow
 from managers.events.transition_text import ActivityLine, Importance
 from managers.jobs.log_tail_store import LogTail
-from managers.rental.costs import CostReport, MachineCosts, MachineTypeCosts
+from managers.rental.cost_report import CostReport, MachineCosts, MachineTypeCosts
 from managers.rental.ledger import RentalPhase
 from managers.report.advice_records import Advice, AdviceRow, Headline, RemedyButton
 from managers.report.advice_records import RemedyButton as Button

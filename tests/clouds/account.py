@@ -15,8 +15,8 @@ from managers.rental.provider import (
     OfferSearch,
     OrderRefusedError,
     ProviderError,
+    meets_requirements,
 )
-from managers.rental.requirements import meets_requirements
 from p2p.rental import vast
 from tests.clouds.market import CallFault, Host, Market, MarketError, RentedMachine, State
 

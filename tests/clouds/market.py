@@ -23,7 +23,7 @@ from itertools import count
 from math import inf
 
 from managers.rental.provider import MachineOrder, OfferHardware
-from managers.rental.traffic import FREE, TrafficPrice
+from managers.rental.traffic_costs import FREE, TrafficPrice
 
 HOUR = 3600.0
 MODERN = OfferHardware(8.9, gpu_memory_gb=24, memory_gb=64, disk_gb=500, download_mbit=500, upload_mbit=500)

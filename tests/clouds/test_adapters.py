@@ -20,7 +20,7 @@ from managers.rental.provider import (
     Provider,
     ProviderError,
 )
-from managers.rental.traffic import TrafficPrice
+from managers.rental.traffic_costs import TrafficPrice
 from p2p.net.credentials import SecretToken
 from p2p.rental import own_machine
 from p2p.rental.order import build_machine_order

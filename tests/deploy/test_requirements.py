@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import pytest
 import torch
 
-from managers.rental.requirements import COMPUTE_CAPABILITY_MIN
+from managers.rental.provider import COMPUTE_CAPABILITY_MIN
 from p2p.doctor.machine_checks import DRIVER_MIN, PYTHON_MAX, PYTHON_MIN
 from p2p.rental.order import CUDA_MIN
 from p2p.rollout import release

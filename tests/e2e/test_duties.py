@@ -19,7 +19,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from managers.jobs.local.launcher import JOB_COMMAND
-from managers.rental.costs import BudgetRequest
+from managers.rental.cost_report import BudgetRequest
 from managers.rental.provider import ListedMachine, MachineStatus, ProviderError
 from managers.runtime.duty import DutySpec
 from managers.state.commands import Cancel, ChangeSettings, QueueGauntlet
@@ -64,7 +64,7 @@ SHORT_DELAYS = {
     "managers.report.incidents.DEBOUNCE_S": 0.01, "managers.report.incidents.QUIET_START_S": 0,
     "managers.report.incidents.STALE_S": 0, "managers.report.notifications.THROTTLED_S": 0,
     "p2p.node.cluster_sender.NOTIFY_AFTER_S": 0, "p2p.notify.notifier.GROUP_WAIT_S": 0,
-    "p2p.backup.external_sync.RETRY_S": 0, "managers.rental.duties.DESTROY_S": -10,
+    "p2p.backup.external_sync.RETRY_S": 0, "managers.rental.pending_actions.DESTROY_S": -10,
 }  # fmt: skip
 
 

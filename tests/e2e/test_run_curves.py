@@ -7,7 +7,7 @@ import time
 import pytest
 from typer.testing import CliRunner
 
-from managers.rental.spending import SpendingHistory, write_spending
+from managers.rental.spending_history import SpendingHistory, write_spending
 from managers.runtime.node_folder import NodeFolder
 from p2p.cli.main import app
 from p2p.cli.node import app as node_app

@@ -7,7 +7,7 @@ from collections import Counter
 
 from managers.cluster.learning_watchdog import LearningSnapshot, LearningWatchdog
 from managers.jobs.job_progress import JobProgress
-from managers.rental.duties import find_upkeep_error
+from managers.rental.pending_actions import find_upkeep_error
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import POLL_GAP_MAX_S, DutyRegistry
 from p2p.rental.renting import RENTAL, STEP_S

@@ -12,12 +12,12 @@ from math import inf
 
 from managers.cluster import gpu_efficiency
 from managers.rental.cluster_view import ClusterView
-from managers.rental.costs import is_all_destroyed
+from managers.rental.cluster_view_builder import RenterObservations, build_cluster_view
+from managers.rental.cost_report import is_all_destroyed
 from managers.rental.ledger import Ledger, machine_node_name
-from managers.rental.life_cycle import RenterRoleGrant, take_over_ledger
+from managers.rental.ledger_updates import RenterRoleGrant, take_over_ledger
 from managers.rental.provider import MachineOrder
-from managers.rental.traffic import GB, INSTALL_GB, READING_S, TrafficReading
-from managers.rental.view_builder import RenterObservations, build_cluster_view
+from managers.rental.traffic_costs import GB, INSTALL_GB, READING_S, TrafficReading
 from managers.state.commands import CommandPayload, Drain, Invite, Leave
 from managers.state.members import NodeOrigin
 from p2p.exchange.net_retention import ENDED_RUNS_BYTES

@@ -17,7 +17,7 @@ from math import inf
 from time import process_time
 
 from managers.rental import demand
-from managers.rental.traffic import GB, TrafficPrice
+from managers.rental.traffic_costs import GB, TrafficPrice
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import TrainingSettings

@@ -8,7 +8,7 @@ from math import inf
 from statistics import median
 from typing import TYPE_CHECKING
 
-from managers.rental.traffic import GB
+from managers.rental.traffic_costs import GB
 from managers.state.learners import DataCount
 from tests.sim.loop import BEGAN_AT, ClusterSim
 from tests.sim.resources import MBIT

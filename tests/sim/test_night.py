@@ -7,7 +7,7 @@ import pytest
 from managers.deciders.audit import trust
 from managers.deciders.decision import Decision
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
-from managers.rental import view_builder
+from managers.rental import cluster_view_builder
 from managers.rental.demand import DemandLimit
 from tests.sim.night import NightResult, Scenario, simulate
 from tests.sim.night_figures import NET_WAIT, OWNER_CORES, REACHED, RENTED, list_figures
@@ -43,7 +43,7 @@ def limit_to_missing_games(state, settings, _efficiency) -> DemandLimit | None:
 
 
 def test_a_plan_is_not_reached_if_machines_are_rented_only_for_missing_games(monkeypatch):
-    monkeypatch.setattr(view_builder, "find_demand_limit", limit_to_missing_games)
+    monkeypatch.setattr(cluster_view_builder, "find_demand_limit", limit_to_missing_games)
     assert RENTED in missed(simulate(SHORT, stop_s=1500))
 
 

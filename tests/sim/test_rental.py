@@ -5,7 +5,7 @@ RINGRIFT_TEST_SCALE multiplies the number of seeds; `python -m tests.sim.rental_
 
 import pytest
 
-from managers.rental import idle_detection, life_cycle
+from managers.rental import ledger_updates, machine_health
 from managers.rental.provider import OrderRefusedError, ProviderError
 from p2p.rental import renter
 from p2p.rental.renter import Renter
@@ -44,7 +44,7 @@ async def repeat(it: Renter, choice, order) -> str:
 def take_for_empty(ledger, provider, why):
     """A list that cannot be read counts as one without machines."""
     now = ledger.charged_at + renter.POLL_S
-    return life_cycle.apply_machine_list(ledger, provider, [], now, 0.0)
+    return ledger_updates.apply_machine_list(ledger, provider, [], now, 0.0)
 
 
 async def send_first(it: Renter, choice, order) -> str:
@@ -66,7 +66,7 @@ async def drain_first(it: Renter) -> None:
 BUGS = {  # what is replaced, by what, and the seed from which on it is looked for, so that it is soon found
     "an order without an answer is repeated": (Renter, "_send_order", repeat, 5),
     "an unreadable list is taken for an empty one": (renter, "unlisted", take_for_empty, 4),
-    "a deletion is believed at once": (idle_detection, "is_confirmed_gone", believe, 0),
+    "a deletion is believed at once": (machine_health, "is_confirmed_gone", believe, 0),
     "orders are sent before they are stored": (Renter, "_send_order", send_first, 15),
     "nothing ends while a machine drains": (Renter, "manage_machines", drain_first, 5),
 }

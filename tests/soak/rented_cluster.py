@@ -11,7 +11,7 @@ import sys
 import time
 from pathlib import Path
 
-from managers.rental.costs import CostReport
+from managers.rental.cost_report import CostReport
 from tests.clouds.market import CallFault, Host, StartBehavior
 from tests.soak.rented_machines import Owner, RentedMachines, joined
 from tests.soak.rented_places import NamespaceHosts

@@ -20,7 +20,7 @@ from typing import Self
 
 import psutil
 
-from managers.rental.costs import CostReport
+from managers.rental.cost_report import CostReport
 from managers.rental.ledger import RentalPhase
 from ringrift_core.config.environment import process_environment
 from tests.clouds.market import Host, Market, MarketTimings, RentedMachine

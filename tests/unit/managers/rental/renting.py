@@ -1,10 +1,15 @@
 """A ledger step by step, for tests of the rules of renting."""
 
+from managers.rental.budget_limits import enforce_limits
 from managers.rental.cluster_view import ClusterView, RentedNode
-from managers.rental.idle_detection import update_rental_phases
 from managers.rental.ledger import Ledger, Rental, RentalPhase
-from managers.rental.life_cycle import apply_charges, apply_machine_list, record_order_accepted, record_planned_order
-from managers.rental.limits import enforce_limits
+from managers.rental.ledger_updates import (
+    apply_charges,
+    apply_machine_list,
+    record_order_accepted,
+    record_planned_order,
+)
+from managers.rental.machine_health import update_rental_phases
 from managers.rental.provider import ListedMachine, MachineOffer, MachineStatus
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan, RentalSettings
 

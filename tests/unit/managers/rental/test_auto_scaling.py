@@ -5,7 +5,7 @@ import pytest
 from managers.rental.auto_scaling import AutoScaler, MatchedOffer, rank_offers
 from managers.rental.cluster_view import ClusterView
 from managers.rental.ledger import BadHost, MachineTypeStats, RentalPhase
-from managers.rental.life_cycle import machine_type, record_order_refused
+from managers.rental.ledger_updates import machine_type, record_order_refused
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from tests.unit.managers.rental.renting import HOUR, PLAN, WISH, LedgerHarness
 

@@ -4,7 +4,7 @@ import pytest
 from pydantic import ValidationError
 
 from managers.rental.auto_scaling import MatchedOffer
-from managers.rental.costs import BudgetRequest, apply_budget_request, build_cost_report, is_all_destroyed
+from managers.rental.cost_report import BudgetRequest, apply_budget_request, build_cost_report, is_all_destroyed
 from ringrift_core.config.rental_section import MachineRequest
 from tests.unit.managers.rental.renting import HOUR, PLAN, WISH, LedgerHarness
 

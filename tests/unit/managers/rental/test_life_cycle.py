@@ -3,7 +3,7 @@
 import pytest
 
 from managers.rental.ledger import Ledger, RentalPhase
-from managers.rental.life_cycle import (
+from managers.rental.ledger_updates import (
     RenterRoleGrant,
     record_listing_error,
     record_order_refused,

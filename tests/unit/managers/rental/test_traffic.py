@@ -8,7 +8,7 @@ import pytest
 from managers.rental.auto_scaling import AutoScaler, MatchedOffer
 from managers.rental.cluster_view import RentedNode
 from managers.rental.ledger import FORMAT, Ledger, RentalPhase
-from managers.rental.traffic import INSTALL_GB, UNMEASURED_GB_PER_HOUR, TrafficMeter, TrafficPrice, TrafficReading
+from managers.rental.traffic_costs import INSTALL_GB, UNMEASURED_GB_PER_HOUR, TrafficMeter, TrafficPrice, TrafficReading
 from tests.unit.managers.rental.renting import HOUR, WISH, LedgerHarness
 
 PRICE = TrafficPrice(download=0.01, upload=0.02)

@@ -3,7 +3,7 @@
 import pytest
 
 from managers.rental.auto_scaling import AutoScaler
-from managers.rental.view_builder import RenterObservations, build_cluster_view
+from managers.rental.cluster_view_builder import RenterObservations, build_cluster_view
 from ringrift_core.config.schema import Settings
 from tests.commanded import A, selfplay, single_node
 from tests.rented_fleet import MeteredFleet

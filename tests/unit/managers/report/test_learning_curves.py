@@ -9,7 +9,7 @@ import pytest
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
 from managers.rental.ledger import Ledger
-from managers.rental.spending import POINTS_MAX, SpendingHistory, read_spending
+from managers.rental.spending_history import POINTS_MAX, SpendingHistory, read_spending
 from managers.report.curve_export import encode_csv, encode_tensorboard, tensorboard_filename
 from managers.report.learning_curves import build_learning_curves
 from managers.runtime.node_folder import NodeFolder

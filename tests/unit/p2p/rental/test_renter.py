@@ -10,7 +10,7 @@ import pytest
 from managers.rental.cluster_view import ClusterView, RentedNode
 from managers.rental.ledger import Ledger, RentalPhase, machine_node_name
 from managers.rental.provider import MachineOrder, ProviderError
-from managers.rental.traffic import EXPECTED_GB_PER_HOUR, GB, INSTALL_GB, READING_S, TrafficPrice
+from managers.rental.traffic_costs import EXPECTED_GB_PER_HOUR, GB, INSTALL_GB, READING_S, TrafficPrice
 from managers.runtime.every import every
 from p2p.net.node_calls import CallError
 from p2p.rental.forecast import build_forecast

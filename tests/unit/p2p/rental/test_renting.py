@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.rental.costs import BudgetRequest
+from managers.rental.cost_report import BudgetRequest
 from managers.rental.ledger import Ledger
 from managers.state.cluster_role import LEASE_S
 from managers.state.commands import Join, SetVoters

@@ -7,7 +7,7 @@ of them count at their full price with traffic, whatever their phase.
 from itertools import accumulate
 
 from managers.rental.ledger import HOUR_S, STAYING, Ledger, Rental, RentalPhase
-from managers.rental.life_cycle import record_failed_start, with_phase
+from managers.rental.ledger_updates import record_failed_start, with_phase
 from ringrift_core.config.rental_section import RentalSettings
 
 ENDING_PROOFS = 10  # times `proof_seconds` for which the money must last when machines begin to end: providers fail

@@ -7,10 +7,10 @@ limit.
 
 from collections.abc import Sequence
 
+from managers.rental.budget_limits import ALIVE
 from managers.rental.cluster_view import ClusterView, RentedNode
 from managers.rental.ledger import Ledger, Rental, RentalPhase
-from managers.rental.life_cycle import apply_traffic_costs, is_confirmed_gone, penalize_hosts, with_phase
-from managers.rental.limits import ALIVE
+from managers.rental.ledger_updates import apply_traffic_costs, is_confirmed_gone, penalize_hosts, with_phase
 from managers.rental.provider import MachineStatus
 from ringrift_core.config.rental_section import RentalSettings
 

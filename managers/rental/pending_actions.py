@@ -1,8 +1,8 @@
 """Duties: the orders for rented machines that are due now; each is repeated until it takes effect. Pure."""
 
+from managers.rental.budget_limits import ALIVE, budget_runway_s
 from managers.rental.ledger import Ledger, Rental, RentalPhase
-from managers.rental.life_cycle import with_phase
-from managers.rental.limits import ALIVE, budget_runway_s
+from managers.rental.ledger_updates import with_phase
 
 EXPIRY_S = 3600.0  # how long a provider keeps a machine without a renewal
 EARLY_S = 300.0  # by which it may end later than the money

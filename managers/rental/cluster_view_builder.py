@@ -8,7 +8,7 @@ from managers.cluster.heartbeats import NodeReport
 from managers.deciders.scheduling.job_resources import uses_gpu
 from managers.rental.cluster_view import ClusterView, RentedNode
 from managers.rental.demand import count_delay_s, count_node_games, find_demand_limit
-from managers.rental.traffic import TrafficReading
+from managers.rental.traffic_costs import TrafficReading
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.members import Member

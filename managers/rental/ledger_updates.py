@@ -15,7 +15,7 @@ from dataclasses import dataclass
 
 from managers.rental.ledger import HOUR_S, AccountStatus, BadHost, Ledger, Rental, RentalPhase
 from managers.rental.provider import ListedMachine, MachineOffer
-from managers.rental.traffic import FREE, TrafficMeter
+from managers.rental.traffic_costs import FREE, TrafficMeter
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan
 
 FORGIVEN_S = 86_400.0  # after which a host counts like any other
