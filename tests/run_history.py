@@ -3,7 +3,7 @@
 from functools import cache
 
 from managers.rental.spending_history import SpendingHistory
-from managers.report.learning_curves import build_learning_curves
+from managers.report.learning.learning_curves import build_learning_curves
 from managers.state.commands import Complete
 from managers.state.run_history import LossSample
 from managers.state.tasks import AgentRating, GateOptions

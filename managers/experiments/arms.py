@@ -7,7 +7,7 @@ from managers.deciders.learning.net_growth import FIRST_SIZE
 from managers.deciders.learning.pace import BATCH_MIN, RunSize
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.experiments.records import ExperimentRequest
-from managers.report.first_guess import USUAL_STEPS
+from managers.report.learning.time_estimates import USUAL_STEPS
 from managers.state.cluster_state import ClusterState
 from managers.state.experiments import ExperimentArm
 from managers.state.jobs import JobStatus

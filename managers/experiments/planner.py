@@ -9,7 +9,7 @@ from managers.deciders.learning.pace import CPU_COST_PER_S, LearningPace, Learni
 from managers.deciders.scheduling.experiment_trials import count_trial_slots
 from managers.experiments.arms import PlannedArm, plan_match_arms, plan_training_arms
 from managers.experiments.records import GAMES_MAX, SEEDS_MIN, ExperimentRequest
-from managers.report.first_guess import NET_GAME, scale_to_board
+from managers.report.learning.time_estimates import NET_GAME, scale_to_board
 from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.experiments import ExperimentPlan

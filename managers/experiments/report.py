@@ -7,7 +7,7 @@ from managers.deciders.scheduling.experiment_trials import SHARES_MAX, admitted_
 from managers.experiments.arms import describe_net
 from managers.experiments.planner import format_cost
 from managers.experiments.records import ExperimentReport, TrialReport, VariantReport
-from managers.report.words import pluralize
+from managers.report.text_format import pluralize
 from managers.state.cluster_state import ClusterState
 from managers.state.experiments import Experiment, ExperimentPlan, ExperimentStatus
 from managers.state.jobs import ASSIGNED

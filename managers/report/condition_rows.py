@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Literal
 
 from managers.deciders.decision import INSUFFICIENT_MEMORY
-from managers.report.advice_records import RESUME, RemedyButton
+from managers.report.diagnostics.advice_records import RESUME, RemedyButton
 from managers.runtime.condition import Condition, join_clauses
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.unschedulable import (

@@ -24,22 +24,12 @@ from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.pipeline import PASS_S, Pipeline
 from managers.promotion.result import opponent_results
 from managers.promotion.tickets import PromotionTicket
-from managers.report.cluster_rows import (
-    build_champion_rows,
-    build_elo_status,
-    build_node_rows,
-    build_promotion_status,
-    champion_distributions,
-)
 from managers.report.condition_rows import NOTE_TYPES, render_findings, render_wait_row
-from managers.report.diagnosis import derive_conditions, escalate_severity
-from managers.report.efficiency_text import describe_gpu_efficiency
-from managers.report.estimate import UNKNOWN
-from managers.report.first_guess import DefaultTimeModel
-from managers.report.gpu_conditions import find_gpu_conditions
-from managers.report.milestones import EtaEstimator, SelfplayRate, predict_milestones
-from managers.report.next_champion import candidate_stage
-from managers.report.pace_text import describe_learning_pace
+from managers.report.diagnostics.gpu_conditions import find_gpu_conditions
+from managers.report.diagnostics.status_conditions import derive_conditions, escalate_severity
+from managers.report.learning.milestones import EtaEstimator, SelfplayRate, candidate_stage, predict_milestones
+from managers.report.learning.time_estimates import UNKNOWN, DefaultTimeModel
+from managers.report.status_explanations import describe_gpu_efficiency, describe_learning_pace
 from managers.report.status_records import (
     CANDIDATES_MAX,
     CONDITIONS_MAX,
@@ -60,6 +50,13 @@ from managers.report.status_records import (
     NodeStatus,
     SelfStatus,
     WorkQueue,
+)
+from managers.report.status_sections import (
+    build_champion_rows,
+    build_elo_status,
+    build_node_rows,
+    build_promotion_status,
+    champion_distributions,
 )
 from managers.runtime.condition import Condition, ConditionKey, merge_conditions, select_conditions
 from managers.runtime.condition_type import ConditionType

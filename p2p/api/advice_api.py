@@ -12,8 +12,8 @@ from aiohttp import web
 from pydantic import ValidationError
 
 from managers.cluster.forwarded_conditions import OBSERVED_TYPES
-from managers.report.advice import MEMBER_ROW, build_advice
-from managers.report.advice_records import Advice, AdviceRow
+from managers.report.diagnostics.advice import MEMBER_ROW, build_advice
+from managers.report.diagnostics.advice_records import Advice, AdviceRow
 from managers.report.status_records import NodeRow, NodeStatus
 from managers.runtime.condition_type import ConditionType
 from p2p.api.node_facade import NodeFacade

@@ -7,9 +7,9 @@ from managers.events.event_journal import EventRow
 from managers.jobs.log_tail_store import LogTail
 from managers.promotion.result import GauntletPlan, PromotionResult
 from managers.promotion.tickets import PromotionTicket
-from managers.report.job_view import JobDetail
-from managers.report.model_history import GateReport, NetAncestor
-from managers.report.model_rows import EloRow, ModelRow
+from managers.report.job_details import JobDetail
+from managers.report.learning.model_history import GateReport, NetAncestor
+from managers.report.learning.model_rows import EloRow, ModelRow
 from managers.report.status_records import DaemonRow, JobStatusRow, NetDistribution, NodeRow
 from managers.runtime.condition import Condition
 from managers.runtime.health import Health

@@ -10,7 +10,7 @@ from typing import TypeVar
 from aiohttp import web
 from pydantic import BaseModel
 
-from managers.report.model_rows import list_elo_rows
+from managers.report.learning.model_rows import list_elo_rows
 from managers.runtime.live_settings import list_cluster_games
 from p2p.api.answers import ConfigResponse, EloResponse
 from p2p.api.node_facade import NodeFacade

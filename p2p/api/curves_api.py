@@ -7,9 +7,14 @@ from aiohttp import web
 
 from managers.deciders.learning.training_coordinator import gate_options
 from managers.rental.spending_history import read_spending
-from managers.report.curve_export import encode_csv, encode_tensorboard, tensorboard_filename
-from managers.report.curves import build_live_curves
-from managers.report.learning_curves import LearningCurves, build_learning_curves
+from managers.report.learning.learning_curves import (
+    LearningCurves,
+    build_learning_curves,
+    encode_csv,
+    encode_tensorboard,
+    tensorboard_filename,
+)
+from managers.report.learning.live_curves import build_live_curves
 from managers.runtime.live_settings import list_cluster_games
 from p2p.api.cluster_api import parse_game_param, respond_in_thread
 from p2p.api.node_facade import NodeFacade

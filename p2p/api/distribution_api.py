@@ -15,7 +15,7 @@ from pathlib import Path
 from aiohttp import web
 
 from managers.promotion.tickets import PromotionRequest
-from managers.report.cluster_rows import champion_distribution
+from managers.report.status_sections import champion_distribution
 from managers.state.commands import SetSyncStrategy
 from managers.state.learners import Learner, SyncOverride
 from managers.state.schema import require_schema

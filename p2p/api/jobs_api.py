@@ -10,7 +10,7 @@ from functools import partial
 from aiohttp import web
 
 from managers.events.event_journal import EVENTS_KEPT_MAX
-from managers.report.job_view import (
+from managers.report.job_details import (
     DispatchContext,
     JobFilter,
     build_job_detail,

@@ -13,9 +13,9 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 
 from managers.cluster.gpu_efficiency import WasteCause
-from managers.report.advice import MEMBER_ROW, build_advice_rows
 from managers.report.condition_rows import CANONICAL
-from managers.report.diagnosis import has_majority, unschedulable_nodes
+from managers.report.diagnostics.advice import MEMBER_ROW, build_advice_rows
+from managers.report.diagnostics.status_conditions import has_majority, unschedulable_nodes
 from managers.report.status_records import GameStatus, NodeStatus
 from managers.runtime.health import HEALTHY_STATES
 from managers.state.cluster_state import ClusterState
@@ -31,7 +31,7 @@ ROLLBACK_TRIGGERS = ("manual", "auto_elo", "auto_error")
 DIGEST_CHARS = 16  # of a net, in labels
 JOB_KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival", "trial")
 JOB_STAGES = {JobStatus.QUEUED: "waiting", JobStatus.LEASED: "assigned", JobStatus.RUNNING: "running"}
-PROBLEM_KINDS = (  # how the ids of managers/report/advice.py begin
+PROBLEM_KINDS = (  # how the ids of managers/report/diagnostics/advice.py begin
     *("halted", "majority", "failing", "machines", "services", "danger", "gpus"),
     *("stuck", "regression", "no games", "waits", "missing", "canonical", "held", "doubted", "lost", "waste"),
     MEMBER_ROW,

@@ -11,14 +11,14 @@ from typing import Protocol
 from aiohttp import web
 
 from managers.files.file_ref import FileKind, FileRef
-from managers.report.model_history import (
+from managers.report.learning.model_history import (
     GateReport,
     NetAncestor,
     gate_report_from_file,
     gate_report_from_state,
     trace_lineage,
 )
-from managers.report.model_rows import ModelRow, list_model_rows
+from managers.report.learning.model_rows import ModelRow, list_model_rows
 from managers.runtime.live_settings import list_cluster_games
 from managers.state.learners import NetStatus
 from p2p.api.answers import GateResponse, LineageResponse, ModelsResponse

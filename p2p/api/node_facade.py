@@ -10,7 +10,7 @@ from managers.cluster.net_reports import NetReports
 from managers.deciders.scheduling.capacity import usable_gpus
 from managers.pipeline import Pipeline
 from managers.report.status import JobActivity, collect_job_activity
-from managers.report.status_board import StatusCache
+from managers.report.status_cache import StatusCache
 from managers.runtime.supervisor import Supervisor
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue

@@ -15,10 +15,10 @@ from typing import get_args
 from aiohttp import web
 
 from managers.cluster.machine_reports import OWN_VERSIONS
-from managers.report.cluster_rows import build_node_rows
 from managers.report.condition_rows import CauseKind
-from managers.report.node_causes import SlowdownInputs, add_slowdown_causes
+from managers.report.diagnostics.slow_nodes import SlowdownInputs, add_slowdown_causes
 from managers.report.status_records import NodeRow
+from managers.report.status_sections import build_node_rows
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER, Member
 from p2p.api.answers import NodesResponse

@@ -10,7 +10,7 @@ import asyncio
 import orjson
 from aiohttp import web
 
-from managers.report.model_rows import ModelRow, list_model_rows
+from managers.report.learning.model_rows import ModelRow, list_model_rows
 from managers.serving.play_process import PlayProcessClient
 from p2p.api.cluster_api import parse_game_param, run_in_thread
 from p2p.api.forms import EmptyBody

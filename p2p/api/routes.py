@@ -22,10 +22,10 @@ from managers.rental.cost_report import BudgetRequest, CostReport
 from managers.rental.ledger import Ledger
 from managers.rental.spending_history import SpendingHistory
 from managers.rental.traffic_costs import TrafficCounters
-from managers.report.advice_records import Advice
-from managers.report.curves import LiveCurves
-from managers.report.learning_curves import LearningCurves
-from managers.report.model_rows import ModelRow
+from managers.report.diagnostics.advice_records import Advice
+from managers.report.learning.learning_curves import LearningCurves
+from managers.report.learning.live_curves import LiveCurves
+from managers.report.learning.model_rows import ModelRow
 from managers.report.status_records import NodeStatus
 from managers.state.commands import Command
 from p2p.api import answers, forms, scheduling_records, settings_records

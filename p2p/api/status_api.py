@@ -10,8 +10,8 @@ from contextlib import suppress
 
 from aiohttp import web
 
-from managers.report.cluster_rows import build_node_rows
 from managers.report.status_records import NodeStatus, encode_status
+from managers.report.status_sections import build_node_rows
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
 from p2p.api.answers import HealthResponse

@@ -9,7 +9,7 @@ from p2p.cli.node_questions import make_console
 from p2p.cli.node_target import FolderOption, RawJsonOption, UrlOption, call_node, choose_node, parse_json
 
 if TYPE_CHECKING:
-    from managers.report.learning_curves import LearningCurves
+    from managers.report.learning.learning_curves import LearningCurves
 
 
 def curves(
@@ -23,9 +23,13 @@ def curves(
     as_json: RawJsonOption = False,
 ) -> None:
     """Show or export the losses, Elo, cost and hyperparameters of all training runs."""
-    from managers.report.curve_export import encode_csv, encode_tensorboard, tensorboard_filename
-    from managers.report.curves import LiveCurves
-    from managers.report.learning_curves import LearningCurves
+    from managers.report.learning.learning_curves import (
+        LearningCurves,
+        encode_csv,
+        encode_tensorboard,
+        tensorboard_filename,
+    )
+    from managers.report.learning.live_curves import LiveCurves
     from ringrift_core.game.config_key import ConfigKey
 
     if as_json and csv == Path("-"):

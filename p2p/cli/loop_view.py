@@ -11,8 +11,8 @@ from rich.table import Table as Grid
 from rich.text import Text
 
 from managers.events.transition_text import ActivityLine, short_digest
-from managers.report.advice import build_advice
-from managers.report.milestones import format_short_duration
+from managers.report.diagnostics.advice import build_advice
+from managers.report.learning.milestones import format_short_duration
 from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, NodeStatus
 from managers.state.line import one_line
 from p2p.cli.table import DASH, TerminalTable

@@ -12,7 +12,7 @@ from p2p.cli.node_target import FolderOption, RawJsonOption, UrlOption, call_nod
 from p2p.cli.options import GameOption
 
 if TYPE_CHECKING:
-    from managers.report.model_rows import ModelRow
+    from managers.report.learning.model_rows import ModelRow
     from p2p.client.nets import NetClient
 
 models = typer.Typer()

@@ -8,8 +8,8 @@ from statistics import fmean
 from managers.cluster.usage_history import RESOURCES
 from managers.events.catalog import INCIDENT_TYPES
 from managers.events.event_journal import EventRow
-from managers.report.milestones import format_short_duration
-from managers.report.model_rows import ModelRow
+from managers.report.learning.milestones import format_short_duration
+from managers.report.learning.model_rows import ModelRow
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, NodeStatus
 from managers.state.line import one_line
 from p2p.api.answers import NodeUsageRow

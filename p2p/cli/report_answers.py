@@ -13,10 +13,10 @@ from urllib.parse import quote
 from pydantic import BaseModel
 
 from managers.rental.cost_report import CostReport
-from managers.report.advice_records import Advice
-from managers.report.curves import LiveCurves
-from managers.report.learning_curves import LearningCurves
-from managers.report.model_rows import ModelRow
+from managers.report.diagnostics.advice_records import Advice
+from managers.report.learning.learning_curves import LearningCurves
+from managers.report.learning.live_curves import LiveCurves
+from managers.report.learning.model_rows import ModelRow
 from managers.report.status_records import JobStatusRow, NodeStatus
 from p2p.api.answers import (
     ClusterUsageResponse,

@@ -8,13 +8,13 @@ from pydantic import BaseModel
 
 from managers.deciders.learning.training_coordinator import gate_options
 from managers.rental.spending_history import SpendingHistory, read_spending
-from managers.report.advice import build_advice
-from managers.report.curves import build_live_curves
-from managers.report.job_view import JobFilter, list_job_rows
-from managers.report.learning_curves import build_learning_curves
-from managers.report.milestones import EtaEstimator
-from managers.report.model_history import gate_report_from_state, trace_lineage
-from managers.report.model_rows import ModelRow, list_model_rows
+from managers.report.diagnostics.advice import build_advice
+from managers.report.job_details import JobFilter, list_job_rows
+from managers.report.learning.learning_curves import build_learning_curves
+from managers.report.learning.live_curves import build_live_curves
+from managers.report.learning.milestones import EtaEstimator
+from managers.report.learning.model_history import gate_report_from_state, trace_lineage
+from managers.report.learning.model_rows import ModelRow, list_model_rows
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus
 from managers.runtime.live_settings import resolve_settings

@@ -249,7 +249,7 @@ def list_champion_files(spec: "LocalClusterSpec", result: "LocalClusterResult") 
 
 def format_final_summary(result: "LocalClusterResult", cpu_s: float, files: Mapping[str, tuple[str, ...]]) -> list[str]:
     """The final lines: how long it took, where the champions are, and how to play against one."""
-    from managers.report.milestones import format_short_duration
+    from managers.report.learning.milestones import format_short_duration
 
     lines = [
         f"took {format_short_duration(result.seconds)}, and {format_short_duration(cpu_s)} of CPU time across all processes"

@@ -6,7 +6,7 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from managers.events.transition_text import short_digest
-from managers.report.milestones import format_short_duration
+from managers.report.learning.milestones import format_short_duration
 from managers.report.status_records import NodeStatus
 from managers.state.line import one_line
 from p2p.cli.loop_view import (

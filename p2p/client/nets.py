@@ -12,7 +12,7 @@ from typing import BinaryIO, TypeVar
 from pydantic import BaseModel, ValidationError
 
 from managers.promotion.result import PromotionResult, dry_run_result
-from managers.report.model_rows import ModelRow
+from managers.report.learning.model_rows import ModelRow
 from managers.runtime.node_folder import NodeFolder
 from managers.state.net_labels import NOTE_CHARS_MAX, normalize_name
 from managers.state.tasks import GauntletOutcome, GauntletTask

@@ -14,7 +14,7 @@ from pydantic import ValidationError
 
 from managers.log.log_files import LOCK
 from managers.report.condition_rows import FINDING_KINDS
-from managers.report.gpu_conditions import describe_gpu
+from managers.report.diagnostics.gpu_conditions import describe_gpu
 from managers.report.status_records import NodeStatus
 from managers.runtime.condition_type import ConditionType
 from managers.state.schema import SCHEMA_NEWEST

@@ -12,10 +12,10 @@ from http import HTTPStatus
 from pydantic import ValidationError
 
 from managers.local_node import LocalNode
-from managers.report.headline import describe_new_champion
-from managers.report.notifications import NOTIFY_AFTER_S, Notification, NotificationLogEntry
-from managers.report.outages import RESTART_S, OutageDetector
-from managers.report.status_board import StatusCache
+from managers.report.diagnostics.headline import describe_new_champion
+from managers.report.diagnostics.notifications import NOTIFY_AFTER_S, Notification, NotificationLogEntry
+from managers.report.diagnostics.outages import RESTART_S, OutageDetector
+from managers.report.status_cache import StatusCache
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.state.cluster_state import ClusterState

@@ -12,9 +12,9 @@ from managers.cluster.reachability import Reachability
 from managers.events.catalog import ConditionCleared, ConditionRaised, LeaderChanged, NodeRestarted
 from managers.events.incident_history import IncidentHistory
 from managers.events.transition_text import ActivityLine
-from managers.report.incidents import IncidentChange, IncidentTracker, TrackerContext, summarize_changes
-from managers.report.outages import Connectivity, OutageDetector
-from managers.report.status_board import StatusCache
+from managers.report.diagnostics.incidents import IncidentChange, IncidentTracker, TrackerContext, summarize_changes
+from managers.report.diagnostics.outages import Connectivity, OutageDetector
+from managers.report.status_cache import StatusCache
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import OUTAGE_TYPES, ConditionType
 from managers.runtime.every import periodic_service

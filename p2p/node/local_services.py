@@ -2,7 +2,7 @@
 
 from managers.cluster.health_check_orchestrator import HealthCheckOrchestrator, LocalHealthInputs
 from managers.local_node import LocalNode
-from managers.report.status_board import StatusCache
+from managers.report.status_cache import StatusCache
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.every import every
 from managers.runtime.node_keeper import SAVE_S, LocalStateSaver

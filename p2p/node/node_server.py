@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 
 from managers.events.transition_text import ActivityLine
 from managers.jobs.log_tail_store import LogTailStore
-from managers.report.status_board import StatusCache
+from managers.report.status_cache import StatusCache
 from managers.runtime.every import every
 from managers.runtime.redaction import find_secrets
 from managers.runtime.service import Beat, Service

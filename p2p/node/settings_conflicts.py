@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pydantic import TypeAdapter, ValidationError
 
 from managers.local_node import LocalNode
-from managers.report.words import join_names
+from managers.report.text_format import join_names
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.every import periodic_service

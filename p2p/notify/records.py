@@ -4,7 +4,7 @@ from typing import Annotated
 
 from pydantic import ConfigDict, Field
 
-from managers.report.notifications import NotificationLog
+from managers.report.diagnostics.notifications import NotificationLog
 from managers.state.line import Line
 from managers.state.record import Name, StateRecord
 

@@ -16,13 +16,13 @@ from managers.events.transition_text import ActivityLine, Importance
 from managers.jobs.log_tail_store import LogTail
 from managers.rental.cost_report import CostReport, MachineCosts, MachineTypeCosts
 from managers.rental.ledger import RentalPhase
-from managers.report.advice_records import Advice, AdviceRow, Headline, RemedyButton
-from managers.report.advice_records import RemedyButton as Button
 from managers.report.condition_rows import SlowdownCause, WaitRow
-from managers.report.curves import CurveSample, GauntletPoint, LiveCurves, TrainingPoint
-from managers.report.efficiency_text import describe_gpu_efficiency
-from managers.report.model_history import GateMatchup, NetAncestor
-from managers.report.model_rows import ModelRow, ReignRow
+from managers.report.diagnostics.advice_records import Advice, AdviceRow, Headline, RemedyButton
+from managers.report.diagnostics.advice_records import RemedyButton as Button
+from managers.report.learning.live_curves import CurveSample, GauntletPoint, LiveCurves, TrainingPoint
+from managers.report.learning.model_history import GateMatchup, NetAncestor
+from managers.report.learning.model_rows import ModelRow, ReignRow
+from managers.report.status_explanations import describe_gpu_efficiency
 from managers.report.status_records import (
     CandidateStage,
     ChampionStatus,

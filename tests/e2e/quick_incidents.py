@@ -2,7 +2,7 @@
 
 import runpy
 
-from managers.report import incidents, notifications, outages
+from managers.report.diagnostics import incidents, notifications, outages
 
 if __name__ == "__main__":
     outages.DOWN_AFTER_S = outages.STARTUP_S = notifications.NOTIFY_AFTER_S = 1.0

@@ -60,9 +60,9 @@ exec "$@"
 """
 SHORT_DELAYS = {
     "managers.pipeline.MONITOR_S": 0, "managers.pipeline.IDLE_S": 0, "managers.deciders.decision.PAUSE_S": 0.2,
-    "managers.cluster.learning_watchdog.QUIET_SHARE": 0, "managers.report.status_board.FRESH_S": 0,
-    "managers.report.incidents.DEBOUNCE_S": 0.01, "managers.report.incidents.QUIET_START_S": 0,
-    "managers.report.incidents.STALE_S": 0, "managers.report.notifications.THROTTLED_S": 0,
+    "managers.cluster.learning_watchdog.QUIET_SHARE": 0, "managers.report.status_cache.FRESH_S": 0,
+    "managers.report.diagnostics.incidents.DEBOUNCE_S": 0.01, "managers.report.diagnostics.incidents.QUIET_START_S": 0,
+    "managers.report.diagnostics.incidents.STALE_S": 0, "managers.report.diagnostics.notifications.THROTTLED_S": 0,
     "p2p.node.cluster_sender.NOTIFY_AFTER_S": 0, "p2p.notify.notifier.GROUP_WAIT_S": 0,
     "p2p.backup.external_sync.RETRY_S": 0, "managers.rental.pending_actions.DESTROY_S": -10,
 }  # fmt: skip

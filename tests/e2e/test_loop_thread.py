@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.report.status_board import StatusCache
+from managers.report.status_cache import StatusCache
 from p2p.api.access import ListenerSecurity
 from p2p.api.routes import ROUTES
 from p2p.net.credentials import Credentials

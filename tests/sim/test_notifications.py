@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.report.incidents import IncidentTracker, TrackerContext
-from managers.report.outages import Connectivity, OutageDetector
+from managers.report.diagnostics.incidents import IncidentTracker, TrackerContext
+from managers.report.diagnostics.outages import Connectivity, OutageDetector
 from managers.runtime.condition import Condition, ConditionRegistry, Severity
 from managers.runtime.condition_type import ConditionType
 from managers.runtime.duty import DutyStatus

@@ -6,10 +6,10 @@ from typing import Any
 from pydantic import BaseModel
 
 from managers.events.event_journal import EventRow
-from managers.report.advice_records import AdviceRow, Headline, RemedyButton
 from managers.report.condition_rows import SlowdownCause
-from managers.report.model_history import GateMatchup, NetAncestor
-from managers.report.model_rows import EloRow
+from managers.report.diagnostics.advice_records import AdviceRow, Headline, RemedyButton
+from managers.report.learning.model_history import GateMatchup, NetAncestor
+from managers.report.learning.model_rows import EloRow
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow
 from managers.runtime.condition import Condition
 from p2p.api.answers import OpenApiResponse

@@ -8,7 +8,7 @@ from aiohttp import web
 
 from managers.promotion.net_importer import VERSION
 from managers.promotion.result import manual_gate_options
-from managers.report.model_rows import ModelRow
+from managers.report.learning.model_rows import ModelRow
 from managers.state.apply import derive_seed
 from managers.state.cluster_state import CommandResult
 from managers.state.commands import AddNet, CommandPayload, LabelNet, QueueGauntlet

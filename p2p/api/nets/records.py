@@ -5,7 +5,7 @@ from typing import Annotated
 from pydantic import Field
 
 from managers.promotion.tickets import ModelPath
-from managers.report.model_rows import ModelRow
+from managers.report.learning.model_rows import ModelRow
 from managers.state.net_labels import NetNote
 from managers.state.record import Digest, StateRecord
 

@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 
 from managers.cluster.machine_reports import GpuReport, NodeVersions
 from managers.report.condition_rows import SlowdownCause
-from managers.report.model_rows import ModelRow
+from managers.report.learning.model_rows import ModelRow
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, encode_status
 from p2p.api.answers import ConfigResponse, DaemonResponse, DaemonsResponse, JobsResponse, ModelsResponse, NodesResponse

@@ -5,7 +5,7 @@ import pytest
 from managers.cluster.heartbeats import HeartbeatTable, NodeReport, NodesSnapshot, RunningJob, reported_capacities
 from managers.cluster.machine_reports import OWN_VERSIONS, GpuReport, NodeGpus, NodeResources
 from managers.deciders.scheduling.capacity import ReportedCapacity
-from managers.report.cluster_rows import build_node_rows
+from managers.report.status_sections import build_node_rows
 from managers.state.commands import Invite, Join
 from tests.commanded import StateBuilder
 from tests.unit.managers.splitting import SplitGauntletState, ahead

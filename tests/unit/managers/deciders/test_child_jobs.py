@@ -7,7 +7,7 @@ from managers.deciders.scheduling.dispatcher import Dispatcher
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.scheduling.training_groups import HELPERS_MAX, decide_helpers, group_conditions
 from managers.report.condition_rows import render_wait_row
-from managers.report.job_view import DispatchContext, explain_job_status
+from managers.report.job_details import DispatchContext, explain_job_status
 from managers.state.commands import (
     Cancel,
     Complete,

@@ -5,7 +5,7 @@ import pytest
 from managers.deciders.learning.pace import RUN_OVERHEAD_S, LearningPace
 from managers.deciders.scheduling.ddp_network import SLOW_PAUSE_S
 from managers.deciders.scheduling.training_groups import REPORT_S, decide_helpers, group_conditions
-from managers.report.job_view import DispatchContext, explain_job_status
+from managers.report.job_details import DispatchContext, explain_job_status
 from managers.state.commands import (
     Cancel,
     Complete,

@@ -12,7 +12,7 @@ import pytest
 from managers.log.local_consensus import LocalConsensus
 from managers.promotion.manual_rollback import ManualRollback
 from managers.promotion.model_installer import ModelInstaller
-from managers.report.model_rows import list_model_rows
+from managers.report.learning.model_rows import list_model_rows
 from managers.report.status import StatusInputs, build_node_status
 from managers.runtime.live_settings import LiveSettings
 from managers.runtime.node_folder import NodeFolder

@@ -3,7 +3,7 @@
 import pytest
 
 from managers.promotion.model_installer import ModelInstaller
-from managers.report.model_rows import list_model_rows
+from managers.report.learning.model_rows import list_model_rows
 from managers.runtime.node_folder import NodeFolder
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError, StorageError

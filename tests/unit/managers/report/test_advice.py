@@ -2,10 +2,10 @@
 
 from managers.deciders.learning.signal_computer import CANDIDATES_STUCK
 from managers.files.shard_table import MissingShards
-from managers.report.advice import ADVICE_MAX, build_advice, build_advice_rows
-from managers.report.advice_records import AdviceRow
 from managers.report.condition_rows import FindingRow, WaitRow, parse_findings
-from managers.report.diagnosis import PLATEAU_REMEDY, SEE_JOBS, SEE_MACHINES
+from managers.report.diagnostics.advice import ADVICE_MAX, build_advice, build_advice_rows
+from managers.report.diagnostics.advice_records import AdviceRow
+from managers.report.diagnostics.status_conditions import PLATEAU_REMEDY, SEE_JOBS, SEE_MACHINES
 from managers.report.status_records import DaemonRow, NodeStatus
 from managers.runtime.condition import Condition
 from managers.runtime.condition_type import ConditionType

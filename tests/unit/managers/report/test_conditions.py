@@ -5,10 +5,10 @@ import pytest
 from managers.cluster.forwarded_conditions import LEADER_TYPES, collect_member_conditions, select_forwarded
 from managers.cluster.heartbeats import NodeReport
 from managers.cluster.machine_reports import OWN_VERSIONS
-from managers.report.advice import build_advice
-from managers.report.diagnosis import derive_conditions, escalate_severity
-from managers.report.resume_times import SUSPENDED_S, GameResumeTracker
+from managers.report.diagnostics.advice import build_advice
+from managers.report.diagnostics.status_conditions import derive_conditions, escalate_severity
 from managers.report.status import StatusInputs, build_node_status
+from managers.report.status_cache import SUSPENDED_S, GameResumeTracker
 from managers.report.status_records import CONDITIONS_MAX
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType

@@ -3,7 +3,7 @@
 import pytest
 
 from managers.cluster.machine_reports import GpuReport, MachineCondition, MachineReport, NodeGpus
-from managers.report.gpu_conditions import IDLE_S, find_gpu_conditions
+from managers.report.diagnostics.gpu_conditions import IDLE_S, find_gpu_conditions
 from managers.state.commands import Drain
 from tests.commanded import A, StateBuilder, selfplay, training
 

@@ -2,11 +2,11 @@
 
 import pytest
 
-from managers.report.advice import build_advice
-from managers.report.advice_records import Headline
 from managers.report.condition_rows import WaitRow
-from managers.report.diagnosis import PLATEAU_REMEDY, SEE_JOBS, SEE_MACHINES
-from managers.report.headline import RULES
+from managers.report.diagnostics.advice import build_advice
+from managers.report.diagnostics.advice_records import Headline
+from managers.report.diagnostics.headline import RULES
+from managers.report.diagnostics.status_conditions import PLATEAU_REMEDY, SEE_JOBS, SEE_MACHINES
 from managers.report.status_records import CandidateStage, CandidateStatus, Milestone, NetDistribution, NodeStatus
 from managers.runtime.health import Health
 from managers.state.members import Halt

@@ -10,8 +10,12 @@ from tensorboard.backend.event_processing.event_accumulator import EventAccumula
 
 from managers.rental.ledger import Ledger
 from managers.rental.spending_history import POINTS_MAX, SpendingHistory, read_spending
-from managers.report.curve_export import encode_csv, encode_tensorboard, tensorboard_filename
-from managers.report.learning_curves import build_learning_curves
+from managers.report.learning.learning_curves import (
+    build_learning_curves,
+    encode_csv,
+    encode_tensorboard,
+    tensorboard_filename,
+)
 from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import FinalizeUpgrade
 from managers.state.run_history import RUNS_MAX, SAMPLES_MAX

@@ -4,9 +4,7 @@ import pytest
 
 from managers.cluster.game_rates import IDLE_S, PARTS, SHARD_S, WINDOW_S, GameRate
 from managers.jobs.job_progress import ProgressMetrics, RunTimeEstimate, format_progress
-from managers.report.estimate import UNKNOWN, TimeEstimate
-from managers.report.first_guess import DefaultTimeModel
-from managers.report.milestones import (
+from managers.report.learning.milestones import (
     VERDICTS_MIN,
     EtaEstimator,
     SelfplayRate,
@@ -14,6 +12,7 @@ from managers.report.milestones import (
     pass_probability,
     predict_milestones,
 )
+from managers.report.learning.time_estimates import UNKNOWN, DefaultTimeModel, TimeEstimate
 from managers.state.commands import HaltAll, Join
 from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, StateBuilder, digest, single_node

@@ -1,8 +1,7 @@
 """Where the next champion is: one step after the other."""
 
 from managers.jobs.job_progress import ProgressMetrics
-from managers.report.milestones import NO_GAUGE, EtaEstimator
-from managers.report.next_champion import candidate_stage
+from managers.report.learning.milestones import NO_GAUGE, EtaEstimator, candidate_stage
 from managers.report.status_records import CandidateStage
 from tests.commanded import GAME, StateBuilder, digest, single_node
 

@@ -6,10 +6,10 @@ from managers.cluster.game_rates import NodeThroughput
 from managers.cluster.heartbeats import DUPLICATE_NODE, NodeReport, NodesSnapshot
 from managers.cluster.machine_reports import OWN_VERSIONS, GpuReport, MachineCondition, MachineReport, NodeVersions
 from managers.deciders.decision import build_wait
-from managers.report.advice import build_advice_rows, slow_node_conditions
-from managers.report.cluster_rows import build_node_rows
-from managers.report.node_causes import SlowdownInputs, add_slowdown_causes, summarize_gpu_models
+from managers.report.diagnostics.advice import build_advice_rows, slow_node_conditions
+from managers.report.diagnostics.slow_nodes import SlowdownInputs, add_slowdown_causes, summarize_gpu_models
 from managers.report.status_records import NodeRow
+from managers.report.status_sections import build_node_rows
 from managers.runtime.condition import Condition
 from managers.state.commands import Assign, Drain, Enqueue, HaltAll, Join, Start
 from tests.commanded import GAME, selfplay, single_node, training

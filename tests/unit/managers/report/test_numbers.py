@@ -11,9 +11,9 @@ from managers.cluster.leader_summary import JOBS_MAX
 from managers.cluster.machine_reports import OWN_VERSIONS
 from managers.events.transition_text import describe_transitions
 from managers.jobs.job_progress import JobProgress, ProgressMetrics, RunTimeEstimate
-from managers.report.curves import EVERY_S, POINTS_MAX, CurveSampler, build_live_curves
-from managers.report.job_view import JobFilter, list_job_rows
-from managers.report.milestones import EtaEstimator
+from managers.report.job_details import JobFilter, list_job_rows
+from managers.report.learning.live_curves import EVERY_S, POINTS_MAX, CurveSampler, build_live_curves
+from managers.report.learning.milestones import EtaEstimator
 from managers.report.status import JobActivity, StatusInputs, build_node_status
 from managers.state.commands import Assign, Complete, Join, Release, Start
 from managers.state.tasks import GateOptions, TrainingTask

@@ -1,7 +1,7 @@
 """What people read about how a configuration learns."""
 
 from managers.deciders.learning.pace import LearningPace
-from managers.report.pace_text import describe_learning_pace
+from managers.report.status_explanations import describe_learning_pace
 from tests.commanded import GAME
 from tests.game_settings import build_settings
 from tests.unit.managers.deciders.test_learning_pace import LearningState, busy

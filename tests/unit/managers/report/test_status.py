@@ -12,10 +12,10 @@ from managers.deciders.decision import build_wait
 from managers.events.transition_text import ActivityLine, describe_transitions
 from managers.jobs.job_progress import JobProgress
 from managers.promotion.model_installer import file_condition
-from managers.report.advice import build_advice_rows
-from managers.report.model_rows import list_model_rows
+from managers.report.diagnostics.advice import build_advice_rows
+from managers.report.learning.model_rows import list_model_rows
 from managers.report.status import JobActivity, StatusInputs, build_node_status
-from managers.report.status_board import describe_unhealthy_nodes
+from managers.report.status_cache import describe_unhealthy_nodes
 from managers.report.status_records import (
     JOBS_MAX,
     OUTCOMES_MAX,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from managers.report.words import (
+from managers.report.text_format import (
     as_sentence,
     format_ago,
     format_duration,

@@ -5,7 +5,7 @@ import pytest
 from managers.deciders.decider_set import DeciderSet
 from managers.deciders.scheduling.training_machines import diloco_machines_max
 from managers.rental.demand import DemandLimit, find_demand_limit
-from managers.report.advice import build_advice
+from managers.report.diagnostics.advice import build_advice
 from managers.report.status import StatusInputs, build_node_status
 from managers.runtime.live_settings import LiveSettings, list_cluster_games
 from managers.state.commands import Cancel, TakeRole

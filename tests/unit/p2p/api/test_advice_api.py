@@ -7,8 +7,8 @@ import pytest
 from aiohttp import web
 
 from managers.deciders.scheduling.training_groups import group_conditions
-from managers.report.advice import build_advice
-from managers.report.advice_records import Advice
+from managers.report.diagnostics.advice import build_advice
+from managers.report.diagnostics.advice_records import Advice
 from managers.report.status_records import DaemonRow, NodeRow, NodeStatus
 from p2p.api import advice_api
 from p2p.api.advice_api import advice_handlers, merge_advice

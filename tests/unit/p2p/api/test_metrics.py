@@ -2,7 +2,7 @@
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from managers.report.advice import build_advice_rows
+from managers.report.diagnostics.advice import build_advice_rows
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus
 from managers.runtime.duty import DutyStatus

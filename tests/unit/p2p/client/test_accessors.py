@@ -11,8 +11,8 @@ import p2p.client
 from managers.cluster.heartbeats import NodesSnapshot
 from managers.cluster.machine_reports import OWN_VERSIONS
 from managers.promotion.result import PromotionResult
-from managers.report.cluster_rows import build_node_rows
 from managers.report.status import StatusInputs, build_node_status
+from managers.report.status_sections import build_node_rows
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Join
 from managers.state.ports import BusyError

@@ -7,7 +7,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from managers.report import incidents
+from managers.report.diagnostics import incidents
 from managers.runtime.supervisor import Supervisor
 from p2p.notify import notifier
 from p2p.serve import follower

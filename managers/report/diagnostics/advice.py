@@ -9,13 +9,13 @@ from collections.abc import Iterator, Sequence
 from typing import Literal, NamedTuple
 
 from managers.cluster.gpu_efficiency import WasteCause
-from managers.report.advice_records import RESUME, Advice, AdviceRow, RemedyButton
 from managers.report.condition_rows import FINDING_KINDS
-from managers.report.diagnosis import LEARNING, join_reasons, list_conditions
-from managers.report.headline import choose_headline
-from managers.report.node_causes import main_slowdown_cause
+from managers.report.diagnostics.advice_records import RESUME, Advice, AdviceRow, RemedyButton
+from managers.report.diagnostics.headline import choose_headline
+from managers.report.diagnostics.slow_nodes import main_slowdown_cause
+from managers.report.diagnostics.status_conditions import LEARNING, join_reasons, list_conditions
 from managers.report.status_records import NodeRow, NodeStatus
-from managers.report.words import add_period, as_sentence, join_names, pluralize, spell_number, upper_first
+from managers.report.text_format import add_period, as_sentence, join_names, pluralize, spell_number, upper_first
 from managers.runtime.condition import Condition, Severity
 from managers.runtime.condition_type import ConditionType
 

@@ -9,8 +9,8 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
-from managers.report.outages import RESTART_S, SUSPENDED_S
-from managers.report.words import NAMES_MAX, add_period, as_sentence, join_names
+from managers.report.diagnostics.outages import RESTART_S, SUSPENDED_S
+from managers.report.text_format import NAMES_MAX, add_period, as_sentence, join_names
 from managers.runtime.condition import Condition, ConditionKey
 from managers.runtime.condition_type import OUTAGE_TYPES, ConditionType
 from managers.runtime.duty import DutyStatus

@@ -1,4 +1,4 @@
-"""Predicts the next steps of a configuration, each with a range.
+"""The stage that a configuration's next champion has reached, and when the following ones are expected; pure.
 
 The best source comes first: what the running job has measured, then the latest jobs of its kind or the recent rate of
 games, then a first guess from the settings and the cores.
@@ -7,14 +7,14 @@ games, then a first guess from the settings and the cores.
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
-from managers.jobs.job_progress import ProgressMetrics
-from managers.report.estimate import FEW_SAMPLES_FACTOR, NOW, UNKNOWN, TimeEstimate
-from managers.report.first_guess import DefaultTimeModel
-from managers.report.status_records import Milestone
+from managers.jobs.job_progress import ProgressMetrics, format_compiling
+from managers.report.learning.time_estimates import FEW_SAMPLES_FACTOR, NOW, UNKNOWN, DefaultTimeModel, TimeEstimate
+from managers.report.status_records import CandidateStage, Milestone
+from managers.report.text_format import upper_first
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.learners import Learner, NetStatus
-from managers.state.tasks import is_dry_run
+from managers.state.tasks import GauntletTask, is_dry_run
 
 DURATIONS_MAX = 5  # latest jobs of a kind that its duration is taken from
 SCANNED_JOBS_MAX = 2_000  # latest ended jobs that are searched for them
@@ -195,3 +195,41 @@ def _format_eta(when: TimeEstimate) -> str:
     low, high = format_short_duration(when.low_s), format_short_duration(when.high_s)
     number, unit = low.split()
     return f"in {number if high.endswith(unit) else low} to {high}"
+
+
+def candidate_stage(
+    eta: EtaEstimator, game: str, new_games: int, games_wanted: int, progress: Mapping[str, str]
+) -> CandidateStage:
+    """The furthest step that a candidate has reached; `progress` describes the running jobs, by id."""
+    learner, jobs = eta.state.learner(game), eta.state.jobs
+    passed = [it for it in learner.nets.values() if it.status is NetStatus.PASSED and it.against == learner.champion]
+    if passed:
+        return CandidateStage(number=3, share=None, text=f"v{passed[-1].version} has passed its gauntlet")
+    gauntlets = (job for job in jobs.for_game(game, "gauntlet") if not is_dry_run(job.task))
+    if (gauntlet := next(gauntlets, None)) is not None:
+        text = _describe_job_progress(f"Testing {_candidate_label(learner, gauntlet)}", gauntlet, progress)
+        return CandidateStage(number=2, share=_done_share(eta, gauntlet), text=text, job=gauntlet.id)
+    if (training := next(iter(jobs.for_game(game, "training")), None)) is not None:
+        text = _describe_job_progress("Training a candidate", training, progress)
+        return CandidateStage(number=1, share=_done_share(eta, training), text=text, job=training.id)
+    if not new_games and (compiled := eta.compiled_share(game)) is not None:
+        return CandidateStage(number=0, share=0.0, text=upper_first(format_compiling(compiled)))
+    share = min(1.0, max(0.0, new_games / games_wanted)) if games_wanted else 1.0
+    return CandidateStage(number=0, share=share, text=f"{new_games:,} of {games_wanted:,} new games")
+
+
+def _candidate_label(learner: Learner, job: Job) -> str:
+    net = learner.nets.get(job.task.candidate) if isinstance(job.task, GauntletTask) else None
+    return "a candidate" if net is None else f"v{net.version}"
+
+
+def _describe_job_progress(what: str, job: Job, progress: Mapping[str, str]) -> str:
+    if job.started_at is None:
+        return f"{what}: waiting for a free machine"
+    state = progress.get(job.id, "")
+    return f"{what}: {state}" if state else what
+
+
+def _done_share(eta: EtaEstimator, job: Job) -> float | None:
+    """The share of a job's work that is done; None while its node has not measured it."""
+    return 0.0 if job.started_at is None else eta.job_gauge(job).share

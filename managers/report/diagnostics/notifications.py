@@ -9,7 +9,7 @@ from typing import Annotated, Literal, NamedTuple
 
 from pydantic import ConfigDict, Field
 
-from managers.report.incidents import IncidentChange, IncidentTracker, summarize_changes
+from managers.report.diagnostics.incidents import IncidentChange, IncidentTracker, summarize_changes
 from managers.runtime.condition import Condition, Severity, sort_by_severity
 from managers.state.line import one_line
 from managers.state.record import Name, StateRecord, Time

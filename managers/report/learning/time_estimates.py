@@ -1,14 +1,16 @@
-"""Guesses how long games, training runs and gauntlets take before the cluster has measured any; pure.
+"""Time estimates with a range, and a cost model for jobs whose duration has not been measured yet; pure.
 
 The costs are those of one core of a server on square8, and grow with the number of cells as they do up to the largest
 board.
 """
 
+from collections.abc import Callable
 from dataclasses import dataclass
+from operator import add
+from statistics import median
 
 from managers.deciders.learning.pace import BATCH_MIN, RUN_OVERHEAD_S
 from managers.jobs.progress_estimator import MatchupForecast, gauntlet_opponent_roles
-from managers.report.estimate import UNKNOWN, TimeEstimate
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.tasks import TrainingTask
@@ -16,6 +18,8 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.geometry import SHAPES, list_cells
 
+RANGE_SAMPLES_MIN = 3  # this many measurements are enough to give a range
+FEW_SAMPLES_FACTOR = 1.5  # with fewer, the range reaches this factor beyond them
 CELLS = 64  # of the board on which the costs were measured
 HEURISTIC_GAME = (0.025, 1.9)  # seconds, and the power of the number of cells with which they grow
 NET_GAME = (0.4, 1.3)  # of selfplay
@@ -26,6 +30,43 @@ THREADS_POWER = 0.6  # a training run speeds up less than its core count
 COMPILE_S = 90.0  # for all kernels of the first games
 FASTER, SLOWER = 2.0, 3.0  # by which machines and their loads differ from the measured one
 GPU_FASTER = 20.0  # how much faster a GPU may be than a core
+
+
+@dataclass(frozen=True, slots=True)
+class TimeEstimate:
+    """Seconds until something: the likeliest number, and a range; None where they are unknown."""
+
+    likely_s: float | None = None
+    low_s: float | None = None
+    high_s: float | None = None
+
+    @classmethod
+    def from_durations(cls, samples_s: list[float]) -> "TimeEstimate":
+        """From how long the same thing took before."""
+        if not samples_s:
+            return UNKNOWN
+        beyond = FEW_SAMPLES_FACTOR if len(samples_s) < RANGE_SAMPLES_MIN else 1.0
+        return cls(median(samples_s), min(samples_s) / beyond, max(samples_s) * beyond)
+
+    def followed_by(self, other: "TimeEstimate") -> "TimeEstimate":
+        """The time until two consecutive things have finished."""
+        return self._combine(other, add)
+
+    def in_parallel(self, other: "TimeEstimate") -> "TimeEstimate":
+        """The time until two concurrent things have both finished."""
+        return self._combine(other, max)
+
+    def minus_elapsed(self, spent_s: float) -> "TimeEstimate":
+        """What is left once this many seconds have passed."""
+        return self._combine(TimeEstimate(spent_s, spent_s, spent_s), lambda whole, spent: max(0.0, whole - spent))
+
+    def _combine(self, other: "TimeEstimate", join: Callable[[float, float], float]) -> "TimeEstimate":
+        pairs = ((self.likely_s, other.likely_s), (self.low_s, other.low_s), (self.high_s, other.high_s))
+        return TimeEstimate(*(None if one is None or two is None else join(one, two) for one, two in pairs))
+
+
+UNKNOWN = TimeEstimate()
+NOW = TimeEstimate(0.0, 0.0, 0.0)
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,7 +11,7 @@ from managers.deciders.learning.signal_computer import CANDIDATES_STUCK
 from managers.events.transition_text import short_digest
 from managers.report.condition_rows import parse_findings
 from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
-from managers.report.words import (
+from managers.report.text_format import (
     add_period,
     as_sentence,
     format_ago,

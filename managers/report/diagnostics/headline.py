@@ -5,10 +5,10 @@ from types import MappingProxyType
 from typing import Literal
 
 from managers.cluster.learning_watchdog import DUTY_OF_JOB
-from managers.report.advice_records import AdviceRow, Headline
-from managers.report.diagnosis import RECENT_S, active_games, champion_label
+from managers.report.diagnostics.advice_records import AdviceRow, Headline
+from managers.report.diagnostics.status_conditions import RECENT_S, active_games, champion_label
 from managers.report.status_records import ChampionStatus, GameStatus, NodeStatus
-from managers.report.words import (
+from managers.report.text_format import (
     DAY_S,
     MINUTE_S,
     add_period,

@@ -1,4 +1,4 @@
-"""StatusCache: keeps the latest status of a running pipeline, and recent outcomes.
+"""StatusCache: the latest status of a running node, rebuilt at intervals and at most once a second for requests.
 
 It is rebuilt at regular intervals, and for requests at most once a second, however many there are.
 """
@@ -18,8 +18,7 @@ from managers.cluster.gpu_efficiency import EfficiencyMeter, GpuEfficiency
 from managers.cluster.heartbeats import NodesSnapshot
 from managers.events.transition_text import ActivityLine, describe_transitions
 from managers.pipeline import Pipeline
-from managers.report.curves import CurveSample, CurveSampler
-from managers.report.resume_times import GameResumeTracker
+from managers.report.learning.live_curves import CurveSample, CurveSampler
 from managers.report.status import StatusInputs, build_status_and_conditions, collect_job_activity
 from managers.report.status_records import (
     CONDITIONS_MAX,
@@ -35,6 +34,8 @@ from managers.runtime.service import ServiceStatus
 from managers.runtime.steady_clock import SteadyClock
 from managers.state.cluster_state import ClusterState, CommandResult, is_large_cluster
 
+SUSPENDED_S = 600.0  # without an update; a running node rebuilds its status at least once a minute
+GAME_SETTINGS = frozenset({"games", "paused_games"})
 SETTLED_S = 120.0  # after the start; until then other nodes may join, and make their copies of the state
 HEALTH_CONDITIONS_MAX = 12  # other nodes read at most 64 KiB of `/health`
 UNHEALTHY_NODES_MAX = 20  # nodes that `/health` names
@@ -43,6 +44,27 @@ NODE_S = 0.5  # of age that each member adds to a status that nobody asks for, i
 IDLE_AGE_MAX_S = 60.0
 REFRESH_TIMEOUT_S = 1.0  # for a new one; then requests get the latest
 Monotonic = Callable[[], float]
+
+
+class GameResumeTracker:
+    """Notices pauses of games, halts of the cluster and sleep of this machine. Times are unix seconds."""
+
+    def __init__(self) -> None:
+        self._resumed_at: dict[str, float] = {}
+        self._updated_at: float | None = None
+
+    def update(self, state: ClusterState, active_games: Iterable[str], now: float) -> Mapping[str, float]:
+        """Return when each active game resumed; games without a known pause are left out."""
+        resumed_at = now
+        if self._updated_at is None:  # only the history of settings tells of pauses before this node started
+            history = () if state.settings is None else state.settings.history
+            changes = (revision.at for revision in history if GAME_SETTINGS & {*revision.before, *revision.after})
+            resumed_at = max(changes, default=0.0)
+        elif state.halt is not None or now - self._updated_at > SUSPENDED_S:
+            self._resumed_at = {}
+        self._resumed_at = {game: self._resumed_at.get(game, resumed_at) for game in active_games}
+        self._updated_at = now
+        return {game: at for game, at in self._resumed_at.items() if at}
 
 
 class VoterSource(Protocol):

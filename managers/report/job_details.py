@@ -11,7 +11,7 @@ from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.deciders.scheduling.training_groups import ENGINE_NAMES, describe_group
 from managers.events.event_journal import EventRow, JournalEntry
 from managers.events.transition_text import describe_verdict
-from managers.report.milestones import EtaEstimator
+from managers.report.learning.milestones import EtaEstimator
 from managers.report.status import JobActivity, build_eta_estimator, build_job_row, job_net_digest, sort_active_jobs
 from managers.report.status_records import JobStatusRow
 from managers.state.cluster_state import ClusterState
