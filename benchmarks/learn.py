@@ -38,7 +38,7 @@ from time import sleep
 
 import psutil
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from p2p.net.errors import RequestError
 from p2p.net.node_client import NodeNotRunningError, fetch_blocking
 from ringrift_core.commands.bench_engine import cpu_name

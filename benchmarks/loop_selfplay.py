@@ -26,7 +26,7 @@ from benchmarks.selfplay_sides import (
     register_random_net,
     start,
 )
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.commands import AddNet, CommandPayload, Promote
 from managers.state.jobs import Job
 from managers.state.ports import JobMessage

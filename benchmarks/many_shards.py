@@ -24,7 +24,7 @@ import numpy as np
 
 from benchmarks.node_process import NodeProcess, cpu_s, running_node
 from benchmarks.shards import finished, random_drafts
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from ringrift_core.blob import BlobRef
 from ringrift_core.errors import RulesError
 from ringrift_core.game import GameBatch

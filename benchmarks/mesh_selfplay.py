@@ -19,7 +19,7 @@ from time import monotonic
 
 from benchmarks.loop_selfplay import NEVER, answer, arguments, loop_command, shown
 from benchmarks.selfplay_sides import READY_S, Rates, Side, await_ready, in_turns, kill_all, register_random_net, start
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from p2p.cli.up import ensure_cluster_token, require_free_ports
 from p2p.local_cluster.plan import NodePlan, SharedOptions, build_node_arguments, plan_nodes
 from ringrift_core.config.loading import load_settings

@@ -19,7 +19,7 @@ from time import perf_counter
 
 import psutil
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.jobs import Job
 from managers.state.ports import JobMessage
 from managers.state.tasks import SelfplayTask

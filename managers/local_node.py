@@ -22,15 +22,15 @@ from managers.events.publishers import NodeEventPublisher, ServiceEventPublisher
 from managers.jobs.gpu.allocator import GpuAllocator
 from managers.jobs.gpu.fallback_tracker import GpuFallbackTracker
 from managers.jobs.job_manager import JobManager, NodeIdentity, OnReport
+from managers.machine.local_machine import LocalMachine
+from managers.machine.node_folder import NodeFolder
+from managers.machine.node_pause import NodePause
 from managers.promotion.model_installer import ModelInstaller
+from managers.runtime.cancellation import wait_while_possible
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.condition import Condition, ConditionRegistry
 from managers.runtime.duty import DutyRegistry
-from managers.runtime.limited_wait import wait_while_possible
 from managers.runtime.live_settings import LiveSettings, list_cluster_games
-from managers.runtime.local_machine import LocalMachine
-from managers.runtime.node_folder import NodeFolder
-from managers.runtime.node_pause import NodePause
 from managers.runtime.service import Service, ServiceStatus
 from managers.runtime.steady_clock import SteadyClock
 from managers.runtime.supervisor import Supervisor

@@ -38,14 +38,14 @@ from managers.jobs.game_counter import COUNTING_DUTY, GameCounter
 from managers.jobs.gpu.usage import count_jobs_per_gpu
 from managers.jobs.offline_selfplay import OfflineSelfplay
 from managers.local_node import LocalNode
+from managers.machine.gpu_probe import create_gpu_probe
+from managers.machine.resource_monitor import ResourceMonitor, ResourceSnapshot
 from managers.promotion.manual_promotion import ManualPromotion
 from managers.promotion.manual_rollback import ManualRollback
 from managers.promotion.net_importer import NetImporter
 from managers.promotion.warm_start import WarmStarter
 from managers.runtime.condition import Condition
 from managers.runtime.every import every
-from managers.runtime.gpu_probe import create_gpu_probe
-from managers.runtime.resource_watch import ResourceMonitor, ResourceSnapshot
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import SMALL_CLUSTER_MAX, ClusterState, CommandResult, TransitionKind
 from managers.state.commands import CommandPayload

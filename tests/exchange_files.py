@@ -12,7 +12,7 @@ from aiohttp import web
 
 from managers.files.file_ref import FileRef
 from managers.files.shard_table import ShardTable
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from p2p.exchange.arriving import IncomingFiles
 from p2p.exchange.blob_api import blob_handlers
 from p2p.exchange.catalogue import FileCatalogue

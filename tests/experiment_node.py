@@ -2,7 +2,7 @@
 
 from contextlib import contextmanager
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from tests.mesh_cluster import ProcessCluster
 from tests.training_shards import KEY, shard
 from tests.waiting import wait_until

@@ -16,11 +16,11 @@ from managers.events.event_journal import EventJournal
 from managers.events.event_router import EventRouter
 from managers.files.file_ref import FileKind, FileRef
 from managers.jobs.log_tail_store import LogTailStore
+from managers.machine.node_folder import NodeFolder
 from managers.report.status import JobActivity, StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus, encode_status
 from managers.runtime.condition import Condition
 from managers.runtime.health import Health
-from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import ServiceState, ServiceStatus
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import CommandPayload, HaltAll, ResumeAll

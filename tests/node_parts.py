@@ -8,10 +8,10 @@ from managers.events.event_router import EventRouter
 from managers.jobs.local.launcher import LocalLauncher
 from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
+from managers.machine.node_folder import NodeFolder
+from managers.machine.state_manager import StateManager
 from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.runtime.live_settings import LiveSettings
-from managers.runtime.node_folder import NodeFolder
-from managers.runtime.state_manager import StateManager
 from managers.state.machine import StateMachine
 from p2p.net.node_key import NodeKey
 from p2p.node.cluster_link import ClusterLink, wall_clock

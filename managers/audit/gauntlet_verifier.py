@@ -27,8 +27,8 @@ from managers.deciders.learning.promotion_controller import PromotionBlocker
 from managers.deciders.scheduling.gauntlet_parts import find_parts, part_chunk
 from managers.jobs.job_manager import LOCAL_JOB_PREFIX
 from managers.jobs.spec_builder import build_job_spec
+from managers.machine.node_folder import NodeFolder
 from managers.runtime.every import every
-from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus

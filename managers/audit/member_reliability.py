@@ -10,8 +10,7 @@ from time import monotonic
 from managers.deciders.audit.trust import Quarantine, trainer_node
 from managers.deciders.decision import Decision
 from managers.deciders.scheduling.job_reaper import UnstartedJobReaper
-from managers.runtime.condition import Condition, Severity
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Drain

@@ -3,8 +3,7 @@
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from managers.cluster.heartbeats import FORWARDED_MAX, NodeReport
-from managers.runtime.condition import Condition, Severity, select_conditions
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity, select_conditions
 from managers.state.cluster_state import ClusterState
 
 # The leader detects these itself, so it accepts them from nobody

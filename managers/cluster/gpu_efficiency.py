@@ -19,7 +19,7 @@ from managers.cluster.heartbeats import NodeReport
 from managers.cluster.machine_reports import GpuReport
 from managers.cluster.selfplay_backlogs import SampleOutcomes, UncountedGames, UntrainedSamples
 from managers.jobs.game_counter import COUNTS_PER_S_MAX, PAUSE_S
-from managers.runtime.gpu_monitor import IDLE_SHARE
+from managers.machine.gpu_monitor import IDLE_SHARE
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.members import Member

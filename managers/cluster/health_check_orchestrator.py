@@ -13,9 +13,9 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal, Protocol
 
+from managers.machine.resource_monitor import ResourceSnapshot
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.health import Health
-from managers.runtime.resource_watch import ResourceSnapshot
 from managers.state.line import Line
 from managers.state.record import StateRecord
 from ringrift_core.errors import InvalidArgumentError, RingriftError, RulesError

@@ -24,8 +24,7 @@ from managers.cluster.machine_reports import (
 from managers.deciders.scheduling.capacity import ReportedCapacity
 from managers.deciders.scheduling.gauntlet_parts import PendingChunks
 from managers.jobs.job_progress import JobProgress
-from managers.runtime.condition import Condition, Reason
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType, Reason
 from managers.runtime.unschedulable import DUPLICATE_KEY, PROTOCOL_TOO_OLD, RULES_DIFFER, unschedulable_condition
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job

@@ -15,8 +15,7 @@ from managers.deciders.learning.promotion_controller import passed_nets
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.jobs.job_progress import QUIET_SHARE, JobProgress
-from managers.runtime.condition import Condition, Severity
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.duty import Duty, DutyRegistry, DutySpec
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobEndCause, JobStatus

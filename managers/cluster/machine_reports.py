@@ -5,8 +5,7 @@ from typing import Annotated
 
 from pydantic import Field
 
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.unschedulable import MEMORY_PRESSURE
 from managers.state.line import Line
 from managers.state.record import Count, Name, StateRecord

@@ -6,8 +6,7 @@ Nodes name it in every request. A report holds for one session, since a restart 
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.members import MEMBERS_MAX
 from managers.state.schema import SCHEMA_NEWEST

@@ -23,10 +23,10 @@ from managers.cluster.machine_reports import (
 from managers.deciders.scheduling.gauntlet_parts import parse_pending_chunks
 from managers.jobs.job_manager import JobManager
 from managers.jobs.job_progress import JobProgress
+from managers.machine.local_machine import LocalMachine
+from managers.machine.resource_monitor import ResourceMonitor, ResourceSnapshot
+from managers.machine.throttling import wall_time
 from managers.runtime.circuit_breaker import CircuitBreaker, CircuitState
-from managers.runtime.local_machine import LocalMachine
-from managers.runtime.machine_conditions import wall_time
-from managers.runtime.resource_watch import ResourceMonitor, ResourceSnapshot
 from managers.state.commands import Join
 from managers.state.line import one_line
 from managers.state.members import NodeOrigin

@@ -10,7 +10,7 @@ from typing import Annotated
 from pydantic import Field
 
 from managers.cluster.machine_reports import GpuReport, NodeResources
-from managers.runtime.node_store import ResourceSample
+from managers.machine.node_store import ResourceSample
 from managers.state.record import StateRecord, Time
 
 RESOURCES = ("cpu", "memory", "disk", "gpu")

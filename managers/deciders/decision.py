@@ -7,8 +7,7 @@ steps. It may be called at any time and repeatedly, because the state refuses a 
 import math
 from dataclasses import dataclass
 
-from managers.runtime.condition import Condition, Severity
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandPayload
 from managers.state.jobs import Job, JobEndCause, JobStatus

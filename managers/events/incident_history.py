@@ -9,8 +9,8 @@ from managers.events.catalog import ConditionCleared, ConditionEvent, make_event
 from managers.events.event import Event
 from managers.events.event_journal import Cursor, JournalEntry
 from managers.events.event_router import EventRouter
+from managers.machine.state_manager import StateManager
 from managers.runtime.condition import Condition, ConditionKey
-from managers.runtime.state_manager import StateManager
 from ringrift_core.errors import RulesError
 
 KIND = "event/1"  # of the records in the database, with the version of their format

@@ -13,8 +13,8 @@ from managers.events.catalog import DaemonStarted, DaemonStatusChanged, DaemonSt
 from managers.events.event import DataEventType
 from managers.events.event_router import EventRouter
 from managers.events.transition_events import derive_events
+from managers.machine.resource_monitor import ResourceSnapshot
 from managers.runtime.condition import Condition
-from managers.runtime.resource_watch import ResourceSnapshot
 from managers.runtime.service import ServiceState, ServiceStatus
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.jobs import Job

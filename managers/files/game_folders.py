@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS
 

@@ -22,7 +22,7 @@ from threading import Lock
 from managers.files.file_ref import FileRef
 from managers.files.guest_shard_log import GuestShardLog
 from managers.files.scanned_folder import SCAN_S, ScannedFolder, file_stamp
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.record import StateRecord
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey

@@ -15,11 +15,11 @@ from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.jobs.gpu.allocator import cuda_visible_devices
 from managers.jobs.job_manager import LOCAL_JOB_PREFIX, JobManager
 from managers.jobs.job_outcome import parse_outcome
+from managers.machine.local_machine import LocalMachine
+from managers.runtime.cancellation import run_shielded
 from managers.runtime.every import every
 from managers.runtime.live_settings import list_cluster_games
-from managers.runtime.local_machine import LocalMachine
 from managers.runtime.service import Beat, Service
-from managers.runtime.uncancelled import run_shielded
 from managers.state.cluster_role import ExclusiveRole
 from managers.state.jobs import Job
 from managers.state.ports import ExitCause, JobInputs, JobMessage, JobProcess, StateSource

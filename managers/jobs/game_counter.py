@@ -13,9 +13,9 @@ from contextlib import suppress
 
 from managers.deciders.decision import Decision, build_wait
 from managers.files.shard_table import ShardTable
-from managers.runtime.condition_type import ConditionType
+from managers.machine.node_folder import NodeFolder
+from managers.runtime.condition import ConditionType
 from managers.runtime.duty import DutySpec
-from managers.runtime.node_folder import NodeFolder
 from managers.state.apply import SEED_BITS, derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import ReportDataCount

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.bounds import BOUNDS
 from managers.state.commands import Complete
 from managers.state.jobs import Job

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from managers.runtime.resource_watch import SLURM_CORE_BYTES
+from managers.machine.resource_monitor import SLURM_CORE_BYTES
 from ringrift_core.capacity import usable_cores, usable_memory
 from ringrift_core.config.schema import Settings
 

@@ -17,8 +17,8 @@ from itertools import count
 from managers.deciders.decision import build_wait
 from managers.jobs.job_manager import LOCAL_JOB_PREFIX, JobManager
 from managers.jobs.job_progress import format_progress
+from managers.machine.local_machine import LocalMachine
 from managers.runtime.condition import Condition
-from managers.runtime.local_machine import LocalMachine
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.ports import JobProcess, LaunchError

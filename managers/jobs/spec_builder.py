@@ -4,8 +4,8 @@ from contextlib import suppress
 from typing import Literal
 
 from managers.deciders.sync_strategy import is_ephemeral
+from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
-from managers.runtime.node_folder import NodeFolder
 from managers.state.apply import derive_seed
 from managers.state.jobs import Job
 from managers.state.ports import LaunchError

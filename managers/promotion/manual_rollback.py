@@ -14,7 +14,7 @@ from functools import partial
 from managers.deciders.learning.rollback_manager import RollbackManager
 from managers.promotion.model_installer import ModelInstaller
 from managers.promotion.version_numbers import DIGEST_DIGITS, VersionNumbers
-from managers.runtime.limited_wait import wait_while_possible
+from managers.runtime.cancellation import wait_while_possible
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import RollBack, SetBaseline

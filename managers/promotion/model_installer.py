@@ -10,11 +10,10 @@ from collections.abc import Collection, Iterator, Mapping
 
 from managers.deciders.learning.rollback_manager import get_rollback_history, utc_datetime
 from managers.deciders.learning.transfer_budgets import should_install_champions
+from managers.machine.node_folder import NodeFolder
 from managers.promotion.version_numbers import VersionNumbers, record_numbering
-from managers.runtime.condition import Condition, Severity
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.live_settings import LiveSettings
-from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner
 from ringrift_core.errors import RingriftError, RulesError, StorageError

@@ -15,7 +15,7 @@ from typing import TypeVar
 from pydantic import ValidationError
 
 from managers.deciders.learning.net_growth import require_known_size
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import NO_INPUTS, JobInputs
 from managers.state.schema import require_schema

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_importer import NetImporter
-from managers.runtime.node_folder import NodeFolder
 from managers.state.ports import BusyError
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey

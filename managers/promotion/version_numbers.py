@@ -4,7 +4,7 @@ Releases 0.1 and 0.2 list a net's number in the node's registry, later ones its 
 both kinds, so a number that may mean two nets selects neither (docs/formats/numbering.md).
 """
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.learners import Learner
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey

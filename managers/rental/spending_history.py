@@ -9,8 +9,8 @@ from typing import Annotated, Literal
 
 from pydantic import Field, ValidationError
 
+from managers.machine.node_folder import NodeFolder
 from managers.rental.ledger import Dollars
-from managers.runtime.node_folder import NodeFolder
 from managers.state.record import StateRecord, Time
 from ringrift_core.storage import exists, make_folder, read_bounded, write_atomic
 

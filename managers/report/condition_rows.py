@@ -5,8 +5,7 @@ from typing import Literal
 
 from managers.deciders.decision import INSUFFICIENT_MEMORY
 from managers.report.diagnostics.advice_records import RESUME, RemedyButton
-from managers.runtime.condition import Condition, join_clauses
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType, join_clauses
 from managers.runtime.unschedulable import (
     DISK_PRESSURE,
     DUPLICATE_KEY,

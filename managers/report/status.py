@@ -21,6 +21,7 @@ from managers.events.event_journal import JournalEntry
 from managers.events.transition_text import ActivityLine
 from managers.files.shard_table import MissingShards
 from managers.jobs.job_progress import JobProgress, ProgressMetrics
+from managers.machine.resource_monitor import ResourceSnapshot
 from managers.pipeline import PASS_S, Pipeline
 from managers.promotion.result import opponent_results
 from managers.promotion.tickets import PromotionTicket
@@ -58,11 +59,9 @@ from managers.report.status_sections import (
     build_promotion_status,
     champion_distributions,
 )
-from managers.runtime.condition import Condition, ConditionKey, merge_conditions, select_conditions
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionKey, ConditionType, merge_conditions, select_conditions
 from managers.runtime.duty import DutyStatus
 from managers.runtime.health import Health
-from managers.runtime.resource_watch import ResourceSnapshot
 from managers.runtime.service import ServiceStatus
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus

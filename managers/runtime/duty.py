@@ -11,8 +11,7 @@ from typing import Literal
 
 from pydantic import ConfigDict
 
-from managers.runtime.condition import Condition, ConditionRegistry, Severity
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionRegistry, ConditionType, Severity
 from managers.state.line import Line
 from managers.state.record import StateRecord
 from ringrift_core.errors import RingriftError

@@ -3,8 +3,7 @@
 from collections.abc import Iterable
 from typing import Literal
 
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.service import ServiceState, ServiceStatus
 from managers.state.line import Line, LongLine
 from managers.state.record import StateRecord

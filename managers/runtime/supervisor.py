@@ -14,9 +14,9 @@ from typing import Self
 
 import numpy as np
 
+from managers.runtime.cancellation import exit_task_group
 from managers.runtime.every import every
 from managers.runtime.service import STALLED_AFTER, Service, ServiceState, ServiceStatus, sort_by_dependency
-from managers.runtime.task_group import exit_task_group
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError
 
 ERROR_CHARS_MAX = 500  # of an error's text in a status

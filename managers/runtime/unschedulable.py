@@ -3,8 +3,7 @@
 Releases up to 0.3 send only the message and recognize the reason by its first words, so those words are fixed.
 """
 
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 
 PAUSED = "Paused"
 PREEMPTED = "Preempted"

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from managers.jobs.local.environment import DEVICES_VAR
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
 from managers.serving.socket_process import open_socket_process
 from ringrift_core.config.schema import Settings

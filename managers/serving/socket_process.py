@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from managers.jobs.local.environment import THREAD_VARS
 from managers.jobs.local.process_group import OOM_SCORE
-from managers.runtime.uncancelled import run_shielded
+from managers.runtime.cancellation import run_shielded
 from ringrift_core.config.environment import SECRETS, process_environment
 from ringrift_core.errors import StorageError
 

@@ -15,7 +15,7 @@ from managers.cluster.forwarded_conditions import OBSERVED_TYPES
 from managers.report.diagnostics.advice import MEMBER_ROW, build_advice
 from managers.report.diagnostics.advice_records import Advice, AdviceRow
 from managers.report.status_records import NodeRow, NodeStatus
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import ConditionType
 from p2p.api.node_facade import NodeFacade
 from p2p.api.routes import find_route
 from p2p.net.errors import Handler, RequestError

@@ -7,7 +7,7 @@ from aiohttp import web
 
 from managers.files.file_ref import FileRef
 from managers.files.shard_table import remove_shard, shard_path
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from p2p.api.node_facade import NodeFacade
 from p2p.api.scheduling_records import ExportRequest, ExportResponse
 from p2p.exchange.job_inputs import READY_S, JobInputFetcher

@@ -27,7 +27,7 @@ import aiohttp
 from aiohttp import web
 
 from managers.local_node import LocalNode
-from managers.runtime.limited_wait import wait_while_possible
+from managers.runtime.cancellation import wait_while_possible
 from managers.state.line import one_line
 from managers.state.members import Member
 from p2p.api.guard import GRANT, NO_CREDENTIAL, PEER, PRINCIPAL, SAFE_METHODS

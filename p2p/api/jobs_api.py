@@ -10,6 +10,7 @@ from functools import partial
 from aiohttp import web
 
 from managers.events.event_journal import EVENTS_KEPT_MAX
+from managers.machine.node_folder import NodeFolder
 from managers.report.job_details import (
     DispatchContext,
     JobFilter,
@@ -19,7 +20,6 @@ from managers.report.job_details import (
     list_job_rows,
 )
 from managers.report.status import JobActivity, build_eta_estimator
-from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Cancel
 from managers.state.jobs import Job, JobStatus
 from managers.state.run_history import LOSSES

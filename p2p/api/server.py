@@ -16,8 +16,7 @@ from pathlib import Path
 
 from aiohttp import web
 
-from managers.runtime.condition import Condition, Severity
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity
 from p2p.api.access import ListenerSecurity
 from p2p.api.event_stream import EventStreams
 from p2p.api.guard import AuthContext

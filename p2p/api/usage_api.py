@@ -21,8 +21,8 @@ from managers.cluster.usage_history import (
     pack_stored_samples,
     unpack_sample,
 )
+from managers.machine.node_store import HOUR_S, SAMPLES_S, ResourceSample
 from managers.runtime.every import periodic_service
-from managers.runtime.node_store import HOUR_S, SAMPLES_S, ResourceSample
 from managers.runtime.service import Service
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER, Member, NodeOrigin

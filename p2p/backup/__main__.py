@@ -8,7 +8,7 @@ import sys
 import time
 from pathlib import Path
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.machine import StateMachine
 from p2p.backup.backup import MissingChampionError, write_backup
 from p2p.backup.lock import BackupInProgressError

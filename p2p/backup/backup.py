@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from managers.machine.node_folder import NodeFolder
 from managers.rental.spending_history import copy_spending
-from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
 from p2p.backup.contents import FILE_BYTES_MAX, INVENTORY, PREVIOUS, BackupInventory, read_inventory

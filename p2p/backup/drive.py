@@ -11,7 +11,7 @@ from typing import Literal
 
 from pydantic import BaseModel, ValidationError
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from p2p.backup.head import HEADER
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, read_bounded, write_atomic

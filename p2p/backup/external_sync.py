@@ -12,11 +12,10 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from managers.runtime.condition import Condition, Severity
-from managers.runtime.condition_type import ConditionType
+from managers.machine.node_folder import NodeFolder
+from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.duty import DutyRegistry, DutySpec
 from managers.runtime.every import every
-from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_role import ExclusiveRole
 from managers.state.proposer import Clock

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gauntlet_result import read_gauntlet
 from ringrift_core.evaluation.stored_match import read_match

@@ -11,8 +11,8 @@ from pathlib import Path
 
 from managers.log.durable_log import DurableLog
 from managers.log.log_files import DiskFolder
+from managers.machine.node_folder import NodeFolder
 from managers.rental.spending_history import copy_spending
-from managers.runtime.node_folder import NodeFolder
 from managers.state.apply import apply
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Command, Leave

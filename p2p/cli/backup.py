@@ -69,7 +69,7 @@ def restore(
     import json
     from dataclasses import asdict
 
-    from managers.runtime.node_folder import NodeFolder
+    from managers.machine.node_folder import NodeFolder
     from p2p.backup.restore import restore as fill
 
     folder = NodeFolder(data_dir.absolute())
@@ -85,7 +85,7 @@ def restore(
 
 
 def _run_backup(root: Path, target: Path, games_gb: float | None, *, is_quiet: bool) -> "BackupReport":
-    from managers.runtime.node_folder import NodeFolder
+    from managers.machine.node_folder import NodeFolder
     from p2p.backup.backup import write_backup
 
     games_bytes = int(games_gb * GB) if games_gb is not None and math.isfinite(games_gb * GB) else None
@@ -117,7 +117,7 @@ def _print_verification(verification: "BackupVerification") -> None:
 
 def _read_cluster_state(root: Path) -> "ClusterState":
     """The replicated state as the node in a folder knows it, running or not."""
-    from managers.runtime.node_folder import NodeFolder
+    from managers.machine.node_folder import NodeFolder
     from managers.state.machine import StateMachine
     from p2p.cli.loop import load_cli_settings, require_data_dir, run_coroutine
     from p2p.membership.recovery import prepare_recovery

@@ -76,8 +76,8 @@ def run_gpu_benchmark(settings: "Settings", sources: "SettingsFacts", game: str,
     import tempfile
     import time
 
+    from managers.machine.gpu_probe import GpuProbe
     from managers.runtime.condition import Severity
-    from managers.runtime.gpu_probe import GpuProbe
     from p2p.doctor.finding import result_to_dict
     from p2p.doctor.gpu.checks import check_all_gpus, has_usable_gpu
     from p2p.doctor.gpu.trial import GpuBenchmark, GpuBenchmarkPlan, count_running_jobs

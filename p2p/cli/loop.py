@@ -138,8 +138,8 @@ def run_in_foreground(
     settings = loaded.settings
     require_no_running_loop(settings)
     from managers.log.log_files import FolderInUseError
-    from managers.runtime.node_folder import NodeFolder
-    from managers.runtime.resource_watch import check_min_memory
+    from managers.machine.node_folder import NodeFolder
+    from managers.machine.resource_monitor import check_min_memory
     from managers.runtime.supervisor import ServiceFailedError
     from p2p.cli.loop_screen import JsonLinesDisplay, choose_display
     from p2p.cli.loop_view import LOOP_RENDERER
@@ -302,7 +302,7 @@ async def write_command_offline(settings: "Settings", payload: "CommandPayload")
 
 def require_data_dir(settings: "Settings") -> None:
     """RingriftError if no loop has ever run in the folder, so that a mistyped name creates no new folder."""
-    from managers.runtime.node_folder import NodeFolder
+    from managers.machine.node_folder import NodeFolder
     from ringrift_core.errors import RingriftError
 
     folder = settings.node.data_dir.absolute()

@@ -129,7 +129,7 @@ def read_current_costs(loaded: "LoadedSettings", target: NodeTarget, *, is_remot
 
 def open_ledger_file(loaded: "LoadedSettings") -> "LedgerFile":
     """The ledger of the node with these settings."""
-    from managers.runtime.node_folder import NodeFolder
+    from managers.machine.node_folder import NodeFolder
     from p2p.rental.ledger_file import LedgerFile
 
     return LedgerFile(NodeFolder(loaded.settings.node.data_dir.absolute()).rental)

@@ -7,6 +7,7 @@ from urllib.parse import parse_qs, urlsplit
 from pydantic import BaseModel
 
 from managers.deciders.learning.training_coordinator import gate_options
+from managers.machine.node_folder import NodeFolder
 from managers.rental.spending_history import SpendingHistory, read_spending
 from managers.report.diagnostics.advice import build_advice
 from managers.report.job_details import JobFilter, list_job_rows
@@ -18,7 +19,6 @@ from managers.report.learning.model_rows import ModelRow, list_model_rows
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus
 from managers.runtime.live_settings import resolve_settings
-from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from p2p.api.answers import JobsResponse, LineageResponse, ModelsResponse
 from p2p.cli.loop import load_cli_settings, read_stored_status, require_data_dir, run_coroutine

@@ -62,7 +62,7 @@ def tournament(
         if data_dir is None:
             play(key, out, ())
             return
-        from managers.runtime.node_folder import NodeFolder
+        from managers.machine.node_folder import NodeFolder
         from ringrift_core.game.config_key import CONFIG_KEYS
 
         folder = NodeFolder(data_dir.absolute())

@@ -189,7 +189,7 @@ def _open_training_shards(
     paths: list[Path] | None, data_dir: Path | None, game: str, run: Path
 ) -> Iterator[tuple[Path, ...]]:
     """The folders that a training run reads."""
-    from managers.runtime.node_folder import NodeFolder
+    from managers.machine.node_folder import NodeFolder
     from ringrift_core.commands.shard_snapshot import snapshot_shards
     from ringrift_core.commands.train import shard_folders
 

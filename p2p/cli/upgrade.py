@@ -68,7 +68,7 @@ def _find_stopped_node(url: str | None, data_dir: Path | None) -> "Settings | No
 
     Finalizing cannot be undone, so such a folder takes precedence over whichever node has the default port.
     """
-    from managers.runtime.node_folder import NodeFolder
+    from managers.machine.node_folder import NodeFolder
     from p2p.cli.loop import load_cli_settings
     from p2p.net.node_client import NodeNotRunningError, fetch_blocking
     from ringrift_core.config.environment import URL_VARIABLES, process_environment

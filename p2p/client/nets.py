@@ -11,9 +11,9 @@ from typing import BinaryIO, TypeVar
 
 from pydantic import BaseModel, ValidationError
 
+from managers.machine.node_folder import NodeFolder
 from managers.promotion.result import PromotionResult, dry_run_result
 from managers.report.learning.model_rows import ModelRow
-from managers.runtime.node_folder import NodeFolder
 from managers.state.net_labels import NOTE_CHARS_MAX, normalize_name
 from managers.state.tasks import GauntletOutcome, GauntletTask
 from p2p.api.answers import GatePlanResponse, JobResponse, ModelsResponse, QueuedJobResponse

@@ -13,7 +13,7 @@ from types import TracebackType
 from typing import Generic, Protocol, Self, TypeVar
 
 from managers.log.replica import LISTENERS_MAX, Listener, RecordListener, SnapshotListener
-from managers.runtime.task_group import exit_task_group
+from managers.runtime.cancellation import exit_task_group
 from managers.state.ports import LeaderAwareConsensus
 from ringrift_core.errors import PreconditionError, StorageError
 

@@ -21,7 +21,7 @@ from typing import Protocol, Self
 from pydantic import ValidationError
 
 from managers.log.replica import Replica, ReplicatedMachine
-from managers.runtime.task_group import exit_task_group
+from managers.runtime.cancellation import exit_task_group
 from managers.state.cluster_state import ClusterState, CommandResult, is_large_cluster
 from managers.state.codec import decode_result
 from managers.state.members import LEADER

@@ -16,7 +16,7 @@ from types import TracebackType
 from typing import Self, TypeVar, assert_never
 
 from managers.log.replica import Listener, Replica, ReplicatedMachine
-from managers.runtime.task_group import exit_task_group
+from managers.runtime.cancellation import exit_task_group
 from managers.state.ports import Consensus
 from p2p.consensus.base import STATE_BYTES_MAX
 from p2p.consensus.codec import TAG_BYTES

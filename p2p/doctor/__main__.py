@@ -14,7 +14,7 @@ from p2p.doctor.finding import fail, warn
 from ringrift_core.config.version import full_version
 
 if TYPE_CHECKING:
-    from managers.runtime.node_folder import NodeFolder
+    from managers.machine.node_folder import NodeFolder
     from managers.state.cluster_state import ClusterState
 
 FAULTS_MAX = 20
@@ -67,7 +67,7 @@ def probe_numba_kernels() -> dict[str, object]:
 
 def probe_data_folder(root: Path, *, held: bool) -> DataFolderFacts:
     """Examine a data folder without changing it; `held`: a process uses it, so its log is not read."""
-    from managers.runtime.node_folder import NodeFolder  # noqa: PLC0415 - takes seconds to load
+    from managers.machine.node_folder import NodeFolder  # noqa: PLC0415 - takes seconds to load
     from managers.state.untrue import find_implausible_outcomes, find_implausible_records  # noqa: PLC0415
     from ringrift_core.errors import StorageError  # noqa: PLC0415
 

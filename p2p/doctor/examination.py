@@ -8,9 +8,9 @@ import ssl
 from collections.abc import Callable, Mapping, Sequence
 
 from managers.jobs.slurm_job import slurm_unavailable_reason
+from managers.machine.node_folder import NodeFolder
+from managers.machine.resource_monitor import check_min_memory
 from managers.runtime.condition import Condition
-from managers.runtime.node_folder import NodeFolder
-from managers.runtime.resource_watch import check_min_memory
 from p2p.doctor import machine_checks, machine_probe, node_checks, node_probe
 from p2p.doctor.facts import ClockFacts, CoreFacts, DoctorFacts, ListeningFacts, SettingsFacts
 from p2p.doctor.peer_probe import probe_peers

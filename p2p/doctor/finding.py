@@ -1,7 +1,6 @@
 """The results of the doctor's checks are conditions; the subject is the name of the check."""
 
-from managers.runtime.condition import Condition, Severity
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity
 
 LEVELS = {Severity.INFO: "ok", Severity.WARNING: "warn", Severity.CRITICAL: "fail"}
 

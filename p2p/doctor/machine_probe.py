@@ -15,9 +15,9 @@ from typing import TypeVar
 
 from pydantic import ValidationError
 
-from managers.runtime.gpu_probe import GpuProbe, create_gpu_probe
-from managers.runtime.known_gpus import describe_missing_gpus, read_gpu_inventory, update_known_gpus
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.gpu_monitor import describe_missing_gpus, read_gpu_inventory, update_known_gpus
+from managers.machine.gpu_probe import GpuProbe, create_gpu_probe
+from managers.machine.node_folder import NodeFolder
 from p2p.doctor.facts import DataFolderFacts, DiskFacts, FactModel, FileLimitFacts, GpuFacts, LibraryFacts, MemoryFacts
 from p2p.net.private_file import check_permission_support
 from ringrift_core.capacity import usable_memory

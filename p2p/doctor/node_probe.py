@@ -16,7 +16,7 @@ from managers.log.log_files import LOCK
 from managers.report.condition_rows import FINDING_KINDS
 from managers.report.diagnostics.gpu_conditions import describe_gpu
 from managers.report.status_records import NodeStatus
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import ConditionType
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.doctor.facts import ListeningFacts, PortFacts, PortState, RunningNodeFacts, TokenFacts
 from p2p.net.expiry import check_certificate_expiry

@@ -17,9 +17,8 @@ from pathlib import Path
 from managers.files.file_ref import SIZE_MAX, FileKind, FileRef
 from managers.files.scanned_folder import SCAN_S, FileStamp, ScannedFolder, file_stamp
 from managers.files.shard_table import ShardTable
-from managers.runtime.condition import Condition, Severity
-from managers.runtime.condition_type import ConditionType
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
+from managers.runtime.condition import Condition, ConditionType, Severity
 from p2p.exchange.manifest_changes import ManifestChangeLog
 from p2p.exchange.refs import NET_CHUNK_BYTES, ChunkList, compute_root_digest
 from ringrift_core.blob import CHUNK_BYTES, BlobRef, hash_file_chunks

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 
 from managers.cluster.net_reports import PendingNetDownload
 from managers.local_node import LocalNode
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import ConditionType
 from managers.runtime.duty import DutySpec
 
 DEADLINE_MIN_S = 600.0  # without a new chunk; a download may have to wait for its turn

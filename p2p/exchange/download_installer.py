@@ -7,7 +7,7 @@ from pathlib import Path
 
 from managers.files.file_ref import FileKind
 from managers.files.shard_table import remove_shard, shard_path
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from p2p.exchange.download import FetchError
 from p2p.exchange.partial_file import PartialFile
 from ringrift_core.errors import RulesError, StorageError

@@ -28,7 +28,7 @@ from pydantic import ValidationError
 
 from managers.cluster.net_reports import SENDERS_MAX, NetDownloadReceipt
 from managers.files.file_ref import SIZE_MAX, FileKind, FileRef
-from managers.runtime.machine_conditions import wall_time
+from managers.machine.throttling import wall_time
 from managers.state.record import append_bounded
 from p2p.exchange.arriving import IncomingFile, IncomingFiles
 from p2p.exchange.catalogue import FileCatalogue

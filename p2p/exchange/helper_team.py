@@ -12,8 +12,7 @@ from time import monotonic
 from pydantic import ValidationError
 
 from managers.jobs.job_progress import get_number
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.state.commands import Fail
 from managers.state.jobs import ASSIGNED, Job, JobEndCause, JobStatus, ReportedCause
 from managers.state.line import one_line

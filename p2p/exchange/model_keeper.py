@@ -23,8 +23,8 @@ from managers.deciders.audit.trust import trainer_node
 from managers.deciders.learning.promotion_controller import newest_passed_net
 from managers.deciders.learning.transfer_budgets import should_install_champions
 from managers.files.file_ref import FileKind
+from managers.machine.node_folder import NodeFolder
 from managers.runtime.every import periodic_service
-from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, is_large_cluster
 from managers.state.jobs import Job
 from managers.state.tasks import GauntletOutcome

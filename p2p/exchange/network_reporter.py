@@ -3,8 +3,7 @@
 import asyncio
 
 from managers.local_node import LocalNode
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.commands import ReportNetwork

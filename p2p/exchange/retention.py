@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Mapping
 from managers.audit.guest_shard_rules import replay_window_start
 from managers.files.file_ref import FileRef
 from managers.local_node import LocalNode
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic_service
 from p2p.exchange.node_files import NodeFiles

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from managers.files.file_ref import SIZE_MAX
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from p2p.exchange.download_installer import RUN_COPY, destination_path

@@ -11,7 +11,7 @@ import logging
 from collections.abc import Collection, Iterable, Iterator
 
 from managers.files.file_ref import FileRef
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic_service
 from managers.state.cluster_state import is_large_cluster

@@ -16,7 +16,7 @@ from datetime import UTC, datetime
 from math import inf
 
 from managers.files.file_ref import FileRef
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic_service
 from p2p.exchange.download import FetchError

@@ -20,8 +20,7 @@ from typing import NoReturn
 from managers.audit.guest_shard_rules import matches_listing
 from managers.deciders.audit.schedule import OWN_DUTY, SCREENED_GAMES
 from managers.files.file_ref import FileRef
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.token_bucket import TokenBucket
 from managers.state.learners import DataCount
 from p2p.exchange.download import FetchError, Throttle, no_throttle

@@ -6,8 +6,8 @@ requests.
 
 import logging
 
-from managers.runtime.node_folder import NodeFolder
-from managers.runtime.state_manager import StateManager
+from managers.machine.node_folder import NodeFolder
+from managers.machine.state_manager import StateManager
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import FinalizeUpgrade, FoundCluster
 from managers.state.ports import Consensus

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from p2p.membership.adoption import CLUSTER_ID_FACT
 from p2p.membership.bootstrap import AdoptedClusterId
 from p2p.membership.kept import ADOPTED_FACT, CONTACTS_FACT, parse_adoption

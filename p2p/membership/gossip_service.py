@@ -20,8 +20,7 @@ from types import MappingProxyType
 
 from managers.cluster.last_contact import PAIR, GossipObservation
 from managers.jobs.job_manager import NodeIdentity
-from managers.runtime.condition import Condition, Severity
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.every import every
 from managers.runtime.service import Beat
 from managers.runtime.steady_clock import seconds_since_boot

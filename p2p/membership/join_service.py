@@ -15,7 +15,7 @@ from typing import Protocol
 
 from aiohttp import web
 
-from managers.runtime.task_group import exit_task_group
+from managers.runtime.cancellation import exit_task_group
 from managers.state.codec import is_listed_as_guest
 from managers.state.commands import Join
 from managers.state.ports import BusyError

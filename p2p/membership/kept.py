@@ -5,7 +5,7 @@ from typing import Protocol
 
 from pydantic import TypeAdapter, ValidationError
 
-from managers.runtime.node_store import Json
+from managers.machine.node_store import Json
 from managers.state.record import Address, Count
 from p2p.membership.bootstrap import CONTACTS_MAX, AdoptedClusterId, NodeContact
 from ringrift_core.errors import StorageError
@@ -22,7 +22,7 @@ _REACHED = TypeAdapter(tuple[Address, ...])
 
 
 class FactStore(Protocol):
-    """The facts of a node (managers/runtime/state_manager.py)."""
+    """The facts of a node (managers/machine/state_manager.py)."""
 
     async def load_state(self) -> dict[str, Json]:
         """All stored facts, by name."""

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from p2p.membership.adoption import CLUSTER_ID_FACT
 from p2p.membership.kept import ADOPTED_FACT, CONTACTS_FACT
 from p2p.membership.resting import (

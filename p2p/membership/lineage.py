@@ -5,7 +5,7 @@ from typing import Literal
 
 from pydantic import BaseModel, ValidationError
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, make_folder, read_bounded, write_atomic
 

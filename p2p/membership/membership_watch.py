@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from enum import Enum
 from pathlib import Path
 
-from managers.runtime.node_store import Json
+from managers.machine.node_store import Json
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER
 from p2p.consensus.following import NodeRequester

@@ -9,8 +9,7 @@ import logging
 from collections.abc import Sequence
 from typing import Protocol
 
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import every
 from managers.runtime.service import Beat
 from managers.state.ports import StateSource

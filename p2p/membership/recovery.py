@@ -20,7 +20,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from managers.log.log_files import DiskFolder
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
 from p2p.consensus.codec import TAG_BYTES, decode_payloads

@@ -8,9 +8,9 @@ from datetime import datetime
 from pathlib import Path
 
 from managers.log.log_files import DiskFolder
-from managers.runtime.node_folder import NodeFolder
-from managers.runtime.node_store import Json
-from managers.runtime.state_manager import StateManager
+from managers.machine.node_folder import NodeFolder
+from managers.machine.node_store import Json
+from managers.machine.state_manager import StateManager
 from ringrift_core.errors import RingriftError
 from ringrift_core.storage import fsync_folder
 

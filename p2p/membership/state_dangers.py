@@ -3,8 +3,7 @@
 from collections.abc import Iterator, Sequence, Set
 
 from managers.deciders.voter_policy import current_leader
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import COUNTED_MAX
 from managers.state.members import MEMBERS_MAX, removal_advice

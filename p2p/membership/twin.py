@@ -9,7 +9,7 @@ refuses the later one.
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from managers.runtime.node_store import Json
+from managers.machine.node_store import Json
 from p2p.membership.reach import OWN_NONCE_PREFIX, KeyProver, find_proven_addresses
 from ringrift_core.errors import RingriftError
 

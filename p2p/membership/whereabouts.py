@@ -11,8 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from pydantic import ValidationError
 
-from managers.runtime.condition import Condition, Severity
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.ports import StateSource
 from p2p.consensus.following import NodeRequester
 from p2p.membership.addresses import candidate_addresses

@@ -29,8 +29,8 @@ from typing import Self
 from aiohttp import web
 from aiohttp.http_exceptions import HttpProcessingError
 
+from managers.runtime.cancellation import exit_task_group
 from managers.runtime.every import wait_for_tick
-from managers.runtime.task_group import exit_task_group
 from p2p.net import plain_http
 from p2p.net.connection_places import ConnectionLimits, ConnectionSlot, ConnectionSlots
 from p2p.net.lanes import Lane

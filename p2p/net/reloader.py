@@ -15,8 +15,7 @@ from pathlib import Path
 
 import numpy as np
 
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.runtime.supervisor import Supervisor

@@ -16,8 +16,7 @@ from managers.report.diagnostics.headline import describe_new_champion
 from managers.report.diagnostics.notifications import NOTIFY_AFTER_S, Notification, NotificationLogEntry
 from managers.report.diagnostics.outages import RESTART_S, OutageDetector
 from managers.report.status_cache import StatusCache
-from managers.runtime.condition import Condition, Severity
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER
 from p2p.consensus.following import NodeRequester

@@ -21,7 +21,7 @@ from os import fstat
 from os.path import samestat
 from pathlib import Path
 
-from managers.runtime.node_folder import NODE_LOG
+from managers.machine.node_folder import NODE_LOG
 from managers.runtime.redaction import MASK, compile_secrets
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import make_writable_folder

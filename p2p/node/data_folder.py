@@ -10,10 +10,10 @@ from enum import StrEnum
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus, LogSettings
 from managers.log.log_files import DiskFolder, FolderInUseError
+from managers.machine.format_versions import check_format_versions
+from managers.machine.node_folder import NodeFolder
+from managers.machine.state_manager import StateManager
 from managers.runtime.every import wait_for_tick
-from managers.runtime.folder_formats import check_format_versions
-from managers.runtime.node_folder import NodeFolder
-from managers.runtime.state_manager import StateManager
 from managers.runtime.steady_clock import SteadyClock
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.machine import StateMachine

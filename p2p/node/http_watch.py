@@ -3,9 +3,9 @@
 from collections import Counter
 from contextlib import suppress
 
+from managers.machine.state_manager import StateManager
 from managers.runtime.every import wait_for_tick
 from managers.runtime.service import Beat, Service
-from managers.runtime.state_manager import StateManager
 from managers.state.ports import BusyError
 from p2p.api.request_metrics import RequestMetrics
 from p2p.net.refusal_log import RefusalLog

@@ -15,8 +15,7 @@ from managers.events.transition_text import ActivityLine
 from managers.report.diagnostics.incidents import IncidentChange, IncidentTracker, TrackerContext, summarize_changes
 from managers.report.diagnostics.outages import Connectivity, OutageDetector
 from managers.report.status_cache import StatusCache
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import OUTAGE_TYPES, ConditionType
+from managers.runtime.condition import OUTAGE_TYPES, Condition, ConditionType
 from managers.runtime.every import periodic_service
 from managers.runtime.service import Service
 from managers.runtime.unschedulable import INTENDED, resolve_reason

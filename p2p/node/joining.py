@@ -16,9 +16,9 @@ from dataclasses import dataclass
 
 from managers.cluster.machine_reports import OWN_VERSIONS
 from managers.cluster.self_report import OwnMemberFields, build_join_command
-from managers.runtime.gpu_probe import create_gpu_probe
-from managers.runtime.resource_watch import ResourceMonitor
-from managers.runtime.state_manager import StateManager
+from managers.machine.gpu_probe import create_gpu_probe
+from managers.machine.resource_monitor import ResourceMonitor
+from managers.machine.state_manager import StateManager
 from managers.state.commands import Join
 from managers.state.members import NodeOrigin
 from p2p.api.access import ListenerSecurity

@@ -2,10 +2,10 @@
 
 from managers.cluster.health_check_orchestrator import HealthCheckOrchestrator, LocalHealthInputs
 from managers.local_node import LocalNode
+from managers.machine.local_state_saver import SAVE_S, LocalStateSaver
 from managers.report.status_cache import StatusCache
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.every import every
-from managers.runtime.node_keeper import SAVE_S, LocalStateSaver
 from managers.runtime.service import Beat, Service
 from p2p.api.health_probe import HttpNodeProbe
 from p2p.node.cluster_link import ClusterLink

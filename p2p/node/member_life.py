@@ -12,9 +12,9 @@ from functools import partial
 from itertools import islice
 
 from managers.deciders.member_expiry import MemberExpiryPolicy, SilenceAccumulator, forget_after_s
+from managers.machine.node_store import Json
 from managers.pipeline import Pipeline
 from managers.runtime.every import every
-from managers.runtime.node_store import Json
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
 from p2p.exchange.exchange import PeerFileExchange

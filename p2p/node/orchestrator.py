@@ -20,14 +20,14 @@ from managers.events.event_router import EventRouter
 from managers.jobs.local.launcher import LauncherSettings, LocalLauncher, job_command
 from managers.local_node import LocalNode, NodeSession
 from managers.log.local_consensus import LocalConsensus
+from managers.machine.node_folder import NodeFolder
+from managers.machine.state_manager import StateManager
 from managers.pipeline import EVERYTHING, Pipeline
 from managers.promotion.net_importer import NetImporter
 from managers.runtime.condition import Condition
 from managers.runtime.every import every
 from managers.runtime.live_settings import LiveSettings
-from managers.runtime.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
-from managers.runtime.state_manager import StateManager
 from managers.runtime.steady_clock import SteadyClock
 from managers.state.machine import StateMachine
 from managers.state.members import EXTERNAL_SYNC_LEADER, next_session

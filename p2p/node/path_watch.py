@@ -10,10 +10,9 @@ import ssl
 from collections.abc import AsyncIterator, Collection, Iterable
 from contextlib import asynccontextmanager
 
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.cancellation import exit_task_group
+from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import every
-from managers.runtime.task_group import exit_task_group
 from p2p.net.key_pins import unverified_tls_context
 from p2p.net.path_probe import SEGMENT_BYTES_MIN, MtuBlackHole, PathMtuProbe
 from p2p.net.segments import SEGMENT_LIMITS

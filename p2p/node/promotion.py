@@ -19,13 +19,13 @@ from managers.events.transition_text import describe_transitions
 from managers.jobs.job_outcome import parse_outcome
 from managers.jobs.spec_builder import build_job_spec
 from managers.local_node import LocalNode
+from managers.machine.node_folder import NodeFolder
 from managers.pipeline import EVALUATION, REQUESTED_PROMOTIONS, Pipeline
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_importer import version_path
 from managers.promotion.result import GauntletPlan, PromotionResult, dry_run_result, plan_gauntlet
 from managers.promotion.tickets import PromotionRequest
 from managers.runtime.live_settings import resolve_settings
-from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.ports import JobMessage
 from managers.state.tasks import GauntletOutcome, GauntletTask

@@ -15,8 +15,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from managers.local_node import LocalNode
 from managers.report.text_format import join_names
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import periodic_service
 from managers.runtime.service import Service
 from managers.state.members import LEADER

@@ -14,7 +14,7 @@ from pathlib import Path
 from managers.deciders.voter_policy import next_voters
 from managers.local_node import LocalNode
 from managers.log.local_consensus import LocalConsensus
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.members import LEADER
 from p2p.consensus.effects import VoterStatus

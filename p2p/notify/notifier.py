@@ -18,8 +18,7 @@ from managers.report.diagnostics.notifications import (
     merge_logs,
     plan_notifications,
 )
-from managers.runtime.condition import Condition, ConditionRegistry
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionRegistry, ConditionType
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from p2p.notify.records import Delivery, DeliveryReport, NotificationLogs

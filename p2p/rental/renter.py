@@ -43,8 +43,7 @@ from managers.rental.provider import (
     Provider,
     ProviderError,
 )
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.state.line import one_line
 from p2p.rental.worker_pool import run_concurrently
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings

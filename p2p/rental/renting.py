@@ -28,8 +28,7 @@ from managers.rental.ledger_updates import RenterRoleGrant, take_over_ledger
 from managers.rental.pending_actions import find_upkeep_error
 from managers.rental.provider import MachineOrder, Provider
 from managers.rental.traffic_costs import READING_S
-from managers.runtime.condition import Condition, Severity
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service

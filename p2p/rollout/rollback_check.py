@@ -13,8 +13,8 @@ from tempfile import TemporaryDirectory
 
 from managers.log.log_files import DiskFolder
 from managers.log.log_recovery import read_log_folder
-from managers.runtime.node_folder import NodeFolder
-from managers.runtime.node_store import NodeStore
+from managers.machine.node_folder import NodeFolder
+from managers.machine.node_store import NodeStore
 from p2p.membership.resting import SCHEMA_FACT
 from p2p.net.node_client import fetch_blocking
 from ringrift_core.errors import RingriftError

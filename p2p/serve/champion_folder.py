@@ -14,8 +14,7 @@ from typing import Literal
 
 from pydantic import BaseModel, ValidationError
 
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.serving.move_workers import ChampionFile, MoveWorkerPool
 from p2p.api.move_api import LoadedChampion, unwrap_worker_response
 from p2p.net.errors import RequestError

@@ -8,7 +8,7 @@ import logging
 import time
 from collections.abc import Sequence
 
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import ConditionType
 from managers.runtime.duty import DutyRegistry, DutySpec
 from managers.state.ports import BusyError
 from p2p.net.errors import RequestError

@@ -13,7 +13,7 @@ import aiohttp
 from pydantic import ValidationError
 from yarl import URL
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.serving.move_workers import ChampionFile
 from p2p.net.credentials import CLUSTER_VARIABLE, Credentials
 from p2p.net.http_client import HttpClient

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 from managers.jobs.gpu.allocator import GpuAllocator
+from managers.machine.gpu_probe import GpuProbe
+from managers.machine.node_folder import NodeFolder
 from managers.pipeline import Pipeline
-from managers.runtime.gpu_probe import GpuProbe
-from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import AddNet, Promote
 from ringrift_core.config.environment import cache_dir, process_environment
 from ringrift_core.config.loading import load_settings

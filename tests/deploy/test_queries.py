@@ -17,8 +17,7 @@ import pytest
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
-from managers.runtime.condition import Condition, Severity
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity
 from p2p.api.metrics import render_metrics
 from tests.deploy.prometheus_server import JOB, Prometheus, prometheus, recorded_targets, rules_of
 from tests.rented_fleet import MeteredFleet

@@ -10,10 +10,10 @@ from types import SimpleNamespace
 from typing import Any
 
 from managers.audit.guest_shard_rules import RequestedSelfplay
+from managers.machine.node_folder import NodeFolder
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import DutyRegistry
 from managers.runtime.live_settings import LiveSettings
-from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import ReportDataCount
 from p2p.api.audits_api import guest_audit_handlers
 from p2p.api.new_shards_api import shard_copy_handlers

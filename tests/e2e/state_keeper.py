@@ -8,7 +8,7 @@ import os
 import sys
 from pathlib import Path
 
-from managers.runtime.state_manager import StateManager
+from managers.machine.state_manager import StateManager
 
 
 async def keep_for_ever(path: Path, number: int) -> None:

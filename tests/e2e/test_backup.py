@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.jobs import JobStatus
 from p2p.backup import external_sync
 from p2p.backup.contents import verify_backup

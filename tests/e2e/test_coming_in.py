@@ -10,7 +10,7 @@ import aiohttp
 import pytest
 
 from managers.cluster.machine_reports import OWN_VERSIONS, PROTOCOL
-from managers.runtime.state_manager import StateManager
+from managers.machine.state_manager import StateManager
 from managers.state.commands import FoundCluster, Join
 from p2p.api.access import ListenerSecurity
 from p2p.api.cluster_join_api import join_handlers

@@ -19,7 +19,7 @@ import psutil
 import pytest
 
 from managers.log.log_files import DiskFolder
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from p2p.consensus.store import RaftStore
 from tests.e2e.full_raft import FULL_DISK, HUNG_DISK
 from tests.exchange_files import GAME, random_content, write_fake_shard

@@ -15,9 +15,9 @@ import pytest
 
 from managers.jobs.job_manager import ActiveJob
 from managers.jobs.local.environment import build_job_environment
+from managers.machine.gpu_probe import GpuProbe
+from managers.machine.node_folder import NodeFolder
 from managers.pipeline import Pipeline
-from managers.runtime.gpu_probe import GpuProbe
-from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import AddNet, Enqueue, Promote
 from managers.state.ports import LaunchRequest
 from managers.state.tasks import TrainingTask

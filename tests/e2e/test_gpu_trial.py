@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from managers.runtime.gpu_probe import GpuProbe
+from managers.machine.gpu_probe import GpuProbe
 from p2p.cli.node import app
 from p2p.doctor.gpu.checks import SELFPLAY_BUSY
 from p2p.doctor.gpu.trial import BenchmarkError, GpuBenchmarkPlan, count_running_jobs

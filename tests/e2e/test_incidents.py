@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 
 from managers.events.catalog import INCIDENT_TYPES
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from tests.mesh_cluster import SETTINGS, ProcessCluster, is_converged
 from tests.waiting import wait_until
 from tests.webhook_receiver import SECRET, running_receiver

@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from managers.runtime.state_manager import StateManager
+from managers.machine.state_manager import StateManager
 from tests.tidy import ROOT
 
 KILLS = 3

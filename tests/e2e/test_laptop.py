@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from ringrift_core.registry.model_files import file_sha256
 from tests.killer.cluster import learning_settings
 from tests.mesh_cluster import JsonResponse

@@ -21,8 +21,8 @@ from managers.local_node import NodeSession
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus
 from managers.log.log_files import DiskFile, DiskFolder
+from managers.machine.node_folder import NodeFolder
 from managers.pipeline import Pipeline
-from managers.runtime.node_folder import NodeFolder
 from managers.runtime.steady_clock import SteadyClock
 from managers.state.commands import AddNet, HaltAll, Promote, ResumeAll
 from managers.state.jobs import Job, JobStatus
@@ -217,7 +217,7 @@ def test_without_torch_training_says_so_and_the_other_selfplay_goes_on(tmp_path:
 
 def test_on_a_full_disk_no_job_begins_and_the_loop_answers_until_there_is_room(tmp_path: Path, monkeypatch):
     disk = SimpleNamespace(free=1, total=10**12)
-    monkeypatch.setattr("managers.runtime.resource_watch.shutil.disk_usage", lambda _path: disk)
+    monkeypatch.setattr("managers.machine.resource_monitor.shutil.disk_usage", lambda _path: disk)
     world = LoopFaults()
 
     async def run() -> None:

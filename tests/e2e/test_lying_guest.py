@@ -18,8 +18,8 @@ from aiohttp.test_utils import TestServer
 
 from managers.cluster.heartbeats import NodeReport
 from managers.cluster.machine_reports import OWN_VERSIONS
+from managers.machine.node_folder import NodeFolder
 from managers.runtime.circuit_breaker import CircuitBreaker
-from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Command, CommandPayload, Complete, Join, ReportDataCount, Start
 from managers.state.learners import DataCount
 from managers.state.tasks import GauntletOutcome, GauntletTask, TrainingOutcome

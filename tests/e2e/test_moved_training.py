@@ -9,7 +9,7 @@ from typing import Any
 import psutil
 import pytest
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from ringrift_core.training.run_copy import read_archive_header
 from tests.mesh_cluster import SETTINGS, ProcessCluster
 

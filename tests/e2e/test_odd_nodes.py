@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from managers.cluster.machine_reports import PROTOCOL_OLDEST
+from managers.machine.node_folder import NodeFolder
 from managers.report.status_records import NodeStatus
-from managers.runtime.node_folder import NodeFolder
 from p2p.client.node_http import NodeHttp
 from ringrift_core.registry.model_files import file_sha256
 from tests.mesh_cluster import JsonResponse, ProcessCluster, is_converged

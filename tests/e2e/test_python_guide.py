@@ -5,7 +5,7 @@ import re
 import pytest
 
 import ringrift
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from tests.mesh_cluster import ProcessCluster
 from tests.tidy import ROOT
 from tests.training_shards import KEY, count_samples, shard

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.commands import AddNet, Command, CommandPayload, FoundCluster, Promote, encode
 from p2p.node.data_folder import open_stopped_state
 from ringrift_core.config.schema import Settings

@@ -7,8 +7,8 @@ import time
 import pytest
 from typer.testing import CliRunner
 
+from managers.machine.node_folder import NodeFolder
 from managers.rental.spending_history import SpendingHistory, write_spending
-from managers.runtime.node_folder import NodeFolder
 from p2p.cli.main import app
 from p2p.cli.node import app as node_app
 from tests.e2e.test_moved_training import COMPUTES, GAME, TRAINS, journal, lose

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from tests.e2e.test_moved_training import COMPUTES, TRAINS, journal, lose
 from tests.mesh_cluster import SETTINGS, ProcessCluster
 

@@ -12,7 +12,7 @@ from time import monotonic, sleep
 import psutil
 import pytest
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from ringrift_core.selfplay.manifest import ShardManifest
 from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.selfplay.shard_folder import list_shard_paths

@@ -8,8 +8,8 @@ import pytest
 
 from managers.deciders.sync_strategy import AUTO_MEMBERS_MAX, resolve_auto
 from managers.jobs.spec_builder import shard_writing_options
+from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
-from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import SetSyncStrategy, TakeRole
 from managers.state.members import LEADER
 from p2p.exchange import node_files

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from managers.log.durable_log import DurableLog
 from managers.log.log_files import DiskFolder
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.bounds import COUNT_MAX
 from managers.state.commands import Assign, Command, CommandPayload, Complete, Enqueue, Join, ReportDataCount, encode
 from managers.state.learners import DataCount

@@ -23,7 +23,7 @@ from typing import Any
 import numpy as np
 import psutil
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from ringrift_core.registry.model_files import file_sha256
 from tests.e2e import loop_process
 from tests.killer import Line, say

@@ -16,7 +16,7 @@ from managers.deciders.scheduling.job_resources import GB, job_memory_bytes, slo
 from managers.jobs.game_counter import report_interval_s
 from managers.jobs.gpu.allocator import GpuAllocator
 from managers.jobs.job_progress import JobProgress, ProgressMetrics
-from managers.runtime.gpu_probe import Gpu
+from managers.machine.gpu_probe import Gpu
 from managers.state.cluster_state import CommandResult
 from managers.state.commands import Complete, Fail, Join, QualifyCandidate, ReportDataCount, ReportNetwork, Start
 from managers.state.jobs import ASSIGNED, Job, JobStatus

@@ -9,8 +9,7 @@ import pytest
 
 from managers.report.diagnostics.incidents import IncidentTracker, TrackerContext
 from managers.report.diagnostics.outages import Connectivity, OutageDetector
-from managers.runtime.condition import Condition, ConditionRegistry, Severity
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionRegistry, ConditionType, Severity
 from managers.runtime.duty import DutyStatus
 from managers.state.cluster_state import ClusterState
 from managers.state.members import LEADER, Member, NodeOrigin, RoleLease

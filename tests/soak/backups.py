@@ -14,7 +14,7 @@ from itertools import count
 from pathlib import Path
 from unittest.mock import patch
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from p2p.backup.backup import write_backup
 from p2p.backup.contents import verify_backup
 from p2p.backup.restore import restore

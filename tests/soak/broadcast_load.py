@@ -16,8 +16,8 @@ from pathlib import Path
 from statistics import median, quantiles
 from time import monotonic, sleep
 
+from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_importer import version_path
-from managers.runtime.node_folder import NodeFolder
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint import save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointMetadata

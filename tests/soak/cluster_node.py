@@ -14,7 +14,7 @@ from time import sleep
 from typing import Any
 
 from managers.deciders.learning.promotion_controller import PromotionController
-from managers.runtime import resource_watch
+from managers.machine import resource_monitor
 from managers.state import jobs as queue
 from managers.state.cluster_state import CommandResult
 from managers.state.commands import CommandPayload, Complete
@@ -44,7 +44,7 @@ def plant(bugs: Collection[str]) -> None:
     if "dropped" in bugs:
         setattr(queue, "end_leases", dropping)  # noqa: B010
     if "poor" in bugs:
-        setattr(resource_watch, "usable_memory", lambda: LITTLE)  # noqa: B010
+        setattr(resource_monitor, "usable_memory", lambda: LITTLE)  # noqa: B010
 
 
 def lax(jobs: JobTable, job: str, _fence: int) -> Job:

@@ -19,7 +19,7 @@ from pathlib import Path
 from time import monotonic, time
 from typing import Any
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from tests.browser.chromium import Page, chromium
 from tests.e2e.loop_process import GAME
 from tests.killer.cluster import learning_settings

@@ -14,7 +14,7 @@ import sys
 from pathlib import Path
 from time import monotonic
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from ringrift_core.game.config_key import ConfigKey
 from tests.browser.chromium import Page, chromium
 from tests.browser.playing import PLY, play_by_keys, play_by_mouse

@@ -16,7 +16,7 @@ from pathlib import Path
 from time import monotonic, sleep
 
 from benchmarks.many_shards import ShardMaker
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.selfplay.fault import ShardError

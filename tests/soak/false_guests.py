@@ -18,7 +18,7 @@ from typing import Any
 
 import psutil
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from p2p.membership.invitation import redeem_join_token
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net_path

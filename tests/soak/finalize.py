@@ -18,7 +18,7 @@ from time import sleep
 
 import psutil
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from p2p.node.orchestrator import CONTACTS_S
 from p2p.rollout.rollback_check import read_needed_schema
 from tests.mesh_cluster import SETTINGS as QUIET

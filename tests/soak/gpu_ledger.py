@@ -7,7 +7,7 @@ from collections import defaultdict
 from pathlib import Path
 from typing import NamedTuple
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from ringrift_core.selfplay.columns import ShardColumns
 from ringrift_core.selfplay.selfplay import Selfplay
 from ringrift_core.selfplay.shard import read_shard

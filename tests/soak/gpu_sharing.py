@@ -23,8 +23,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from unittest.mock import patch
 
+from managers.machine.node_folder import NodeFolder
 from managers.pipeline import Pipeline
-from managers.runtime.node_folder import NodeFolder
 from managers.state import learners
 from managers.state.jobs import JobStatus
 from ringrift_core.config.readers.yaml_file import Plain

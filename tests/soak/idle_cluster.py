@@ -18,7 +18,7 @@ from time import monotonic, sleep
 import psutil
 
 from benchmarks.many_shards import MIB, MONTH, ShardMaker
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from p2p.exchange.replicas import LiveNodes, choose_replica_nodes
 from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, PARTS_MAX
 from ringrift_core.storage import make_folder

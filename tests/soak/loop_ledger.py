@@ -8,7 +8,7 @@ from pathlib import Path
 
 from managers.log.durable_log import DurableLog
 from managers.log.log_files import DiskFolder
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import JobStatus
 from managers.state.machine import StateMachine

@@ -19,7 +19,7 @@ from benchmarks.node_process import NodeProcess, load_of_machine, running_node
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LogSettings
 from managers.log.log_files import DiskFolder
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.commands import Command, ReportDataCount, encode
 from managers.state.learners import DataCount
 from managers.state.machine import StateMachine

@@ -14,7 +14,7 @@ import shutil
 from itertools import cycle
 from pathlib import Path
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from tests.browser import chromium as browser
 from tests.browser.chromium import Page, chromium
 from tests.browser.playing import NEXT, OVER, PLY

@@ -20,7 +20,7 @@ from time import monotonic, sleep, thread_time
 
 import psutil
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.selfplay.shard_folder import list_shard_paths
 from tests.mesh_cluster import JsonResponse, ProcessCluster, is_converged

@@ -23,7 +23,7 @@ from pathlib import Path
 from statistics import median
 from time import monotonic, sleep, time
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from p2p.exchange.byte_planes import encode_frame
 from p2p.exchange.refs import NET_CHUNK_BYTES
 from ringrift_core.commands.net import create_net_file

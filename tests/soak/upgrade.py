@@ -26,7 +26,7 @@ from pathlib import Path
 from time import monotonic, sleep
 from typing import Any
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from ringrift_core.registry.model_files import file_sha256
 from tests.mesh_cluster import SETTINGS as QUIET
 from tests.mesh_cluster import JsonResponse, ProcessCluster, has_active_jobs, is_converged

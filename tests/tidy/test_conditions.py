@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import ConditionType
 
 GUIDE = Path(__file__).parents[2] / "docs/guide/monitoring.md"
 

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from p2p.node.data_folder import lock_data_folder
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.unrated import UNRATED_FILE, read_unrated, write_unrated

@@ -10,8 +10,8 @@ from unittest.mock import patch
 import pytest
 
 from managers.files.shard_table import ShardTable
-from managers.runtime.folder_formats import check_format_versions
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.format_versions import check_format_versions
+from managers.machine.node_folder import NodeFolder
 from managers.state.ports import LaunchError
 from p2p.consensus.state_copy import read_state_copy
 from p2p.exchange.shard_reader import ShardReaderProcess

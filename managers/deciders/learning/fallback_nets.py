@@ -8,8 +8,7 @@ adaptation.py). Such a net passes its gauntlet long before one that begins with 
 
 from collections.abc import Collection, Iterator, Mapping
 
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.learners import Learner
 from ringrift_core.game.config_key import ConfigKey

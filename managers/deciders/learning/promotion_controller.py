@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from managers.deciders.decision import Decision, build_wait
 from managers.deciders.learning.feedback_loop_controller import newest_candidate
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import ConditionType
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Promote

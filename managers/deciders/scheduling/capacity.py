@@ -8,8 +8,7 @@ from managers.deciders.decision import INSUFFICIENT_MEMORY
 from managers.deciders.scheduling.experiment_trials import trial_slots
 from managers.deciders.scheduling.job_resources import GB, job_memory_bytes, usable_devices, uses_gpu
 from managers.deciders.scheduling.selfplay_job_size import is_preemptible, process_count
-from managers.runtime.condition import Condition, Severity
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.commands import Assign, Cancel, CommandPayload
 from managers.state.jobs import Job
 from managers.state.members import Member

@@ -17,8 +17,7 @@ from managers.deciders.scheduling.training_machines import (
     exclude_silent,
     trainers_max,
 )
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.state.apply import derive_seed
 from managers.state.child_jobs import assigned_helpers
 from managers.state.cluster_state import ClusterState

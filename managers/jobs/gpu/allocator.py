@@ -15,7 +15,7 @@ from managers.deciders.scheduling.job_resources import GPU_WAIT_S, slots_per_dev
 from managers.jobs.gpu.ledger import COOLDOWN_S, GpuGrant, GpuLedger, estimate_training_bytes, required_gpu_bytes
 from managers.jobs.gpu.ledger import GIB as GIB  # noqa: PLC0414 - released under this module
 from managers.jobs.memory_budget import selfplay_processes_max
-from managers.runtime.gpu_probe import Gpu
+from managers.machine.gpu_probe import Gpu
 from managers.runtime.live_settings import LiveSettings
 from managers.state.line import one_line
 from managers.state.ports import JobMessage

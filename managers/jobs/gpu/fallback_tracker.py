@@ -2,8 +2,7 @@
 
 from collections.abc import Callable, Mapping
 
-from managers.runtime.condition import Condition, Severity
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.ports import JobMessage
 from ringrift_core.fallback import FALLBACK_EVENT, ComputeFallback
 

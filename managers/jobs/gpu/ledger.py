@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 from math import ceil, inf
 
 from managers.deciders.scheduling.job_resources import usable_devices
-from managers.runtime.gpu_probe import Gpu
+from managers.machine.gpu_probe import Gpu
 from managers.state.tasks import TrainingTask
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import RulesError

@@ -3,7 +3,7 @@
 from collections import Counter
 
 from managers.jobs.job_manager import JobManager
-from managers.runtime.gpu_monitor import GpuUse
+from managers.machine.gpu_monitor import GpuUse
 from ringrift_core.capacity import usable_cores
 from ringrift_core.config.schema import Settings
 

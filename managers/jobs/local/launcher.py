@@ -35,7 +35,7 @@ from managers.jobs.local.orphan_sweeper import (
     write_pid_record,
 )
 from managers.jobs.local.process_group import OomKillDetector, ProcessGroup, ProcessUsage, sample_job_usage
-from managers.runtime.hardware import read_boot_id
+from managers.machine.hardware import read_boot_id
 from managers.state.ports import ExitCause, LaunchError, LaunchRequest, LeftoverJob
 from ringrift_core.config.environment import process_environment
 from ringrift_core.config.schema import Settings

@@ -16,7 +16,7 @@ import psutil
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from managers.jobs.local.process_group import iter_marked_processes, wait_for_exit
-from managers.runtime.hardware import read_boot_id
+from managers.machine.hardware import read_boot_id
 from managers.state.ports import LeftoverJob
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import read_bounded, write_atomic

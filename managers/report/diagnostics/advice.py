@@ -16,8 +16,7 @@ from managers.report.diagnostics.slow_nodes import main_slowdown_cause
 from managers.report.diagnostics.status_conditions import LEARNING, join_reasons, list_conditions
 from managers.report.status_records import NodeRow, NodeStatus
 from managers.report.text_format import add_period, as_sentence, join_names, pluralize, spell_number, upper_first
-from managers.runtime.condition import Condition, Severity
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity
 
 ADVICE_MAX = 20  # rows in a response
 MEMBER_ROW = "member"  # how the ids of forwarded conditions begin

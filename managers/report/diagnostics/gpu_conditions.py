@@ -1,7 +1,7 @@
 """Finds problems with the GPUs of a cluster that a person should fix; pure.
 
 These are a GPU that idles while work waits for it, a job that is not running on the GPU it was granted, and
-what the nodes themselves have noticed (managers/runtime/gpu_monitor.py).
+what the nodes themselves have noticed (managers/machine/gpu_monitor.py).
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -9,8 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from managers.cluster.machine_reports import GpuReport, MachineReport, NodeGpus
 from managers.deciders.scheduling.job_resources import uses_gpu
 from managers.jobs.gpu.ledger import required_gpu_bytes
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job, JobStatus
 from managers.state.tasks import is_child_task

@@ -20,8 +20,7 @@ from managers.report.text_format import (
     join_names,
     pluralize,
 )
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 
 HeadlineRule = Callable[[NodeStatus, Sequence[AdviceRow]], Headline | None]
 

@@ -11,8 +11,7 @@ from typing import Literal, NamedTuple
 
 from managers.report.diagnostics.outages import RESTART_S, SUSPENDED_S
 from managers.report.text_format import NAMES_MAX, add_period, as_sentence, join_names
-from managers.runtime.condition import Condition, ConditionKey
-from managers.runtime.condition_type import OUTAGE_TYPES, ConditionType
+from managers.runtime.condition import OUTAGE_TYPES, Condition, ConditionKey, ConditionType
 from managers.runtime.duty import DutyStatus
 
 DEBOUNCE_S = 5.0  # for which a condition must hold, or be gone

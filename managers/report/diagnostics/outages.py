@@ -10,8 +10,7 @@ from enum import StrEnum
 from functools import lru_cache
 
 from managers.report.text_format import join_names
-from managers.runtime.condition import Condition, Severity
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState
 from managers.state.members import MEMBERS_MAX, Member, NodeOrigin
 

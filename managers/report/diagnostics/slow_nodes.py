@@ -15,8 +15,7 @@ from managers.cluster.machine_reports import GpuReport, MachineReport
 from managers.report.condition_rows import CAUSE_KINDS, SlowdownCause, render_slowdown_causes
 from managers.report.status_records import NodeRow
 from managers.report.text_format import format_duration, join_names, pluralize
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.unschedulable import (
     DISK_PRESSURE,
     DUPLICATE_KEY,

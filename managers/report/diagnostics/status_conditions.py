@@ -20,8 +20,7 @@ from managers.report.text_format import (
     spell_number,
     upper_first,
 )
-from managers.runtime.condition import Condition, Severity, merge_conditions
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity, merge_conditions
 from managers.runtime.health import HEALTHY_STATES
 from managers.runtime.unschedulable import INTENDED, SILENT, resolve_reason
 from managers.state.members import CLOCK_SESSION_MIN

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import Literal
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.jobs import Job
 from managers.state.learners import NetRecord

@@ -15,7 +15,7 @@ import typer
 from rich.console import Console
 
 from managers.experiments.records import ExperimentReport, ExperimentRequest
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.experiments import ExperimentStatus
 from p2p.api.settings_records import ConfigChangeResult
 from p2p.cli.config_view import format_change_result

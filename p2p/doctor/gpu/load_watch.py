@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from statistics import fmean
 
-from managers.runtime.gpu_probe import Gpu, GpuSnapshot
+from managers.machine.gpu_probe import Gpu, GpuSnapshot
 from p2p.doctor.gpu.measured import ThermalStats
 
 SAMPLE_S = 0.25  # between two samples; a driver averages over at least 0.17 s

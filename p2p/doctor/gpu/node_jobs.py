@@ -13,7 +13,7 @@ from managers.jobs.gpu.selfplay_pool import SelfplayPool
 from managers.jobs.job_manager import JobHost
 from managers.jobs.memory_budget import selfplay_processes_max
 from managers.jobs.selfplay_net_updater import LINK_FILE, repoint_symlink
-from managers.runtime.gpu_probe import Gpu
+from managers.machine.gpu_probe import Gpu
 from managers.state.jobs import Job
 from managers.state.ports import JobProcess, Launcher
 from managers.state.tasks import SelfplayTask, Task, TrainingTask

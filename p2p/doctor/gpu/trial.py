@@ -19,9 +19,9 @@ from managers.deciders.learning.pace import SIMS_MIN
 from managers.jobs.gpu.allocator import cuda_device_id
 from managers.jobs.job_manager import JobHost
 from managers.jobs.local.launcher import JOB_COMMAND, LocalLauncher
-from managers.runtime.gpu_probe import Gpu, GpuProbe, GpuSnapshot
+from managers.machine.gpu_probe import Gpu, GpuProbe, GpuSnapshot
+from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
-from managers.runtime.node_folder import NodeFolder
 from managers.state.ports import JobMessage, JobProcess, LaunchRequest
 from managers.state.tasks import SelfplayTask, TrainingTask
 from p2p.doctor.facts import FactModel

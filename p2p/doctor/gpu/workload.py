@@ -9,7 +9,7 @@ from pathlib import Path
 from statistics import median_low
 
 from managers.jobs.gpu.allocator import cuda_device_id, describe_device_mismatch
-from managers.runtime.gpu_probe import Gpu
+from managers.machine.gpu_probe import Gpu
 from p2p.doctor.gpu.job_watch import JobMonitor
 from p2p.doctor.gpu.load_watch import GpuLoadMonitor
 from p2p.doctor.gpu.measured import JobThroughput

@@ -8,8 +8,7 @@ import numpy as np
 from pydantic import ValidationError
 
 from managers.deciders.audit.schedule import AuditAssignment, AuditResult, AuditSchedule
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service

@@ -12,7 +12,7 @@ from math import inf
 from managers.audit.guest_shard_rules import is_auditable, replay_window_start
 from managers.files.file_ref import FileRef
 from managers.jobs.game_counter import GameCounter
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic_service
 from managers.state.learners import DataCount

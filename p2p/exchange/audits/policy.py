@@ -15,8 +15,7 @@ from pydantic import Field, ValidationError
 from managers.deciders.audit.trust import TrustPolicy, is_audited
 from managers.files.file_ref import PeerMessage
 from managers.local_node import LocalNode
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import periodic_service
 from managers.state.members import LEADER, NodeOrigin
 from p2p.exchange.refs import Withdrawals

@@ -15,11 +15,11 @@ from managers.events.event_router import EventRouter
 from managers.jobs.local.launcher import LocalLauncher
 from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
+from managers.machine.node_folder import NodeFolder
 from managers.pipeline import EVALUATION, EVERYTHING, REQUESTED_PROMOTIONS, Pipeline
 from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.result import PromotionResult, plan_gauntlet
 from managers.promotion.tickets import PromotionRequest, PromotionTicket, TicketStatus, ticket_number
-from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
 from managers.state.machine import StateMachine

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 import ringrift
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from ringrift_core.commands.shard_snapshot import SNAPSHOT, snapshot_shards
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.training.run_folder import WINDOW_FILE

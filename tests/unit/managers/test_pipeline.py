@@ -9,10 +9,10 @@ from managers.cluster.self_report import OwnMemberFields, summarize_resources
 from managers.events.event_router import EventRouter
 from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
+from managers.machine.node_folder import NodeFolder
+from managers.machine.resource_monitor import ResourceSnapshot
 from managers.pipeline import Pipeline
 from managers.promotion.model_installer import file_condition
-from managers.runtime.node_folder import NodeFolder
-from managers.runtime.resource_watch import ResourceSnapshot
 from managers.state.machine import StateMachine
 from tests.commanded import GAME, StateBuilder
 from tests.game_settings import build_settings

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 import pytest
 import torch
 
+from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_importer import NetImporter
-from managers.runtime.node_folder import NodeFolder
 from managers.state.schema import NotFinalizedError
 from ringrift_core.commands.net import create_net_file, export_net_file
 from ringrift_core.errors import RulesError, StorageError

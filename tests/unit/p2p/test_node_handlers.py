@@ -10,8 +10,8 @@ from managers.events.event_router import EventRouter
 from managers.jobs.local.launcher import LocalLauncher
 from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
+from managers.machine.node_folder import NodeFolder
 from managers.pipeline import REQUESTED_PROMOTIONS
-from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Assign, Drain, Enqueue, Join
 from managers.state.machine import StateMachine
 from managers.state.proposer import Proposer

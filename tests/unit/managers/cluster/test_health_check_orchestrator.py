@@ -10,10 +10,10 @@ from managers.cluster.health_check_orchestrator import (
     LocalHealthInputs,
     ProbeError,
 )
+from managers.machine.gpu_probe import Gpu, GpuSnapshot
+from managers.machine.resource_monitor import ResourceSnapshot
 from managers.runtime.circuit_breaker import CircuitBreaker
-from managers.runtime.gpu_probe import Gpu, GpuSnapshot
 from managers.runtime.health import Health
-from managers.runtime.resource_watch import ResourceSnapshot
 from ringrift_core.errors import RulesError
 
 FINE = ResourceSnapshot(1, 1, 1, 1, 0.0, 0, 0)

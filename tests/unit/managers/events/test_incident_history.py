@@ -11,9 +11,8 @@ from managers.events.catalog import INCIDENT_TYPES, ConditionCleared, ConditionR
 from managers.events.event_journal import BEGINNING, EventFilter, EventJournal
 from managers.events.event_router import EventRouter
 from managers.events.incident_history import IncidentHistory
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
-from managers.runtime.state_manager import StateManager
+from managers.machine.state_manager import StateManager
+from managers.runtime.condition import Condition, ConditionType
 
 INCIDENTS = EventFilter(INCIDENT_TYPES)
 

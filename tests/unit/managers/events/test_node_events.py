@@ -9,8 +9,8 @@ from managers.events.catalog import INCIDENT_TYPES
 from managers.events.event import DataEventType
 from managers.events.event_router import EventRouter
 from managers.events.publishers import PROGRESS_S, NodeEventPublisher, ServiceEventPublisher
+from managers.machine.resource_monitor import ResourceSnapshot
 from managers.promotion.model_installer import file_condition
-from managers.runtime.resource_watch import ResourceSnapshot
 from managers.runtime.service import ServiceState, ServiceStatus
 from managers.runtime.unschedulable import DISK_PRESSURE
 from managers.state import commands as asked

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 from managers.audit.guest_shard_rules import COUNT_LAG_S, JOB_LAG_S, RequestedSelfplay, replay_window_start
 from managers.jobs.spec_builder import build_job_spec
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.commands import Cancel
 from ringrift_core.jobs.selfplay import selfplay_settings
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST

@@ -9,7 +9,7 @@ import pytest
 
 from managers.files import shard_table
 from managers.files.shard_table import ShardTable
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.manifest import QUARANTINE

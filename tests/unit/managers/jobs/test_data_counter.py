@@ -10,7 +10,7 @@ from managers.files.guest_shard_log import GuestShardLog
 from managers.files.shard_table import ShardTable
 from managers.jobs import game_counter
 from managers.jobs.game_counter import INCOMING_AGE_S, GameCounter
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.commands import ReportDataCount
 from managers.state.learners import DataCount
 from ringrift_core.config.schema import Settings

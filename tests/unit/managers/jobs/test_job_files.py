@@ -17,7 +17,7 @@ from managers.jobs.local.orphan_sweeper import (
     kill_orphaned_jobs,
     write_pid_record,
 )
-from managers.runtime.hardware import read_boot_id
+from managers.machine.hardware import read_boot_id
 
 
 def followed(path: Path, at: int = 0, *, is_over: bool = False) -> tuple[list[str], int]:

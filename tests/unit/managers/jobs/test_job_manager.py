@@ -11,9 +11,9 @@ import pytest
 
 from managers.jobs.gpu.allocator import GpuAllocator
 from managers.jobs.job_manager import END_S, PAUSED_STOP_S, PROCESSES_PER_GPU, JobManager, NodeIdentity
-from managers.runtime.gpu_probe import Gpu
+from managers.machine.gpu_probe import Gpu
+from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
-from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import (
     Assign,

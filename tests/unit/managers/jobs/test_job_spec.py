@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from managers.jobs.spec_builder import build_job_spec
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.jobs import Job
 from managers.state.tasks import (
     CanaryTask,

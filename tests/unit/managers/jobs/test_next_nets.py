@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from managers.jobs.selfplay_net_updater import RETRY_S
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.jobs import Job
 from managers.state.ports import ExitCause
 from ringrift_core.errors import RulesError

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from managers.jobs.offline_selfplay import JOB_PREFIX, OFFLINE_MAX_S, START_DELAY_S, OfflineSelfplay
-from managers.runtime.gpu_probe import Gpu
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.gpu_probe import Gpu
+from managers.machine.node_folder import NodeFolder
 from managers.state.commands import Cancel, Drain, HaltAll
 from managers.state.ports import ExitCause
 from tests.commanded import A, B, StateBuilder, selfplay

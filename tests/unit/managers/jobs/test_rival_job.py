@@ -8,7 +8,7 @@ import pytest
 from managers.deciders.learning.net_growth import RivalNet, find_rival
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.child_jobs import decide_rivals
-from managers.runtime.gpu_probe import Gpu
+from managers.machine.gpu_probe import Gpu
 from managers.state.commands import Cancel, Complete
 from managers.state.ports import ExitCause
 from tests.commanded import GAME, A, B, StateBuilder, training, training_outcome

@@ -12,7 +12,7 @@ from managers.jobs.gpu.ledger import COOLDOWN_S, GIB, estimate_training_bytes
 from managers.jobs.gpu.selfplay_pool import ROTATION_S
 from managers.jobs.job_progress import format_progress
 from managers.jobs.memory_budget import selfplay_processes_max
-from managers.runtime.gpu_probe import Gpu
+from managers.machine.gpu_probe import Gpu
 from managers.state.commands import Assign, Enqueue
 from managers.state.jobs import JobStatus
 from managers.state.ports import ExitCause

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from managers.jobs import job_manager
-from managers.runtime.gpu_probe import Gpu
+from managers.machine.gpu_probe import Gpu
 from managers.state.commands import Cancel
 from managers.state.ports import ExitCause, LaunchError, LaunchRequest
 from tests.commanded import A, StateBuilder, selfplay

@@ -13,8 +13,8 @@ from managers.audit.verification_budget import BURST_S, DUTY
 from managers.deciders.audit.trust import Quarantine
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController
 from managers.deciders.learning.promotion_controller import PromotionController
+from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
-from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Assign, Complete, QueueGauntlet, Release
 from managers.state.tasks import GauntletOutcome, GauntletPartOutcome
 from ringrift_core.evaluation.gauntlet_result import read_gauntlet, write_gauntlet

@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_importer import NetImporter, version_path
 from managers.promotion.warm_start import WarmStarter
 from managers.runtime.live_settings import LiveSettings
-from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import HaltAll
 from managers.state.ports import BusyError
 from ringrift_core.game.config_key import ConfigKey

@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 
 from managers.log.local_consensus import LocalConsensus
+from managers.machine.node_folder import NodeFolder
 from managers.promotion.manual_rollback import ManualRollback
 from managers.promotion.model_installer import ModelInstaller
 from managers.report.learning.model_rows import list_model_rows
 from managers.report.status import StatusInputs, build_node_status
 from managers.runtime.live_settings import LiveSettings
-from managers.runtime.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import FinalizeUpgrade, Promote
 from managers.state.learners import Learner

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from managers.machine.node_folder import NodeFolder
 from managers.promotion.model_installer import REINSTALL_AFTER_S, ModelInstaller
 from managers.runtime.live_settings import LiveSettings
-from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import RollBack
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import PromotionSettings

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 import torch
 
+from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_importer import NetImporter, resolve_model_path
-from managers.runtime.node_folder import NodeFolder
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey

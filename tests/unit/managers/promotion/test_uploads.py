@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
+from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_importer import NetImporter
 from managers.promotion.uploads import IDLE_S, UPLOADS_MAX, UploadStore
-from managers.runtime.node_folder import NodeFolder
 from managers.state.ports import BusyError
 from ringrift_core.errors import RulesError, StorageError
 

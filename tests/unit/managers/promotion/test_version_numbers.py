@@ -2,9 +2,9 @@
 
 import pytest
 
+from managers.machine.node_folder import NodeFolder
 from managers.promotion.model_installer import ModelInstaller
 from managers.report.learning.model_rows import list_model_rows
-from managers.runtime.node_folder import NodeFolder
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.registry import ModelRegistry, read_history, write_history

@@ -7,8 +7,7 @@ from managers.report.diagnostics.advice import ADVICE_MAX, build_advice, build_a
 from managers.report.diagnostics.advice_records import AdviceRow
 from managers.report.diagnostics.status_conditions import PLATEAU_REMEDY, SEE_JOBS, SEE_MACHINES
 from managers.report.status_records import DaemonRow, NodeStatus
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.health import Health
 from managers.state.members import Halt
 from p2p.api.routes import find_route

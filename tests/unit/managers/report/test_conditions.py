@@ -10,8 +10,7 @@ from managers.report.diagnostics.status_conditions import derive_conditions, esc
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_cache import SUSPENDED_S, GameResumeTracker
 from managers.report.status_records import CONDITIONS_MAX
-from managers.runtime.condition import Condition, Severity
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.health import Health
 from managers.state.commands import ChangeSettings, Join
 from managers.state.members import Halt

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
+from managers.machine.node_folder import NodeFolder
 from managers.rental.ledger import Ledger
 from managers.rental.spending_history import POINTS_MAX, SpendingHistory, read_spending
 from managers.report.learning.learning_curves import (
@@ -16,7 +17,6 @@ from managers.report.learning.learning_curves import (
     encode_tensorboard,
     tensorboard_filename,
 )
-from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import FinalizeUpgrade
 from managers.state.run_history import RUNS_MAX, SAMPLES_MAX
 from p2p.rental.spending_sync import SpendingSync

@@ -11,6 +11,8 @@ from managers.cluster.net_reports import NetReports, PendingNetDownload
 from managers.deciders.decision import build_wait
 from managers.events.transition_text import ActivityLine, describe_transitions
 from managers.jobs.job_progress import JobProgress
+from managers.machine.gpu_probe import Gpu, GpuSnapshot
+from managers.machine.resource_monitor import ResourceSnapshot
 from managers.promotion.model_installer import file_condition
 from managers.report.diagnostics.advice import build_advice_rows
 from managers.report.learning.model_rows import list_model_rows
@@ -24,9 +26,7 @@ from managers.report.status_records import (
     NodeStatus,
     encode_status,
 )
-from managers.runtime.gpu_probe import Gpu, GpuSnapshot
 from managers.runtime.health import compute_health
-from managers.runtime.resource_watch import ResourceSnapshot
 from managers.runtime.service import ServiceState, ServiceStatus
 from managers.state.commands import Fail, FoundCluster, HaltAll, Join, ReportDataCount, ResumeAll, TakeRole
 from managers.state.jobs import JobTable

@@ -1,7 +1,6 @@
 """The registry of conditions: transitions, their times, and records from later releases."""
 
-from managers.runtime.condition import Condition, ConditionRegistry, Severity
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionRegistry, ConditionType, Severity
 
 DOWN = Condition(type=ConditionType.NODE_DOWN, message="b is down", remedy="restart it", node="b")
 

@@ -2,8 +2,7 @@
 
 from dataclasses import replace
 
-from managers.runtime.condition import ConditionRegistry
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import ConditionRegistry, ConditionType
 from managers.runtime.duty import DutyRegistry, DutySpec
 
 SPEC = DutySpec("backup", ConditionType.BACKUP_STALLED, "The backup", "Connect the drive.")

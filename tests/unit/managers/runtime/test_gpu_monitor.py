@@ -5,10 +5,9 @@ from pathlib import Path
 import pynvml
 import pytest
 
-from managers.runtime.gpu_driver import running_version
-from managers.runtime.gpu_monitor import PERIOD_S, GpuMonitor, GpuUse, describe_idle_gpus
-from managers.runtime.gpu_probe import RETRY_S, Gpu, GpuProbe, GpuSnapshot
-from managers.runtime.known_gpus import FORGET_S, GpuInventory
+from managers.machine.driver_diagnosis import running_version
+from managers.machine.gpu_monitor import FORGET_S, PERIOD_S, GpuInventory, GpuMonitor, GpuUse, describe_idle_gpus
+from managers.machine.gpu_probe import RETRY_S, Gpu, GpuProbe, GpuSnapshot
 from tests.driver_files import OPEN, write_driver, write_files, write_nvml_library, write_pci_devices
 from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
 

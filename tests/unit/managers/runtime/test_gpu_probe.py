@@ -6,7 +6,7 @@ import threading
 import pynvml
 import pytest
 
-from managers.runtime.gpu_probe import GPUS_MAX, RETRY_S, Gpu, GpuProbe, GpuProcess, GpuSnapshot, filter_visible_gpus
+from managers.machine.gpu_probe import GPUS_MAX, RETRY_S, Gpu, GpuProbe, GpuProcess, GpuSnapshot, filter_visible_gpus
 from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
 
 PROGRAMS = "nvmlDeviceGetComputeRunningProcesses"

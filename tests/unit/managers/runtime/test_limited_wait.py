@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from managers.runtime import limited_wait as patience
-from managers.runtime.limited_wait import wait_while_possible
+from managers.runtime import cancellation as patience
+from managers.runtime.cancellation import wait_while_possible
 from ringrift_core.errors import StorageError
 
 

@@ -6,11 +6,10 @@ import pynvml
 import pytest
 
 from managers.cluster.machine_reports import MachineCondition
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
-from managers.runtime.gpu_probe import Gpu, GpuProbe
-from managers.runtime.hardware import detect_hardware
-from managers.runtime.machine_conditions import ConditionStartTimes, find_throttling
+from managers.machine.gpu_probe import Gpu, GpuProbe
+from managers.machine.hardware import detect_hardware
+from managers.machine.throttling import ConditionStartTimes, find_throttling
+from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.unschedulable import DISK_PRESSURE, unschedulable_condition
 from ringrift_core.slowdown import HEAT_FILE, MEASURE_S, CpuThrottling, ThrottlingMeter
 from tests.cgroup_files import write_cgroups

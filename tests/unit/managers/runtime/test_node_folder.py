@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from ringrift_core.registry import ModelRegistry
 
 

@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from managers.runtime import state_manager
+from managers.machine import state_manager
+from managers.machine.local_state_saver import SAMPLE_S, TREND_SAMPLES, LocalStateSaver
+from managers.machine.node_store import RefusalCount, ResourceSample
+from managers.machine.resource_monitor import ResourceSnapshot
+from managers.machine.state_manager import StateManager
+from managers.machine.trend_conditions import find_trend_conditions, forecast_disk_full
 from managers.runtime.circuit_breaker import CircuitBreaker, StoredCircuit
 from managers.runtime.condition import Condition
-from managers.runtime.history_conditions import find_trend_conditions, forecast_disk_full
-from managers.runtime.node_keeper import SAMPLE_S, TREND_SAMPLES, LocalStateSaver
-from managers.runtime.node_store import RefusalCount, ResourceSample
-from managers.runtime.resource_watch import ResourceSnapshot
-from managers.runtime.state_manager import StateManager
 from managers.state.cluster_state import ClusterState
 from managers.state.members import RoleLease
 from ringrift_core.errors import StorageError

@@ -3,8 +3,8 @@
 import asyncio
 from pathlib import Path
 
-from managers.runtime.node_pause import NodePause
-from managers.runtime.state_manager import StateManager
+from managers.machine.node_pause import NodePause
+from managers.machine.state_manager import StateManager
 
 NOON = 1_700_000_000.0  # 2023-11-14 22:13:20 UTC
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from managers.cluster.self_report import OwnMemberFields, build_join_command
-from managers.runtime.resource_watch import ResourceMonitor, check_min_memory
+from managers.machine.resource_monitor import ResourceMonitor, check_min_memory
 from ringrift_core.capacity import UsableMemory
 from tests.game_settings import build_settings
 
@@ -19,7 +19,7 @@ def machine(monkeypatch: pytest.MonkeyPatch):
     def of(disk_free: float, memory_free: float) -> ResourceMonitor:
         monkeypatch.setattr(shutil, "disk_usage", lambda _: Disk(100e9, 0, disk_free))
         monkeypatch.setattr(
-            "managers.runtime.resource_watch.usable_memory", lambda: UsableMemory(64 * 10**9, int(memory_free))
+            "managers.machine.resource_monitor.usable_memory", lambda: UsableMemory(64 * 10**9, int(memory_free))
         )
         return ResourceMonitor(build_settings(node={"disk_floor_gb": 2.0}), Path())
 
@@ -68,7 +68,7 @@ def test_too_little_memory_is_refused_with_what_to_do(wanted, memory, disabled, 
 def test_a_node_offers_the_cores_that_it_may_use_unless_its_user_chooses(monkeypatch, tmp_path, node, cores):
     monkeypatch.setattr("managers.cluster.self_report.usable_cores", lambda: 8)
     monkeypatch.setattr(
-        "managers.runtime.resource_watch.usable_memory", lambda: UsableMemory(2 * 10**9, 10**9, limited=True)
+        "managers.machine.resource_monitor.usable_memory", lambda: UsableMemory(2 * 10**9, 10**9, limited=True)
     )
     settings = build_settings(node=node)
     said = build_join_command(settings, ResourceMonitor(settings, tmp_path), OwnMemberFields(session=1))

@@ -9,10 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from managers.runtime import node_store, state_manager
-from managers.runtime.circuit_breaker import StoredCircuit
-from managers.runtime.gpu_probe import Gpu, GpuSnapshot
-from managers.runtime.node_store import (
+from managers.machine import node_store, state_manager
+from managers.machine.gpu_probe import Gpu, GpuSnapshot
+from managers.machine.node_store import (
     AHEAD_S,
     CODES_MAX,
     FACTS_MAX,
@@ -25,8 +24,9 @@ from managers.runtime.node_store import (
     RefusalCount,
     ResourceSample,
 )
-from managers.runtime.resource_watch import ResourceSnapshot
-from managers.runtime.state_manager import StateManager
+from managers.machine.resource_monitor import ResourceSnapshot
+from managers.machine.state_manager import StateManager
+from managers.runtime.circuit_breaker import StoredCircuit
 from managers.state.ports import BusyError
 from ringrift_core.errors import RulesError, StorageError
 

@@ -9,7 +9,7 @@ from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus
 from managers.log.log_files import DiskFolder
 from managers.log.log_recovery import read_log_folder
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, snapshot_format
 from managers.state.codec import encode_command, encode_state
 from managers.state.commands import Command, FinalizeUpgrade, HaltAll

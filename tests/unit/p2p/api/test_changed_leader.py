@@ -16,10 +16,10 @@ from managers.events.event_router import EventRouter
 from managers.jobs.local.launcher import LocalLauncher
 from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
+from managers.machine.node_folder import NodeFolder
 from managers.pipeline import EVALUATION, Pipeline
 from managers.promotion.result import PromotionResult
 from managers.promotion.tickets import PromotionRequest
-from managers.runtime.node_folder import NodeFolder
 from managers.state.machine import StateMachine
 from p2p.api.node_api import build_route_defs
 from p2p.api.promotion_api import promotion_handlers

@@ -13,7 +13,7 @@ import pytest
 from aiohttp import ClientResponse, web
 from aiohttp.test_utils import TestClient, TestServer
 
-from managers.runtime import limited_wait as patience
+from managers.runtime import cancellation as patience
 from p2p.api import forwarding
 from p2p.api.access import ListenerSecurity
 from p2p.api.forwarding import FORWARDED_BY, LeaderForwarder, add_leader_forwarding

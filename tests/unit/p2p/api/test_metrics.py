@@ -2,11 +2,11 @@
 
 from prometheus_client.parser import text_string_to_metric_families
 
+from managers.machine.resource_monitor import ResourceSnapshot
 from managers.report.diagnostics.advice import build_advice_rows
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus
 from managers.runtime.duty import DutyStatus
-from managers.runtime.resource_watch import ResourceSnapshot
 from managers.runtime.service import ServiceState, ServiceStatus
 from managers.state.commands import Drain, Join, Promote
 from p2p.api.metrics import GAMES, PROBLEM_KINDS, ROLLBACK_TRIGGERS, RUN_OUTCOMES, render_metrics

@@ -14,10 +14,10 @@ from managers.events.event_router import EventRouter
 from managers.jobs.local.launcher import LocalLauncher
 from managers.local_node import NodeSession
 from managers.log.local_consensus import LocalConsensus
+from managers.machine.node_folder import NodeFolder
 from managers.pipeline import REQUESTED_PROMOTIONS, Pipeline
 from managers.promotion import manual_promotion
 from managers.promotion.tickets import ticket_number
-from managers.runtime.node_folder import NodeFolder
 from managers.state.commands import Promote
 from managers.state.machine import StateMachine
 from managers.state.proposer import Proposer

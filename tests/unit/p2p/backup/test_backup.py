@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import FoundCluster
 from p2p.backup import lock

@@ -14,12 +14,12 @@ import pytest
 
 from managers.log.durable_log import DurableLog
 from managers.log.log_files import LOCK, DiskFolder
+from managers.machine.gpu_monitor import GpuInventory
+from managers.machine.gpu_probe import Gpu, GpuProbe, GpuSnapshot
+from managers.machine.node_folder import NodeFolder
+from managers.machine.resource_monitor import ResourceSnapshot
 from managers.report.status import build_node_status
 from managers.runtime.condition import Severity
-from managers.runtime.gpu_probe import Gpu, GpuProbe, GpuSnapshot
-from managers.runtime.known_gpus import GpuInventory
-from managers.runtime.node_folder import NodeFolder
-from managers.runtime.resource_watch import ResourceSnapshot
 from managers.state.commands import Command, Join, encode
 from p2p.consensus.state_copy import write_state_copy
 from p2p.consensus.store import RaftStore

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.commands import Enqueue
 from managers.state.tasks import SelfplayTask
 from p2p.exchange import net_eviction

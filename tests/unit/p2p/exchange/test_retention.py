@@ -9,7 +9,7 @@ import pytest
 
 from managers.files.file_ref import FileRef
 from managers.files.shard_table import ShardTable
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.commands import ReportDataCount
 from managers.state.learners import DataCount
 from p2p.exchange import retention

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from managers.machine.node_folder import NodeFolder
+from managers.machine.state_manager import StateManager
 from managers.pipeline import REQUESTED_PROMOTIONS
-from managers.runtime.node_folder import NodeFolder
-from managers.runtime.state_manager import StateManager
 from managers.state.cluster_state import ClusterState
 from p2p.membership.adoption import CLUSTER_ID_FACT
 from p2p.net.node_key import load_or_create_key

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner, Result
 
-from managers.runtime.node_folder import NodeFolder
-from managers.runtime.state_manager import StateManager
+from managers.machine.node_folder import NodeFolder
+from managers.machine.state_manager import StateManager
 from p2p.cli.node import app
 from p2p.membership.adoption import CLUSTER_ID_FACT
 from p2p.membership.bootstrap import AdoptedClusterId

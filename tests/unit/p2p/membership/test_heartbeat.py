@@ -12,8 +12,7 @@ from managers.cluster.leader_summary import LeaderSummary
 from managers.cluster.machine_reports import OWN_VERSIONS, GpuReport, MachineReport, NodeGpus
 from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.log.local_consensus import LocalConsensus
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.state.bounds import OUT_OF_BOUNDS
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Command, CommandPayload, FoundCluster, Join, TakeRole, encode

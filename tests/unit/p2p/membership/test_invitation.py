@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from managers.log.log_files import FolderInUseError
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.commands import FoundCluster
 from p2p.membership.bootstrap import NodeContact
 from p2p.membership.invitation import create_join_token, list_tokens, redeem_join_token

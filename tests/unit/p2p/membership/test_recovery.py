@@ -10,8 +10,8 @@ import pytest
 from typer.testing import CliRunner
 
 from managers.log.log_files import DiskFolder, FolderInUseError
-from managers.runtime.node_folder import NodeFolder
-from managers.runtime.state_manager import StateManager
+from managers.machine.node_folder import NodeFolder
+from managers.machine.state_manager import StateManager
 from managers.state.commands import (
     Command,
     CommandPayload,

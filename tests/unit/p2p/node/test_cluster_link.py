@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from managers.runtime.node_folder import NodeFolder
-from managers.runtime.state_manager import StateManager
+from managers.machine.node_folder import NodeFolder
+from managers.machine.state_manager import StateManager
 from p2p.consensus.effects import RaftRole, VoterStatus
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.net.node_key import NodeKey

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.runtime.state_manager import StateManager
+from managers.machine.state_manager import StateManager
 from p2p.api.request_metrics import RequestMetrics
 from p2p.net.refusal import Refusal
 from p2p.net.refusal_log import RefusalLog

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from managers.machine.node_folder import NodeFolder
+from managers.machine.state_manager import StateManager
 from managers.pipeline import REQUESTED_PROMOTIONS
-from managers.runtime.node_folder import NodeFolder
-from managers.runtime.state_manager import StateManager
 from managers.runtime.supervisor import ServiceFailedError
 from p2p.consensus.following import NonVoterConsensus, NonVoterTiming
 from p2p.membership.bootstrap import BootstrapResult, BootstrapRole, NodeContact

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from managers.local_node import LocalObservations
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.commands import ChangeSettings, FinalizeUpgrade, FoundCluster, Join, Leave, SetVoters, TakeRole
 from p2p.backup.restore import build_new_cluster_state
 from p2p.node.settings_conflicts import SettingsConflictMonitor

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from managers.log.local_consensus import LocalConsensus
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Join, SetVoters
 from managers.state.machine import StateMachine

@@ -1,7 +1,7 @@
 """A rollback is refused also for a node that has no log of its own."""
 
-from managers.runtime.node_folder import NodeFolder
-from managers.runtime.node_store import NodeStore, put_metadata
+from managers.machine.node_folder import NodeFolder
+from managers.machine.node_store import NodeStore, put_metadata
 from p2p.membership.resting import SCHEMA_FACT
 from p2p.rollout.rollback_check import read_needed_schema
 

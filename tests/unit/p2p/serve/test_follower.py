@@ -12,9 +12,9 @@ from aiohttp.test_utils import TestServer
 from yarl import URL
 
 from managers.log.local_consensus import LocalConsensus
+from managers.machine.node_folder import NodeFolder
 from managers.runtime.condition import Condition, ConditionRegistry
 from managers.runtime.duty import DutyRegistry
-from managers.runtime.node_folder import NodeFolder
 from managers.serving.move_workers import ChampionFile
 from managers.serving.play_process import PlayResponse
 from p2p.api import node_champions

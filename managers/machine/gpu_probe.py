@@ -1,7 +1,7 @@
 """GpuProbe: reads the GPUs of this machine, their memory and their load from NVML.
 
 A machine without driver or library has no GPUs; if it does have NVIDIA cards, `trouble` says why they cannot be
-used (gpu_driver.py). NVML errors are reported as `trouble` and never raised. When the driver
+used (driver_diagnosis.py). NVML errors are reported as `trouble` and never raised. When the driver
 hangs, a separate thread waits for it: the first call blocks for WAIT_S, later ones return the last answer at once. A
 card that is split into slices (MIG) is listed as its slices, because a process computes on one of them.
 """
@@ -17,7 +17,7 @@ from typing import Any, Protocol
 
 import pynvml
 
-from managers.runtime.gpu_driver import explain_cuda_failure, explain_unusable_gpus, explain_version_mismatch
+from managers.machine.driver_diagnosis import explain_cuda_failure, explain_unusable_gpus, explain_version_mismatch
 from ringrift_core.cgroups import FS_ROOT
 from ringrift_core.config.environment import visible_gpus
 

@@ -2,11 +2,10 @@
 
 from dataclasses import dataclass
 
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
-from managers.runtime.gpu_probe import Gpu
-from managers.runtime.node_pause import NodePause
-from managers.runtime.resource_watch import ResourceSnapshot
+from managers.machine.gpu_probe import Gpu
+from managers.machine.node_pause import NodePause
+from managers.machine.resource_monitor import ResourceSnapshot
+from managers.runtime.condition import Condition, ConditionType
 
 
 @dataclass(slots=True)

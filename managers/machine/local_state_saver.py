@@ -6,15 +6,14 @@ Nothing depends on them: when the file cannot be written, this is a condition, a
 import logging
 from collections.abc import Callable, Iterator
 
+from managers.machine.local_machine import LocalMachine
+from managers.machine.node_store import ResourceSample
+from managers.machine.state_manager import StateManager
+from managers.machine.trend_conditions import LOOK_BACK_S, find_trend_conditions
 from managers.runtime.circuit_breaker import CircuitBreaker, StoredCircuit
-from managers.runtime.condition import Condition
-from managers.runtime.condition_type import ConditionType
+from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import every
-from managers.runtime.history_conditions import LOOK_BACK_S, find_trend_conditions
-from managers.runtime.local_machine import LocalMachine
-from managers.runtime.node_store import ResourceSample
 from managers.runtime.service import Beat
-from managers.runtime.state_manager import StateManager
 from managers.state.members import LEADER
 from managers.state.ports import BusyError, StateSource
 from ringrift_core.errors import StorageError

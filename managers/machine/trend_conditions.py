@@ -3,9 +3,8 @@
 from collections.abc import Iterable, Iterator, Sequence
 from statistics import median
 
-from managers.runtime.condition import Condition, Severity
-from managers.runtime.condition_type import ConditionType
-from managers.runtime.node_store import HOUR_S, RefusalCount, ResourceSample
+from managers.machine.node_store import HOUR_S, RefusalCount, ResourceSample
+from managers.runtime.condition import Condition, ConditionType, Severity
 
 LOOK_BACK_S = 6 * 3600.0  # for samples
 SPAN_MIN_S = 3600.0  # of samples: games and nets come and go by the hour

@@ -22,8 +22,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
-from managers.runtime.circuit_breaker import StoredCircuit
-from managers.runtime.node_store import (
+from managers.machine.node_store import (
     EPOCH,
     Json,
     NodeStore,
@@ -36,6 +35,7 @@ from managers.runtime.node_store import (
     put_records,
     put_resource_sample,
 )
+from managers.runtime.circuit_breaker import StoredCircuit
 from managers.state.ports import BusyError
 from ringrift_core.errors import RingriftError, StorageError
 

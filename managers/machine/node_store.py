@@ -14,8 +14,8 @@ from dataclasses import astuple, dataclass
 from pathlib import Path
 from typing import Any
 
+from managers.machine.resource_monitor import ResourceSnapshot
 from managers.runtime.circuit_breaker import StoredCircuit
-from managers.runtime.resource_watch import ResourceSnapshot
 from ringrift_core.database import connect, translate_sqlite_errors
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 from ringrift_core.storage import make_folder

@@ -6,13 +6,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+from managers.machine.gpu_monitor import NO_USE, GpuInventory, GpuMonitor, GpuUse
+from managers.machine.gpu_probe import GpuProbe, GpuSnapshot
+from managers.machine.hardware import HardwareInfo, detect_hardware
+from managers.machine.node_folder import NodeFolder
+from managers.machine.throttling import ConditionStartTimes, find_throttling, wall_time
 from managers.runtime.condition import Condition
-from managers.runtime.gpu_monitor import NO_USE, GpuMonitor, GpuUse
-from managers.runtime.gpu_probe import GpuProbe, GpuSnapshot
-from managers.runtime.hardware import HardwareInfo, detect_hardware
-from managers.runtime.known_gpus import GpuInventory
-from managers.runtime.machine_conditions import ConditionStartTimes, find_throttling, wall_time
-from managers.runtime.node_folder import NodeFolder
 from managers.runtime.unschedulable import DISK_PRESSURE, MEMORY_PRESSURE, unschedulable_condition
 from ringrift_core.capacity import CpuMeter, usable_memory
 from ringrift_core.config.schema import Settings

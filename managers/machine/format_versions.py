@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 from pydantic import BaseModel, ValidationError
 
-from managers.runtime.node_folder import NodeFolder
+from managers.machine.node_folder import NodeFolder
 from ringrift_core.config.version import VERSION
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, read_bounded, write_atomic

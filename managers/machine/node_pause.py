@@ -8,9 +8,9 @@ import math
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 
+from managers.machine.node_store import Json
+from managers.machine.state_manager import StateManager
 from managers.runtime.condition import Condition
-from managers.runtime.node_store import Json
-from managers.runtime.state_manager import StateManager
 from managers.runtime.unschedulable import PAUSED, PREEMPTED, unschedulable_condition
 
 FACT = "paused"  # fact of the StateManager: when the pause ends in unix seconds, ENDLESS for one without an end

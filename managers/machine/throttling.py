@@ -6,9 +6,8 @@ The node checks this itself, because only it knows when a condition began; other
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 
-from managers.runtime.condition import Condition, ConditionKey, Severity
-from managers.runtime.condition_type import ConditionType
-from managers.runtime.gpu_probe import Gpu
+from managers.machine.gpu_probe import Gpu
+from managers.runtime.condition import Condition, ConditionKey, ConditionType, Severity
 from ringrift_core.slowdown import CpuThrottling
 
 STOPPED_SHARE = 0.1  # of the time in which a quota stops jobs: anything less may be just the node's own work
