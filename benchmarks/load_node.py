@@ -14,8 +14,8 @@ from typing import Any
 
 from managers.local_node import LocalNode
 from managers.state.commands import TakeRole
-from managers.state.jobs import Job
 from managers.state.ports import JobMessage
+from managers.state.records.jobs import Job
 from p2p.cli.node import main
 
 PAUSE_S = 0.02  # between two writes

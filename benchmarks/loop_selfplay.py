@@ -28,8 +28,8 @@ from benchmarks.selfplay_sides import (
 )
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import AddNet, CommandPayload, Promote
-from managers.state.jobs import Job
 from managers.state.ports import JobMessage
+from managers.state.records.jobs import Job
 from p2p.node.running import running_node
 from ringrift_core.commands.bench_engine import cpu_name
 from ringrift_core.config.loading import load_settings

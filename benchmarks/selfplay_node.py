@@ -10,8 +10,8 @@ from typing import Any
 
 from benchmarks.selfplay_sides import progress_line
 from managers.local_node import LocalNode
-from managers.state.jobs import Job
 from managers.state.ports import JobMessage
+from managers.state.records.jobs import Job
 from p2p.cli.node import main
 
 

@@ -20,9 +20,9 @@ from time import perf_counter
 import psutil
 
 from managers.machine.node_folder import NodeFolder
-from managers.state.jobs import Job
 from managers.state.ports import JobMessage
-from managers.state.tasks import SelfplayTask
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import SelfplayTask
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey

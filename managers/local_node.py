@@ -34,13 +34,13 @@ from managers.runtime.live_settings import LiveSettings, list_cluster_games
 from managers.runtime.service import Service, ServiceStatus
 from managers.runtime.steady_clock import SteadyClock
 from managers.runtime.supervisor import Supervisor
-from managers.state.cluster_role import ExclusiveRole
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import CommandPayload
-from managers.state.jobs import Job
+from managers.state.exclusive_role import ExclusiveRole
 from managers.state.leadership import Leadership
 from managers.state.ports import JobMessage, Launcher, LeaderAwareConsensus
 from managers.state.proposer import Clock, Proposer
+from managers.state.records.jobs import Job
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
 

@@ -49,10 +49,10 @@ from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import SMALL_CLUSTER_MAX, ClusterState, CommandResult, TransitionKind
 from managers.state.commands import CommandPayload
-from managers.state.jobs import JobStatus
-from managers.state.members import DISTILLATION_LEADER
 from managers.state.ports import JobInputs
 from managers.state.proposer import Proposer
+from managers.state.records.jobs import JobStatus
+from managers.state.records.members import DISTILLATION_LEADER
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError, StorageError
 

@@ -12,13 +12,12 @@ from managers.deciders.decision import Decision
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState, CommandResult, snapshot_format
 from managers.state.codec import encode_command
-from managers.state.jobs import Job
-from managers.state.learners import DataCount, Learner
 from managers.state.machine import StateMachine
-from managers.state.members import NodeOrigin
-from managers.state.schema import SCHEMA_NEWEST
-from managers.state.settings import ChangeSource
-from managers.state.tasks import (
+from managers.state.records.jobs import Job
+from managers.state.records.learners import DataCount, Learner
+from managers.state.records.members import NodeOrigin
+from managers.state.records.settings import ChangeSource
+from managers.state.records.tasks import (
     AgentRating,
     CanaryBlocks,
     CanaryOutcome,
@@ -34,7 +33,8 @@ from managers.state.tasks import (
     TrainingOutcome,
     TrainingTask,
 )
-from managers.state.tokens import GUEST_NAME
+from managers.state.records.tokens import GUEST_NAME
+from managers.state.schema import SCHEMA_NEWEST
 from ringrift_core.game.config_key import ConfigKey
 
 GAME, OTHER_GAME, GAME_OF_THREE = "hex8_2p", "square8_2p", "square8_3p"

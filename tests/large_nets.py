@@ -1,7 +1,7 @@
 """States in which a rented machine has trained huge nets."""
 
 from managers.state.commands import Complete
-from managers.state.members import CLOCK_SESSION_MIN
+from managers.state.records.members import CLOCK_SESSION_MIN
 from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.commanded import GAME, StateBuilder, digest, single_node, training_outcome
 

@@ -7,8 +7,8 @@ from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus
 from managers.state.commands import ReportDataCount
-from managers.state.learners import DataCount
-from managers.state.members import CLOCK_SESSION_MIN
+from managers.state.records.learners import DataCount
+from managers.state.records.members import CLOCK_SESSION_MIN
 from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, A, StateBuilder, digest, selfplay, training, training_outcome
 

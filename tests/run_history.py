@@ -5,8 +5,8 @@ from functools import cache
 from managers.rental.spending_history import SpendingHistory
 from managers.report.learning.learning_curves import build_learning_curves
 from managers.state.commands import Complete
-from managers.state.run_history import LossSample
-from managers.state.tasks import AgentRating, GateOptions
+from managers.state.records.run_history import LossSample
+from managers.state.records.tasks import AgentRating, GateOptions
 from tests.commanded import GAME, StateBuilder, digest, gauntlet_outcome, training, training_outcome
 
 STEPS, BATCH, RUN_S = 1600, 256, 600

@@ -31,10 +31,10 @@ from managers.machine.node_folder import NodeFolder
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job, JobStatus
-from managers.state.learners import Learner, NetRecord
 from managers.state.ports import JobProcess, Launcher, LaunchRequest, StateSource
-from managers.state.tasks import CanaryOutcome, GauntletOutcome, GauntletTask
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.learners import Learner, NetRecord
+from managers.state.records.tasks import CanaryOutcome, GauntletOutcome, GauntletTask
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, read_gauntlet
 from ringrift_core.evaluation.sprt import SprtOutcome

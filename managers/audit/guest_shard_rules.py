@@ -6,7 +6,7 @@ from functools import lru_cache
 
 from managers.files.file_ref import FileRef
 from managers.state.cluster_state import ClusterState
-from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, TrainingTask
+from managers.state.records.tasks import NET_FREE_EVALUATORS, SelfplayTask, TrainingTask
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
 from ringrift_core.selfplay.manifest import ShardManifest
 from ringrift_core.selfplay.search_settings import selfplay_search_settings

@@ -21,9 +21,9 @@ from managers.cluster.selfplay_backlogs import SampleOutcomes, UncountedGames, U
 from managers.jobs.game_counter import COUNTS_PER_S_MAX, PAUSE_S
 from managers.machine.gpu_monitor import IDLE_SHARE
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job, JobStatus
-from managers.state.members import Member
-from managers.state.record import StateRecord
+from managers.state.records.base import StateRecord
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.members import Member
 
 TARGET_SHARE = 0.8  # below it the bottleneck is named
 PERIOD_S = 1800.0

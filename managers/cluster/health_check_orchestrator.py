@@ -16,8 +16,8 @@ from typing import Literal, Protocol
 from managers.machine.resource_monitor import ResourceSnapshot
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.runtime.health import Health
-from managers.state.line import Line
-from managers.state.record import StateRecord
+from managers.state.printable_line import Line
+from managers.state.records.base import StateRecord
 from ringrift_core.errors import InvalidArgumentError, RingriftError, RulesError
 
 PROBE_S = 5.0  # for the answer of another node

@@ -27,10 +27,10 @@ from managers.jobs.job_progress import JobProgress
 from managers.runtime.condition import Condition, ConditionType, Reason
 from managers.runtime.unschedulable import DUPLICATE_KEY, PROTOCOL_TOO_OLD, RULES_DIFFER, unschedulable_condition
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job
-from managers.state.line import Line
-from managers.state.members import MEMBERS_MAX, Member, describe_implausible
-from managers.state.record import Count, Digest, Game, Name, StateRecord
+from managers.state.printable_line import Line
+from managers.state.records.base import Count, Digest, Game, Name, StateRecord
+from managers.state.records.jobs import Job
+from managers.state.records.members import MEMBERS_MAX, Member, describe_implausible
 
 LATE_S = 5.0  # requests of a process that has ended may still arrive, but all at once
 FORGET_S = 60.0

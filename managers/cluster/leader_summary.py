@@ -9,8 +9,8 @@ from pydantic import Field
 from managers.jobs.job_progress import JobProgress
 from managers.runtime.condition import Reason
 from managers.state.cluster_state import SMALL_CLUSTER_MAX
-from managers.state.line import LINE_MAX, one_line
-from managers.state.record import Name, StateRecord
+from managers.state.printable_line import LINE_MAX, one_line
+from managers.state.records.base import Name, StateRecord
 
 NODES_MAX = 256
 JOBS_MAX = 100  # no status shows more

@@ -18,10 +18,10 @@ from managers.jobs.job_progress import QUIET_SHARE, JobProgress
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.duty import Duty, DutyRegistry, DutySpec
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job, JobEndCause, JobStatus
-from managers.state.learners import NetStatus
-from managers.state.tasks import GauntletTask
-from managers.state.wording import job_reason
+from managers.state.reason_text import job_reason
+from managers.state.records.jobs import Job, JobEndCause, JobStatus
+from managers.state.records.learners import NetStatus
+from managers.state.records.tasks import GauntletTask
 from ringrift_core.config.schema import Settings
 
 JOB_DEADLINE_S = 2400.0  # a job may take 30 minutes to fetch its inputs

@@ -7,8 +7,8 @@ from pydantic import Field
 
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.unschedulable import MEMORY_PRESSURE
-from managers.state.line import Line
-from managers.state.record import Count, Name, StateRecord
+from managers.state.printable_line import Line
+from managers.state.records.base import Count, Name, StateRecord
 from ringrift_core.config.version import full_version
 from ringrift_core.game.rules_digest import RULES_DIGEST
 

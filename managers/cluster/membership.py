@@ -21,9 +21,9 @@ from managers.jobs.job_manager import JobManager, NodeIdentity
 from managers.jobs.job_progress import JobProgress, build_job_progress
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job
 from managers.state.leadership import Leadership
-from managers.state.members import Member
+from managers.state.records.jobs import Job
+from managers.state.records.members import Member
 
 NO_HEARTBEAT = "it has not sent a heartbeat yet"
 VOTER_SILENCE_MAX_S = 20.0  # a node that has been silent for longer is not made a voter

@@ -6,8 +6,8 @@ from typing import Annotated
 
 from pydantic import ConfigDict, Field
 
-from managers.state.line import Line
-from managers.state.record import Count, Name, StateRecord, Time
+from managers.state.printable_line import Line
+from managers.state.records.base import Count, Name, StateRecord, Time
 
 SENDERS_MAX = 4  # in a receipt; those that sent the most
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
-from managers.state.members import MEMBERS_MAX
+from managers.state.records.members import MEMBERS_MAX
 from managers.state.schema import SCHEMA_NEWEST
 
 OUTDATED_S = 3600.0  # for how long a refused node is reported; most exit at their first refusal

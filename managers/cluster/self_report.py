@@ -28,8 +28,8 @@ from managers.machine.resource_monitor import ResourceMonitor, ResourceSnapshot
 from managers.machine.throttling import wall_time
 from managers.runtime.circuit_breaker import CircuitBreaker, CircuitState
 from managers.state.commands import Join
-from managers.state.line import one_line
-from managers.state.members import NodeOrigin
+from managers.state.printable_line import one_line
+from managers.state.records.members import NodeOrigin
 from ringrift_core.capacity import usable_cores
 from ringrift_core.config.schema import Settings
 
@@ -38,7 +38,7 @@ REASON_CHARS_MAX = 200  # characters of the reason why a node starts no jobs
 
 @dataclass(frozen=True, slots=True)
 class OwnMemberFields:
-    """The fields of a member record that the node's settings and files decide (managers/state/members.py)."""
+    """The fields of a member record that the node's settings and files decide (managers/state/records/members.py)."""
 
     session: int  # greater than that of any earlier life of the node
     public_key: str = ""

@@ -16,8 +16,8 @@ from managers.jobs.job_progress import JobProgress
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Release
-from managers.state.jobs import Job, JobStatus
-from managers.state.tasks import is_size_contest
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.tasks import is_size_contest
 from ringrift_core.backoff import backoff_s
 
 HANG_PERIODS = 4  # of `jobs.hang_seconds`, without activity or without a training step

@@ -11,7 +11,7 @@ from pydantic import Field
 
 from managers.cluster.machine_reports import GpuReport, NodeResources
 from managers.machine.node_store import ResourceSample
-from managers.state.record import StateRecord, Time
+from managers.state.records.base import StateRecord, Time
 
 RESOURCES = ("cpu", "memory", "disk", "gpu")
 WIDTH = len(RESOURCES)  # bytes of a packed sample

@@ -10,7 +10,7 @@ from managers.deciders.scheduling.dispatcher import Dispatcher
 from managers.deciders.scheduling.gauntlet_splitter import GauntletSplitter
 from managers.deciders.scheduling.queue_populator import QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
-from managers.state.learners import Learner, NetRecord
+from managers.state.records.learners import Learner, NetRecord
 from ringrift_core.config.schema import Settings
 
 

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandPayload
-from managers.state.jobs import Job, JobEndCause, JobStatus
-from managers.state.wording import job_reason
+from managers.state.reason_text import job_reason
+from managers.state.records.jobs import Job, JobEndCause, JobStatus
 from ringrift_core.backoff import backoff_s
 
 PAUSE_S = 60.0  # after a failed job, before another one of its kind is queued; doubles with each further failure

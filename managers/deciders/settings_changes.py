@@ -3,7 +3,7 @@
 from typing import Literal
 
 from managers.state.cluster_state import ClusterState
-from managers.state.settings import ChangeSource, ClusterSettings
+from managers.state.records.settings import ChangeSource, ClusterSettings
 from ringrift_core.config.cluster_patch import SettingsPatch, Values, cluster_values, find_differences
 from ringrift_core.config.cluster_scope import MACHINE_OVERRIDES
 from ringrift_core.config.environment import ConfigError

@@ -1,8 +1,8 @@
 """Decides by which sync strategy a node gets a net and has its games copied (docs/guide/sync.md). Pure."""
 
 from managers.state.cluster_state import ClusterState
-from managers.state.learners import Learner
-from managers.state.members import LEADER
+from managers.state.records.learners import Learner
+from managers.state.records.members import LEADER
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import SyncStrategyName
 

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence, Set
 from managers.deciders.decision import Decision
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import SetVoters
-from managers.state.members import LEADER, Member
+from managers.state.records.members import LEADER, Member
 
 GROUP = 3  # voters of the smallest group that survives a loss
 GROUP_MAX = 5

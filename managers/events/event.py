@@ -18,7 +18,7 @@ from pydantic import (
     model_validator,
 )
 
-from managers.state.record import Time
+from managers.state.records.base import Time
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.evaluation.record import GameName, Label
 from ringrift_core.game.config_key import ConfigKey

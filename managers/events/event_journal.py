@@ -29,8 +29,8 @@ from managers.events.event_text import describe_event, event_importance
 from managers.events.transition_events import derive_events
 from managers.events.transition_text import Importance
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.line import Line
-from managers.state.record import StateRecord
+from managers.state.printable_line import Line
+from managers.state.records.base import StateRecord
 from ringrift_core.errors import InvalidArgumentError, RulesError
 
 EVENTS_KEPT_MAX = 4000  # events

@@ -17,9 +17,9 @@ from managers.machine.resource_monitor import ResourceSnapshot
 from managers.runtime.condition import Condition
 from managers.runtime.service import ServiceState, ServiceStatus
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.jobs import Job
 from managers.state.ports import JobMessage
-from managers.state.tasks import GauntletTask, TrainingTask
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import GauntletTask, TrainingTask
 from ringrift_core.errors import RulesError
 
 PROGRESS_S = 5.0  # between two progress events of a job

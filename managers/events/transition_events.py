@@ -11,10 +11,11 @@ from managers.deciders.learning.signal_computer import elo_with_margin
 from managers.events.catalog import EVENTS
 from managers.events.event import DataEventType, Event
 from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind
-from managers.state.jobs import Job
-from managers.state.record import truncate
-from managers.state.settings import ChangeSource, SettingsRevision
-from managers.state.tasks import (
+from managers.state.reason_text import job_reason
+from managers.state.records.base import truncate
+from managers.state.records.jobs import Job
+from managers.state.records.settings import ChangeSource, SettingsRevision
+from managers.state.records.tasks import (
     CanaryOutcome,
     CanaryTask,
     GauntletOutcome,
@@ -22,7 +23,6 @@ from managers.state.tasks import (
     TrainingOutcome,
     TrainingTask,
 )
-from managers.state.wording import job_reason
 
 SOURCE = "cluster"  # replicated facts do not come from a single node
 NO_REASON = "no reason given"

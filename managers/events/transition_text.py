@@ -8,13 +8,13 @@ from functools import partial
 from typing import Literal
 
 from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind
-from managers.state.jobs import Job, JobEndCause, JobStatus
-from managers.state.learners import Learner
-from managers.state.line import Line
-from managers.state.record import StateRecord, Time
-from managers.state.settings import ChangeSource, SettingsRevision
-from managers.state.tasks import GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask, is_dry_run
-from managers.state.wording import job_reason
+from managers.state.printable_line import Line
+from managers.state.reason_text import job_reason
+from managers.state.records.base import StateRecord, Time
+from managers.state.records.jobs import Job, JobEndCause, JobStatus
+from managers.state.records.learners import Learner
+from managers.state.records.settings import ChangeSource, SettingsRevision
+from managers.state.records.tasks import GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask, is_dry_run
 
 DIGEST_CHARS = 10  # of a net's digest, in texts for people
 

@@ -9,11 +9,11 @@ from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.experiments.records import ExperimentRequest
 from managers.report.learning.time_estimates import USUAL_STEPS
 from managers.state.cluster_state import ClusterState
-from managers.state.experiments import ExperimentArm
-from managers.state.jobs import JobStatus
-from managers.state.learners import Learner, NetRecord
-from managers.state.net_labels import find_named_net
-from managers.state.tasks import NET_FREE_EVALUATORS, TrainingTask, TrialPlayer
+from managers.state.records.experiments import ExperimentArm
+from managers.state.records.jobs import JobStatus
+from managers.state.records.learners import Learner, NetRecord
+from managers.state.records.net_labels import find_named_net
+from managers.state.records.tasks import NET_FREE_EVALUATORS, TrainingTask, TrialPlayer
 from ringrift_core.config.catalog import format_yaml
 from ringrift_core.config.cluster_patch import Values, cluster_values, explicit_values, parse_patch, validate_patch
 from ringrift_core.config.cluster_scope import validate_cluster_values

@@ -10,10 +10,10 @@ from managers.deciders.scheduling.experiment_trials import count_trial_slots
 from managers.experiments.arms import PlannedArm, plan_match_arms, plan_training_arms
 from managers.experiments.records import GAMES_MAX, SEEDS_MIN, ExperimentRequest
 from managers.report.learning.time_estimates import NET_GAME, scale_to_board
-from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
-from managers.state.experiments import ExperimentPlan
-from managers.state.tasks import TRIALS_MAX, TrainingTask, TrialDesign
+from managers.state.records.experiments import ExperimentPlan
+from managers.state.records.tasks import TRIALS_MAX, TrainingTask, TrialDesign
+from managers.state.reducers.apply import derive_seed
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey

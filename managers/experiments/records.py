@@ -4,11 +4,11 @@ from typing import Annotated, Literal
 
 from pydantic import Field, StrictBool
 
-from managers.state.experiments import ExperimentStatus
-from managers.state.line import Line
-from managers.state.record import Name, StateRecord
-from managers.state.settings import SettingValue
-from managers.state.tasks import TRIALS_MAX, VARIANTS_MAX
+from managers.state.printable_line import Line
+from managers.state.records.base import Name, StateRecord
+from managers.state.records.experiments import ExperimentStatus
+from managers.state.records.settings import SettingValue
+from managers.state.records.tasks import TRIALS_MAX, VARIANTS_MAX
 
 SEEDS_MIN = 3
 GAMES_MAX = 1_000_000

@@ -9,9 +9,9 @@ from managers.experiments.planner import format_cost
 from managers.experiments.records import ExperimentReport, TrialReport, VariantReport
 from managers.report.text_format import pluralize
 from managers.state.cluster_state import ClusterState
-from managers.state.experiments import Experiment, ExperimentPlan, ExperimentStatus
-from managers.state.jobs import ASSIGNED
-from managers.state.wording import job_reason
+from managers.state.reason_text import job_reason
+from managers.state.records.experiments import Experiment, ExperimentPlan, ExperimentStatus
+from managers.state.records.jobs import ASSIGNED
 from ringrift_core.evaluation.verdict import (
     POWER,
     compare_players,

@@ -4,8 +4,8 @@ from typing import Annotated, Literal
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from managers.state.record import Digest, Game, Stem
-from managers.state.tokens import GuestName
+from managers.state.records.base import Digest, Game, Stem
+from managers.state.records.tokens import GuestName
 from ringrift_core.selfplay.manifest import PARTS_MAX, STEM_DIGITS
 
 SIZE_MAX = 1 << 30  # of a file that can be fetched

@@ -11,8 +11,8 @@ from pathlib import Path
 from threading import Lock
 
 from managers.files.file_ref import FileRef
-from managers.state.learners import DataCount
-from managers.state.tokens import GUEST_NAME
+from managers.state.records.learners import DataCount
+from managers.state.records.tokens import GUEST_NAME
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import STEM
 from ringrift_core.storage import exists, make_folder, write_atomic

@@ -23,7 +23,7 @@ from managers.files.file_ref import FileRef
 from managers.files.guest_shard_log import GuestShardLog
 from managers.files.scanned_folder import SCAN_S, ScannedFolder, file_stamp
 from managers.machine.node_folder import NodeFolder
-from managers.state.record import StateRecord
+from managers.state.records.base import StateRecord
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST

@@ -20,11 +20,11 @@ from managers.runtime.cancellation import run_shielded
 from managers.runtime.every import every
 from managers.runtime.live_settings import list_cluster_games
 from managers.runtime.service import Beat, Service
-from managers.state.cluster_role import ExclusiveRole
-from managers.state.jobs import Job
+from managers.state.exclusive_role import ExclusiveRole
 from managers.state.ports import ExitCause, JobInputs, JobMessage, JobProcess, StateSource
 from managers.state.proposer import Clock
-from managers.state.tasks import TrainingOutcome
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import TrainingOutcome
 from ringrift_core.errors import RingriftError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net_size import inference_cost

@@ -16,10 +16,10 @@ from managers.files.shard_table import ShardTable
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.condition import ConditionType
 from managers.runtime.duty import DutySpec
-from managers.state.apply import SEED_BITS, derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import ReportDataCount
-from managers.state.learners import DataCount, Learner
+from managers.state.records.learners import DataCount, Learner
+from managers.state.reducers.apply import SEED_BITS, derive_seed
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.selfplay.shard_folder import list_abandoned_files

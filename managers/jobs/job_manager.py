@@ -43,9 +43,6 @@ from managers.runtime.live_settings import LiveSettings
 from managers.serving.play_process import recorded_bytes_max
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Enqueue, Fail, QualifyCandidate, Release, Start
-from managers.state.jobs import Job, JobEndCause, JobStatus, ReportedCause
-from managers.state.learners import DataCount
-from managers.state.line import one_line
 from managers.state.ports import (
     NO_INPUTS,
     ExitCause,
@@ -59,8 +56,11 @@ from managers.state.ports import (
     LaunchMemoryError,
     LaunchRequest,
 )
+from managers.state.printable_line import one_line
 from managers.state.proposer import PROPOSE_S, Proposer
-from managers.state.tasks import CanaryTask, TrainingTask, effective_task, is_child_task
+from managers.state.records.jobs import Job, JobEndCause, JobStatus, ReportedCause
+from managers.state.records.learners import DataCount
+from managers.state.records.tasks import CanaryTask, TrainingTask, effective_task, is_child_task
 from ringrift_core.backoff import backoff_s
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvariantError, RingriftError, StorageError

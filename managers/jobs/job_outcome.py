@@ -10,9 +10,9 @@ from pydantic import ValidationError
 from managers.machine.node_folder import NodeFolder
 from managers.state.bounds import BOUNDS
 from managers.state.commands import Complete
-from managers.state.jobs import Job
-from managers.state.run_history import LOSSES, RUN_SAMPLES_MAX, LossCurve, LossSample
-from managers.state.tasks import (
+from managers.state.records.jobs import Job
+from managers.state.records.run_history import LOSSES, RUN_SAMPLES_MAX, LossCurve, LossSample
+from managers.state.records.tasks import (
     AgentRating,
     CanaryBlocks,
     CanaryOutcome,

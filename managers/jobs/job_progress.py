@@ -5,9 +5,9 @@ from typing import Annotated
 
 from pydantic import Field
 
-from managers.state.line import one_line
-from managers.state.record import StateRecord
-from managers.state.tasks import Share
+from managers.state.printable_line import one_line
+from managers.state.records.base import StateRecord
+from managers.state.records.tasks import Share
 
 NUMBER_MAX = 1e15  # larger values in reports are ignored
 TEXT_CHARS_MAX = 200  # characters

@@ -8,9 +8,9 @@ from typing import Annotated, Literal, NamedTuple
 
 from pydantic import Field, ValidationError
 
-from managers.state.jobs import JobTable
-from managers.state.line import Line
-from managers.state.record import Count, StateRecord, Time
+from managers.state.printable_line import Line
+from managers.state.records.base import Count, StateRecord, Time
+from managers.state.records.jobs import JobTable
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import TEMP_PREFIX, exists, make_folder, read_bounded, write_atomic
 

@@ -1,10 +1,10 @@
 """Detects that the games for a training run were deleted or lost with their machines (docs/design/duties.md). Pure."""
 
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job
-from managers.state.learners import DataCount
 from managers.state.ports import LaunchError
-from managers.state.tasks import TrainingTask
+from managers.state.records.jobs import Job
+from managers.state.records.learners import DataCount
+from managers.state.records.tasks import TrainingTask
 from ringrift_core.training.shard_choice import ShardSelector
 
 FIRST_RUN_SHARE = 0.9  # of its samples, without which the first run does not start

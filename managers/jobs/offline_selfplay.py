@@ -20,9 +20,9 @@ from managers.jobs.job_progress import format_progress
 from managers.machine.local_machine import LocalMachine
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job
 from managers.state.ports import JobProcess, LaunchError
-from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import NET_FREE_EVALUATORS, SelfplayTask
 from ringrift_core.errors import RingriftError
 
 START_DELAY_S = 10.0  # before it begins: an election takes 2 s, the start of a node 5 s

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from managers.jobs.job_progress import format_progress
-from managers.state.line import one_line
 from managers.state.ports import JobMessage
+from managers.state.printable_line import one_line
 
 REPORT_BYTES_MAX = 256 << 10  # of a line; the largest report, a gauntlet's with its ratings, is a tenth of it
 UNREAD_MAX = 32  # reports that wait for their reader: 8 MiB of lines

@@ -13,9 +13,9 @@ from pathlib import Path
 
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job
 from managers.state.ports import JobInputs
-from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import NET_FREE_EVALUATORS, SelfplayTask
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import TEMP_PREFIX
 

@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
 
 from managers.deciders.scheduling.selfplay_job_size import process_count
-from managers.state.jobs import Job
 from managers.state.ports import JobExit, JobMessage, JobProcess, JobUsage
+from managers.state.records.jobs import Job
 
 PROCESS_KEY = "process"  # key of a report: the name of the process that made it
 PROCESS_SEPARATOR = "."  # between the name of a job and the number of a process

@@ -6,10 +6,9 @@ from typing import Literal
 from managers.deciders.sync_strategy import is_ephemeral
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
-from managers.state.apply import derive_seed
-from managers.state.jobs import Job
 from managers.state.ports import LaunchError
-from managers.state.tasks import (
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import (
     NET_FREE_EVALUATORS,
     CanaryTask,
     ChildTask,
@@ -20,6 +19,7 @@ from managers.state.tasks import (
     TrainingTask,
     TrialTask,
 )
+from managers.state.reducers.apply import derive_seed
 from ringrift_core.errors import TrainingError
 from ringrift_core.jobs.ddp.interface import find_interface
 from ringrift_core.jobs.spec import (

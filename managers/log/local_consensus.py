@@ -19,7 +19,7 @@ from managers.log.durable_log import DurableLog
 from managers.log.log_format import FRAME_BYTES_MAX, LENGTH, RECORD_BYTES_MAX
 from managers.log.replica import Listener, Replica, ReplicatedMachine
 from managers.state.ports import BusyError, Consensus
-from managers.state.schema_marks import read_finalized_schema
+from managers.state.schema_detection import read_finalized_schema
 from ringrift_core.errors import InvalidArgumentError, RulesError, StorageError
 
 S = TypeVar("S")

@@ -16,7 +16,7 @@ from pydantic import ValidationError
 
 from managers.machine.gpu_probe import Gpu, GpuSnapshot
 from managers.runtime.condition import Condition, ConditionType
-from managers.state.record import StateRecord
+from managers.state.records.base import StateRecord
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import is_read_error, read_bounded, write_atomic
 

@@ -14,8 +14,8 @@ from managers.runtime.circuit_breaker import CircuitBreaker, StoredCircuit
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import every
 from managers.runtime.service import Beat
-from managers.state.members import LEADER
 from managers.state.ports import BusyError, StateSource
+from managers.state.records.members import LEADER
 from ringrift_core.errors import StorageError
 
 SAVE_S = 10.0  # between two rounds

@@ -24,14 +24,14 @@ from managers.promotion.tickets import (
     ticket_number,
 )
 from managers.runtime.service import Beat
-from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import AddNet, Promote, QueueGauntlet
-from managers.state.learners import Learner, NetStatus
 from managers.state.ports import BusyError, Consensus
 from managers.state.proposer import Proposer
-from managers.state.record import truncate
-from managers.state.tasks import GauntletTask, is_dry_run
+from managers.state.records.base import truncate
+from managers.state.records.learners import Learner, NetStatus
+from managers.state.records.tasks import GauntletTask, is_dry_run
+from managers.state.reducers.apply import derive_seed
 from ringrift_core.errors import InvalidArgumentError, RingriftError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import PromotionPolicy

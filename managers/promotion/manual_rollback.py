@@ -18,10 +18,10 @@ from managers.runtime.cancellation import wait_while_possible
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import RollBack, SetBaseline
-from managers.state.learners import Learner, UserBaseline
 from managers.state.ports import LeaderAwareConsensus
 from managers.state.proposer import Proposer
-from managers.state.record import ELO_MAX, Count, Digest, Game, StateRecord, Text
+from managers.state.records.base import ELO_MAX, Count, Digest, Game, StateRecord, Text
+from managers.state.records.learners import Learner, UserBaseline
 from managers.state.schema import FINALIZE_COMMAND
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 from ringrift_core.game.config_key import ConfigKey

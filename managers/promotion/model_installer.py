@@ -15,7 +15,7 @@ from managers.promotion.version_numbers import VersionNumbers, record_numbering
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
-from managers.state.learners import Learner
+from managers.state.records.learners import Learner
 from ringrift_core.errors import RingriftError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry, RollbackEvent, read_history, write_history

@@ -12,7 +12,7 @@ from typing import Literal
 from pydantic import ValidationError
 
 from managers.promotion.tickets import PromotionTicket, TicketStatus
-from managers.state.record import StateRecord
+from managers.state.records.base import StateRecord
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, write_atomic
 

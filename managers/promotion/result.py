@@ -6,15 +6,22 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from managers.deciders.learning.training_coordinator import gate_options
-from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job, JobStatus
-from managers.state.learners import Learner, NetRecord, NetStatus
-from managers.state.ratings import find_rating
-from managers.state.record import Digest, Elo, Game, SearchVersion, StateRecord, Stem, Text
+from managers.state.reason_text import net_status_reason
+from managers.state.records.base import Digest, Elo, Game, SearchVersion, StateRecord, Stem, Text
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.learners import Learner, NetRecord, NetStatus
+from managers.state.records.ratings import find_rating
+from managers.state.records.tasks import (
+    GateOptions,
+    GauntletMatchup,
+    GauntletOutcome,
+    GauntletTask,
+    OpponentResult,
+    Share,
+)
+from managers.state.reducers.apply import derive_seed
 from managers.state.schema import added_in
-from managers.state.tasks import GateOptions, GauntletMatchup, GauntletOutcome, GauntletTask, OpponentResult, Share
-from managers.state.wording import net_status_reason
 from ringrift_core.config.schema import Settings
 
 REQUESTED_PRIORITY = 90  # of a gauntlet that a person waits for: above those of the loop

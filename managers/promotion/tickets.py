@@ -13,9 +13,9 @@ from pydantic import Field
 from managers.promotion.net_importer import version_path
 from managers.promotion.result import PromotionResult, build_result
 from managers.state.cluster_state import ClusterState
-from managers.state.learners import Learner, NetRecord, NetStatus
-from managers.state.record import Count, StateRecord, Text
-from managers.state.tasks import GauntletTask
+from managers.state.records.base import Count, StateRecord, Text
+from managers.state.records.learners import Learner, NetRecord, NetStatus
+from managers.state.records.tasks import GauntletTask
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.promotion_policy import FORCED_PREFIX
 

@@ -5,7 +5,7 @@ both kinds, so a number that may mean two nets selects neither (docs/formats/num
 """
 
 from managers.machine.node_folder import NodeFolder
-from managers.state.learners import Learner
+from managers.state.records.learners import Learner
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.registry import ModelRegistry, RollbackEvent, Stage

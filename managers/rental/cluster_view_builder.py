@@ -10,9 +10,9 @@ from managers.rental.cluster_view import ClusterView, RentedNode
 from managers.rental.demand import count_delay_s, count_node_games, find_demand_limit
 from managers.rental.traffic_costs import TrafficReading
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job, JobStatus
-from managers.state.members import Member
-from managers.state.ratings import search_adjusted_elo
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.members import Member
+from managers.state.records.ratings import search_adjusted_elo
 from ringrift_core.config.schema import Settings
 
 FIRST_ELO = 1200.0  # of what plays before there is a champion

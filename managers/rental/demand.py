@@ -15,7 +15,7 @@ from managers.deciders.decision import failure_streak
 from managers.deciders.learning.pace import LearningPace
 from managers.jobs.game_counter import COUNTS_PER_S_MAX
 from managers.state.cluster_state import ClusterState
-from managers.state.members import Member, NodeOrigin
+from managers.state.records.members import Member, NodeOrigin
 from ringrift_core.config.schema import Settings
 
 BOOTSTRAP_MAX = 100  # machines; ordering and starting this many takes about as long as making the first net

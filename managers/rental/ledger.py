@@ -14,7 +14,7 @@ from pydantic import Field, field_validator
 
 from managers.rental.provider import MachineStatus
 from managers.rental.traffic_costs import TrafficMeter
-from managers.state.record import Count, Elo, Name, StateRecord, Text, Time
+from managers.state.records.base import Count, Elo, Name, StateRecord, Text, Time
 from ringrift_core.config.rental_section import RentalPlan
 
 FORMAT, FORMAT_1 = "ringrift.rental/2", "ringrift.rental/1"  # docs/formats/rental.md

@@ -11,7 +11,7 @@ from pydantic import Field, ValidationError
 
 from managers.machine.node_folder import NodeFolder
 from managers.rental.ledger import Dollars
-from managers.state.record import StateRecord, Time
+from managers.state.records.base import StateRecord, Time
 from ringrift_core.storage import exists, make_folder, read_bounded, write_atomic
 
 POINTS_MAX = 512

@@ -15,8 +15,8 @@ from managers.runtime.unschedulable import (
     RULES_DIFFER,
     SILENT,
 )
-from managers.state.line import Line
-from managers.state.record import StateRecord
+from managers.state.printable_line import Line
+from managers.state.records.base import StateRecord
 
 # nodes of version 0.1.0 cannot read a response with another kind
 CauseKind = Literal["silent", "heat", "quota", "disk", "clock", "twin", "network", "memory", "version", "work"]

@@ -15,9 +15,10 @@ from managers.report.learning.milestones import EtaEstimator
 from managers.report.status import JobActivity, build_eta_estimator, build_job_row, job_net_digest, sort_active_jobs
 from managers.report.status_records import JobStatusRow
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import ASSIGNED, Job, JobStatus
-from managers.state.line import Line
-from managers.state.tasks import (
+from managers.state.printable_line import Line
+from managers.state.reason_text import job_reason
+from managers.state.records.jobs import ASSIGNED, Job, JobStatus
+from managers.state.records.tasks import (
     NET_FREE_EVALUATORS,
     GauntletOutcome,
     GauntletPartTask,
@@ -28,7 +29,6 @@ from managers.state.tasks import (
     TrainingTask,
     TrialTask,
 )
-from managers.state.wording import job_reason
 from ringrift_core.config.schema import Settings
 
 HISTORY_MAX = 100  # events of a job, the latest

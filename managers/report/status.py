@@ -64,14 +64,14 @@ from managers.runtime.duty import DutyStatus
 from managers.runtime.health import Health
 from managers.runtime.service import ServiceStatus
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job, JobStatus
-from managers.state.learners import Learner, Reign
-from managers.state.line import one_line
-from managers.state.members import LEADER, RoleLease
 from managers.state.ports import JobMessage, JobUsage
-from managers.state.ratings import promotion_elo
-from managers.state.tally import count_promotions
-from managers.state.tasks import (
+from managers.state.printable_line import one_line
+from managers.state.reason_text import job_reason, net_status_reason
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.learners import Learner, Reign
+from managers.state.records.members import LEADER, RoleLease
+from managers.state.records.ratings import promotion_elo
+from managers.state.records.tasks import (
     NET_FREE_EVALUATORS,
     CanaryTask,
     GauntletOutcome,
@@ -81,7 +81,7 @@ from managers.state.tasks import (
     SelfplayTask,
     TrainingOutcome,
 )
-from managers.state.wording import job_reason, net_status_reason
+from managers.state.reducers.lifetime_counts import count_promotions
 from ringrift_core.config.schema import Settings
 
 HEALTHY = Health(status="ok")

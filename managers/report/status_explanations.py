@@ -11,7 +11,7 @@ from managers.deciders.scheduling.training_machines import diloco_machines_max
 from managers.report.status_records import GpuEfficiencyStatus
 from managers.report.text_format import pluralize
 from managers.state.cluster_state import ClusterState
-from managers.state.tasks import ChildTask
+from managers.state.records.tasks import ChildTask
 from ringrift_core.config.schema import Settings
 
 BOTTLENECKS = {  # what the time was lost to, and the remedy

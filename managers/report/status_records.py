@@ -19,10 +19,10 @@ from managers.report.condition_rows import FindingRow, SlowdownCause, WaitRow
 from managers.runtime.condition import Condition
 from managers.runtime.duty import DutyStatus
 from managers.runtime.health import Health
-from managers.state.line import Line
-from managers.state.members import Halt
-from managers.state.record import StateRecord
-from managers.state.tasks import OpponentResult
+from managers.state.printable_line import Line
+from managers.state.records.base import StateRecord
+from managers.state.records.members import Halt
+from managers.state.records.tasks import OpponentResult
 
 STATUS_FORMAT = "ringrift.status/2"
 STATUS_BYTES_MAX = 256 << 10
@@ -119,7 +119,9 @@ class GameStatus(StateRecord):
     step: CandidateStage | None = None
     paused: bool = False
     resumed_at: float | None = None  # when it was last added or resumed, as far as this node knows
-    tally: dict[str, int]  # all trainings, verdicts, promotions and rollbacks so far, counted (managers/state/tally.py)
+    tally: dict[
+        str, int
+    ]  # all trainings, verdicts, promotions and rollbacks so far, counted (managers/state/reducers/lifetime_counts.py)
 
 
 class JobStatusRow(StateRecord):

@@ -23,8 +23,8 @@ from managers.report.status_records import (
     PromotionStatus,
 )
 from managers.state.cluster_state import SMALL_CLUSTER_MAX, ClusterState
-from managers.state.learners import Learner, NetStatus
-from managers.state.ratings import promotion_elo
+from managers.state.records.learners import Learner, NetStatus
+from managers.state.records.ratings import promotion_elo
 from ringrift_core.config.schema import Settings
 from ringrift_core.evaluation.odds import scale_win_rate
 from ringrift_core.game.config_key import ConfigKey

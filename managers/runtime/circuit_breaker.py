@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from enum import StrEnum
 
-from managers.state.line import one_line
+from managers.state.printable_line import one_line
 from ringrift_core.errors import InvalidArgumentError
 
 FAILURE_THRESHOLD = 3

@@ -17,8 +17,8 @@ from pydantic import ConfigDict, Field
 
 from managers.runtime.every import periodic_service
 from managers.runtime.service import Service
-from managers.state.line import Line
-from managers.state.record import StateRecord, Time
+from managers.state.printable_line import Line
+from managers.state.records.base import StateRecord, Time
 
 POLL_S = 1.0  # between two polls of the sources
 POLL_TIMEOUT_S = 30.0

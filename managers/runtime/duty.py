@@ -12,8 +12,8 @@ from typing import Literal
 from pydantic import ConfigDict
 
 from managers.runtime.condition import Condition, ConditionRegistry, ConditionType, Severity
-from managers.state.line import Line
-from managers.state.record import StateRecord
+from managers.state.printable_line import Line
+from managers.state.records.base import StateRecord
 from ringrift_core.errors import RingriftError
 
 POLL_GAP_MAX_S = 10.0  # polls are a second apart; the rest of a longer gap is sleep or a clock step

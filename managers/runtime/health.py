@@ -5,8 +5,8 @@ from typing import Literal
 
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.service import ServiceState, ServiceStatus
-from managers.state.line import Line, LongLine
-from managers.state.record import StateRecord
+from managers.state.printable_line import Line, LongLine
+from managers.state.records.base import StateRecord
 
 HEALTHY_STATES = frozenset({ServiceState.RUNNING, ServiceState.DONE})
 

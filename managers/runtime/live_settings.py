@@ -10,8 +10,8 @@ from typing import TypeVar, cast
 
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
-from managers.state.members import LEADER
 from managers.state.ports import StateSource
+from managers.state.records.members import LEADER
 from ringrift_core.config.cluster_scope import (
     MACHINE_OVERRIDES,
     apply_cluster_values,

@@ -5,15 +5,15 @@ from typing import Literal
 
 from pydantic import Field
 
-from managers.state.experiments import Experiment
-from managers.state.jobs import JobTable
-from managers.state.learners import Learner
-from managers.state.members import LEADER, Halt, Member, NodeOrigin, RoleLease
-from managers.state.record import ClusterId, Count, Name, StateRecord, Text, Time
+from managers.state.records.base import ClusterId, Count, Name, StateRecord, Text, Time
+from managers.state.records.experiments import Experiment
+from managers.state.records.jobs import JobTable
+from managers.state.records.learners import Learner
+from managers.state.records.members import LEADER, Halt, Member, NodeOrigin, RoleLease
+from managers.state.records.settings import ClusterSettings
+from managers.state.records.tokens import AdminTokenRecord, PendingGuest, ViewToken
 from managers.state.refusal import CommandRefusal
 from managers.state.schema import SCHEMA_NEWEST, added_in
-from managers.state.settings import ClusterSettings
-from managers.state.tokens import AdminTokenRecord, PendingGuest, ViewToken
 
 SMALL_CLUSTER_MAX = 12  # nodes that all read each other's lists of files
 

@@ -4,14 +4,14 @@ import secrets
 
 from pydantic import ValidationError
 
-from managers.state.apply import apply
 from managers.state.cluster_state import STATE_FORMATS, ClusterState, CommandResult
 from managers.state.commands import Command, FinalizeUpgrade, decode, encode
+from managers.state.reason_text import explain_result
+from managers.state.records.tokens import GuestOrigin
+from managers.state.reducers.apply import apply
 from managers.state.schema import SCHEMA_NEWEST, require_schema, required_schema
 from managers.state.schema1 import convert, members, training
-from managers.state.schema_marks import SchemaTooNewError, read_snapshot_schema
-from managers.state.tokens import GuestOrigin
-from managers.state.wording import explain_result
+from managers.state.schema_detection import SchemaTooNewError, read_snapshot_schema
 from ringrift_core.errors import StorageError
 
 

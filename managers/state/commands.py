@@ -8,12 +8,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field, TypeAdapter
 
-from managers.state.experiments import ExperimentPlan, ExperimentStatus
-from managers.state.jobs import ReportedCause, TrainingPace
-from managers.state.learners import DataCount, UserBaseline
-from managers.state.members import MEMBERS_MAX, NodeOrigin
-from managers.state.net_labels import NetName, NetNote
-from managers.state.record import (
+from managers.state.records.base import (
     Address,
     ClusterId,
     Count,
@@ -27,11 +22,16 @@ from managers.state.record import (
     Text,
     Time,
 )
-from managers.state.run_history import LossCurve
+from managers.state.records.experiments import ExperimentPlan, ExperimentStatus
+from managers.state.records.jobs import ReportedCause, TrainingPace
+from managers.state.records.learners import DataCount, UserBaseline
+from managers.state.records.members import MEMBERS_MAX, NodeOrigin
+from managers.state.records.net_labels import NetName, NetNote
+from managers.state.records.run_history import LossCurve
+from managers.state.records.settings import KEYS_MAX, ChangeSource, SettingKey, SettingValues
+from managers.state.records.tasks import GateOptions, JobOutcome, Task
+from managers.state.records.tokens import Expiry, GuestName, GuestOrigin, TokenDigest
 from managers.state.schema import SCHEMA_NEWEST, added_in
-from managers.state.settings import KEYS_MAX, ChangeSource, SettingKey, SettingValues
-from managers.state.tasks import GateOptions, JobOutcome, Task
-from managers.state.tokens import Expiry, GuestName, GuestOrigin, TokenDigest
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.sections import SyncStrategyName
 

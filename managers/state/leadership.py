@@ -7,8 +7,8 @@ when another node takes over are refused.
 
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import TakeRole
-from managers.state.members import LEADER
 from managers.state.ports import LeaderAwareConsensus
+from managers.state.records.members import LEADER
 
 LEASE_S = 86_400.0  # matters only without elections, in a cluster of one; otherwise a later term overrides the lease
 

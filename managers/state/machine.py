@@ -4,7 +4,6 @@ machine = StateMachine()
 state, result = machine.apply(machine.initial(), encode(Command(client="a", sequence=1, at=now, body=...)))
 """
 
-from managers.state.apply import refusal_result
 from managers.state.cluster_state import ClusterState, CommandResult, snapshot_format
 from managers.state.codec import (
     InvalidCommandError,
@@ -14,8 +13,9 @@ from managers.state.codec import (
     encode_state,
     finish_migration,
 )
+from managers.state.reason_text import explain_result
+from managers.state.reducers.apply import refusal_result
 from managers.state.refusal import RefusalCode
-from managers.state.wording import explain_result
 
 
 class StateMachine:

@@ -14,7 +14,7 @@ from ringrift_core.errors import InvalidArgumentError, RingriftError
 
 if TYPE_CHECKING:
     from managers.state.cluster_state import ClusterState
-    from managers.state.jobs import Job
+    from managers.state.records.jobs import Job
 
 S_co = TypeVar("S_co", covariant=True)  # the replicated state, an immutable value
 R_co = TypeVar("R_co", covariant=True)  # the result of applying one command, for its proposer

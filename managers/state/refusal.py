@@ -1,4 +1,4 @@
-"""Why the state refuses a command: a code with parameters. wording.py has the text for people.
+"""Why the state refuses a command: a code with parameters. reason_text.py has the text for people.
 
 The state stores each client's latest refusal, so codes and parameters are part of the schema: a released one never
 changes, and a new one may be raised only from the schema version that adds it.
@@ -7,7 +7,7 @@ changes, and a new one may be raised only from the schema version that adds it.
 from enum import StrEnum, auto
 from typing import Self
 
-from managers.state.record import Name, StateRecord, Text
+from managers.state.records.base import Name, StateRecord, Text
 
 
 class RefusalCode(StrEnum):

@@ -13,8 +13,8 @@ from managers.report.learning.model_rows import EloRow, ModelRow
 from managers.report.status_records import DaemonRow, JobStatusRow, NetDistribution, NodeRow
 from managers.runtime.condition import Condition
 from managers.runtime.health import Health
-from managers.state.line import Line
-from managers.state.record import StateRecord
+from managers.state.printable_line import Line
+from managers.state.records.base import StateRecord
 from p2p.exchange.planned_file import PlannedFile
 from ringrift_core.registry import RollbackEvent
 

@@ -17,7 +17,7 @@ from aiohttp import web
 from managers.promotion.tickets import PromotionRequest
 from managers.report.status_sections import champion_distribution
 from managers.state.commands import SetSyncStrategy
-from managers.state.learners import Learner, SyncOverride
+from managers.state.records.learners import Learner, SyncOverride
 from managers.state.schema import require_schema
 from p2p.api.answers import DistributionResponse
 from p2p.api.forms import DistributeRequest

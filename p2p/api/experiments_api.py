@@ -18,9 +18,9 @@ from managers.experiments.records import (
 )
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import AdoptVariant, CommandPayload, EndExperiment, StartExperiment
-from managers.state.experiments import Experiment, ExperimentStatus
+from managers.state.records.experiments import Experiment, ExperimentStatus
+from managers.state.records.settings import ChangeSource
 from managers.state.schema import require_schema
-from managers.state.settings import ChangeSource
 from p2p.api.forms import EmptyBody
 from p2p.api.node_facade import NodeFacade
 from p2p.api.settings_api import SettingsApi

@@ -6,7 +6,7 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from managers.events.event import Reason
 from managers.promotion.tickets import ModelPath
-from managers.state.record import Name, StateRecord, Text
+from managers.state.records.base import Name, StateRecord, Text
 from p2p.net.credentials import CHARS_MAX
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.sections import SyncStrategyName

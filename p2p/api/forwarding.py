@@ -28,8 +28,8 @@ from aiohttp import web
 
 from managers.local_node import LocalNode
 from managers.runtime.cancellation import wait_while_possible
-from managers.state.line import one_line
-from managers.state.members import Member
+from managers.state.printable_line import one_line
+from managers.state.records.members import Member
 from p2p.api.guard import GRANT, NO_CREDENTIAL, PEER, PRINCIPAL, SAFE_METHODS
 from p2p.api.routes import ROUTES
 from p2p.membership.voter_view import VoterMonitor

@@ -18,7 +18,7 @@ from aiohttp import web
 from pydantic import ValidationError
 
 from managers.serving.play_process import PlayProcessClient, PlayResponse
-from managers.state.tasks import GauntletTask
+from managers.state.records.tasks import GauntletTask
 from p2p.api.cluster_api import parse_choice, parse_digest_prefix, parse_game_param
 from p2p.api.guard import SENDER
 from p2p.api.node_facade import NodeFacade

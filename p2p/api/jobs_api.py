@@ -21,9 +21,9 @@ from managers.report.job_details import (
 )
 from managers.report.status import JobActivity, build_eta_estimator
 from managers.state.commands import Cancel
-from managers.state.jobs import Job, JobStatus
-from managers.state.run_history import LOSSES
-from managers.state.tasks import TrainingOutcome, TrainingTask
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.run_history import LOSSES
+from managers.state.records.tasks import TrainingOutcome, TrainingTask
 from p2p.api.answers import JobResponse, JobsResponse, LossCurvePoint, LossCurveResponse
 from p2p.api.cluster_api import parse_choice, parse_digest_prefix, parse_game_param, respond_in_thread, run_in_thread
 from p2p.api.elsewhere import PeerQueries

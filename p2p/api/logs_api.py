@@ -13,7 +13,7 @@ from managers.jobs.job_log import read_log_page, read_log_tail
 from managers.jobs.log_tail_store import ATTEMPTS_MAX, LogTail, LogTailKey, LogTailStore, LogTailUpload
 from managers.report.job_details import ENDED, find_job_node
 from managers.runtime.redaction import redact_lines
-from managers.state.jobs import ASSIGNED, Job, JobStatus
+from managers.state.records.jobs import ASSIGNED, Job, JobStatus
 from p2p.api.answers import JobLogResponse, LogTailsResponse, NodeLogResponse
 from p2p.api.cluster_api import run_in_thread
 from p2p.api.elsewhere import PeerQueries

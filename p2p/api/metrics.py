@@ -19,7 +19,7 @@ from managers.report.diagnostics.status_conditions import has_majority, unschedu
 from managers.report.status_records import GameStatus, NodeStatus
 from managers.runtime.health import HEALTHY_STATES
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import JobStatus
+from managers.state.records.jobs import JobStatus
 from p2p.api.condition_metric import build_condition_gauge
 from p2p.api.duty_metrics import collect_duty_metrics
 from p2p.api.request_metrics import NO_REQUESTS, RequestCounts

@@ -20,7 +20,7 @@ from managers.report.learning.model_history import (
 )
 from managers.report.learning.model_rows import ModelRow, list_model_rows
 from managers.runtime.live_settings import list_cluster_games
-from managers.state.learners import NetStatus
+from managers.state.records.learners import NetStatus
 from p2p.api.answers import GateResponse, LineageResponse, ModelsResponse
 from p2p.api.cluster_api import ResultCache, parse_digest_prefix, parse_game_param, respond_in_thread, run_in_thread
 from p2p.api.elsewhere import PeerQueries

@@ -5,7 +5,7 @@ import asyncio
 from aiohttp import web
 
 from managers.serving.move_workers import ChampionFile, MoveWorkerPool
-from managers.state.ratings import promotion_elo
+from managers.state.records.ratings import promotion_elo
 from p2p.api.move_api import LoadedChampion, move_handlers
 from p2p.api.node_facade import NodeFacade
 from p2p.net.errors import RequestError

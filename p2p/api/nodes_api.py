@@ -20,7 +20,7 @@ from managers.report.diagnostics.slow_nodes import SlowdownInputs, add_slowdown_
 from managers.report.status_records import NodeRow
 from managers.report.status_sections import build_node_rows
 from managers.state.cluster_state import ClusterState
-from managers.state.members import LEADER, Member
+from managers.state.records.members import LEADER, Member
 from p2p.api.answers import NodesResponse
 from p2p.api.cluster_api import parse_choice, run_in_thread
 from p2p.api.elsewhere import PeerQueries

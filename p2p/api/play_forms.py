@@ -4,7 +4,7 @@ from typing import Annotated, Self
 
 from pydantic import Field, model_validator
 
-from managers.state.record import StateRecord
+from managers.state.records.base import StateRecord
 
 SIMS_MAX = 2000  # on the largest board such a search takes 90 MB and a minute
 SECONDS_MAX = 30.0  # other games on this node wait meanwhile

@@ -6,7 +6,7 @@ from typing import Annotated, Self
 from pydantic import Field, model_validator
 
 from managers.promotion.tickets import ModelPath, PromotionRequest
-from managers.state.record import StateRecord, Text
+from managers.state.records.base import StateRecord, Text
 from p2p.net.errors import RequestError
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey

@@ -11,7 +11,7 @@ from managers.deciders.scheduling.node_selector import NodeSelector, RankedNode
 from managers.deciders.scheduling.queue_populator import SELFPLAY_PRIORITY
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Enqueue
-from managers.state.jobs import Job
+from managers.state.records.jobs import Job
 from managers.state.schema import require_schema
 from p2p.api.answers import QueuedJobResponse
 from p2p.api.cluster_api import parse_choice, parse_game_param

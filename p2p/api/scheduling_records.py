@@ -4,7 +4,7 @@ from typing import Annotated
 
 from pydantic import Field
 
-from managers.state.record import Name, StateRecord
+from managers.state.records.base import Name, StateRecord
 
 
 class SelfplayRequest(StateRecord):

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from managers.state.settings import ClusterSettings
+from managers.state.records.settings import ClusterSettings
 from ringrift_core.config.catalog import format_yaml
 from ringrift_core.config.cluster_patch import cluster_values, explicit_values
 from ringrift_core.config.cluster_scope import MACHINE_OVERRIDES

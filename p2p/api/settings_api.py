@@ -16,8 +16,8 @@ from aiohttp import web
 from managers.deciders.settings_changes import drop_redundant, plan_game_change, plan_undo
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import ChangeSettings, CommandPayload
+from managers.state.records.settings import ChangeSource, ClusterSettings
 from managers.state.schema import NotFinalizedError, require_schema
-from managers.state.settings import ChangeSource, ClusterSettings
 from p2p.api import settings_records as records
 from p2p.api.admin_api import ADMIN
 from p2p.api.forwarding import FORWARDED_BY, BodyTranslation

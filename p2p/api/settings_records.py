@@ -5,9 +5,9 @@ from typing import Annotated
 from pydantic import Field, StrictBool, StrictInt
 
 from managers.deciders.settings_changes import GameAction
-from managers.state.line import Line
-from managers.state.record import Count, Name, StateRecord, Time
-from managers.state.settings import KEYS_MAX, ChangeSource, SettingValue, SettingValues
+from managers.state.printable_line import Line
+from managers.state.records.base import Count, Name, StateRecord, Time
+from managers.state.records.settings import KEYS_MAX, ChangeSource, SettingValue, SettingValues
 
 
 class SettingsWriteRequest(StateRecord):

@@ -25,7 +25,7 @@ from managers.machine.node_store import HOUR_S, SAMPLES_S, ResourceSample
 from managers.runtime.every import periodic_service
 from managers.runtime.service import Service
 from managers.state.cluster_state import ClusterState
-from managers.state.members import LEADER, Member, NodeOrigin
+from managers.state.records.members import LEADER, Member, NodeOrigin
 from p2p.api.answers import ClusterUsageResponse, NodesResponse, NodeUsageResponse, NodeUsageRow
 from p2p.api.cluster_api import respond_in_thread, run_in_thread
 from p2p.api.elsewhere import PeerQueries

@@ -17,7 +17,7 @@ from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.duty import DutyRegistry, DutySpec
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
-from managers.state.cluster_role import ExclusiveRole
+from managers.state.exclusive_role import ExclusiveRole
 from managers.state.proposer import Clock
 from p2p.backup.drive import describe_unmounted_drive
 from p2p.backup.head import HEADER

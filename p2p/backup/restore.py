@@ -13,12 +13,12 @@ from managers.log.durable_log import DurableLog
 from managers.log.log_files import DiskFolder
 from managers.machine.node_folder import NodeFolder
 from managers.rental.spending_history import copy_spending
-from managers.state.apply import apply
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Command, Leave
-from managers.state.learners import Learner
 from managers.state.machine import StateMachine
-from managers.state.schema_marks import read_snapshot_schema
+from managers.state.records.learners import Learner
+from managers.state.reducers.apply import apply
+from managers.state.schema_detection import read_snapshot_schema
 from p2p.backup.contents import PREVIOUS, read_verified_contents
 from p2p.backup.files import DataFile, list_subfolders
 from p2p.backup.head import read_backup_header

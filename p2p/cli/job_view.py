@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from managers.jobs.log_tail_store import LogTail
 from managers.report.job_details import JobDetail
 from managers.report.learning.milestones import format_short_duration
-from managers.state.line import one_line
+from managers.state.printable_line import one_line
 from p2p.cli.node_view import DIGEST_CHARS, LINE_CHARS_MAX, MIB, format_time
 
 DIGEST = re.compile("[0-9a-f]{64}")

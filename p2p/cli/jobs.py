@@ -89,7 +89,7 @@ def cancel(
     as_json: RawJsonOption = False,
 ) -> None:
     """Cancel a job. Finished games are kept; the cluster may queue another job right away."""
-    from managers.state.line import one_line
+    from managers.state.printable_line import one_line
 
     path = f"/admin/jobs/{validate_job_id(job_id)}/cancel"
     content = call_node(choose_node(url, data_dir), path, "POST", {"reason": reason})

@@ -20,8 +20,8 @@ from rich.live import Live
 from rich.text import Text
 
 from managers.events.transition_text import ActivityLine
-from managers.state.line import one_line
-from managers.state.record import StateRecord
+from managers.state.printable_line import one_line
+from managers.state.records.base import StateRecord
 from p2p.cli.loop_view import StatusRenderer, StatusT, format_outcome
 
 WAITING_MAX = 256  # pieces of output in the queue

@@ -14,7 +14,7 @@ from managers.events.transition_text import ActivityLine, short_digest
 from managers.report.diagnostics.advice import build_advice
 from managers.report.learning.milestones import format_short_duration
 from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, NodeStatus
-from managers.state.line import one_line
+from managers.state.printable_line import one_line
 from p2p.cli.table import DASH, TerminalTable
 from p2p.local_cluster.cluster_view import LocalClusterView
 

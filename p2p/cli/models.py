@@ -132,8 +132,8 @@ def _open_net_client(url: str | None, data_dir: Path | None) -> Iterator["NetCli
 
 
 def _print_net_label(net: "ModelRow", *, as_json: bool) -> None:
-    from managers.state.line import one_line
-    from managers.state.net_labels import NOTE_CHARS_MAX
+    from managers.state.printable_line import one_line
+    from managers.state.records.net_labels import NOTE_CHARS_MAX
 
     lines = [f"{net.game} {net.sha256[:16]}: {net.name or 'no name'}", *net.note.splitlines()]
     typer.echo(net.model_dump_json() if as_json else "\n".join(one_line(line, NOTE_CHARS_MAX) for line in lines))

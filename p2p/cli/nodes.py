@@ -193,7 +193,7 @@ def _post_with_retries(target: NodeTarget, path: str, body: Mapping[str, object]
 
 def _format_progress(progress: dict[str, object]) -> str:
     """The node's state in words, and a line for each thing that is still to be done."""
-    from managers.state.line import one_line
+    from managers.state.printable_line import one_line
 
     waits = progress.get("waits")
     left = waits if isinstance(waits, list) else []

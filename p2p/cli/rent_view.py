@@ -8,7 +8,7 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from managers.rental.cost_report import CostReport
-from managers.state.line import one_line
+from managers.state.printable_line import one_line
 from p2p.cli.table import TerminalTable
 
 if TYPE_CHECKING:

@@ -29,7 +29,7 @@ def sync_once(node: NodeTarget, what: str, *, as_json: bool) -> None:
     if as_json:
         typer.echo(content)
         return
-    from managers.state.line import one_line
+    from managers.state.printable_line import one_line
     from p2p.api.answers import SyncResponse
 
     found = parse_json(SyncResponse, content)

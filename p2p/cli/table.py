@@ -10,7 +10,7 @@ from rich.cells import cell_len
 from rich.console import Console, ConsoleOptions, JustifyMethod, RenderResult
 from rich.text import Text
 
-from managers.state.line import one_line
+from managers.state.printable_line import one_line
 
 DASH = "-"
 CELL_CHARS_MAX = 1000

@@ -85,7 +85,7 @@ def _print_tokens(content: bytes, *, as_json: bool) -> None:
     if as_json:
         typer.echo(content)
         return
-    from managers.state.line import one_line
+    from managers.state.printable_line import one_line
 
     found = parse_dict(content).get("tokens")
     rows = [it for it in found if isinstance(it, dict)] if isinstance(found, list) else []

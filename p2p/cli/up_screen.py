@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import TextIO
 
-from managers.state.record import StateRecord
+from managers.state.records.base import StateRecord
 from p2p.cli.loop_screen import BackgroundWriter, JsonLinesDisplay
 from p2p.cli.up_view import describe_liveness
 from p2p.local_cluster.cluster_view import (

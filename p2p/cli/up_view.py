@@ -8,7 +8,7 @@ from rich.text import Text
 from managers.events.transition_text import short_digest
 from managers.report.learning.milestones import format_short_duration
 from managers.report.status_records import NodeStatus
-from managers.state.line import one_line
+from managers.state.printable_line import one_line
 from p2p.cli.loop_view import (
     RECENT_MAX,
     StatusRenderer,

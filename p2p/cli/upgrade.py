@@ -27,7 +27,7 @@ IgnoreOfflineOption = Annotated[
 @upgrade.command()
 def status(url: UrlOption = None, data_dir: FolderOption = None, as_json: RawJsonOption = False) -> None:
     """Show the cluster's state schema, and which members support the newest one."""
-    from managers.state.line import one_line
+    from managers.state.printable_line import one_line
     from p2p.membership.upgrade_status import UpgradeStatus
 
     if (settings := _find_stopped_node(url, data_dir)) is None:
@@ -52,7 +52,7 @@ def finalize(
     as_json: RawJsonOption = False,
 ) -> None:
     """Switch the cluster to the newest state schema. Afterwards no node can go back to an earlier release."""
-    from managers.state.line import one_line
+    from managers.state.printable_line import one_line
     from p2p.membership.upgrade_status import FinalizeResponse
 
     if (settings := _find_stopped_node(url, data_dir)) is None:

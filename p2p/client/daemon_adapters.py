@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import ClassVar
 
-from managers.state.members import DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER, LEADER, RENTER
+from managers.state.records.members import DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER, LEADER, RENTER
 from p2p.client.daemons import UP, DaemonType, get_daemon_manager
 from p2p.net.node_errors import NodeUnreachable
 

@@ -377,7 +377,7 @@ MODULES = (
         f"`{CLIENT}.trigger_data_sync`, `trigger_training` and `trigger_promotion`",
     ),
     Documented("app/core/event_bus.py", f"`{CLIENT}.get_event_bus`"),
-    Documented("app/core/node.py", "`managers/machine/node_folder.py`, `managers/state/members.py`"),
+    Documented("app/core/node.py", "`managers/machine/node_folder.py`, `managers/state/records/members.py`"),
     Documented("app/distributed/cross_process_events.py", f"`{CLIENT}`: publishing and subscribing over HTTP"),
     Documented("app/distributed/data_events.py", f"`{CLIENT}.DataEventType`"),
     Documented("app/distributed/stage_events.py", f"`{CLIENT}`: one router for all events"),

@@ -6,8 +6,8 @@ from typing import Literal
 
 from managers.report.status_records import NodeRow
 from managers.runtime.health import Health
-from managers.state.line import Line
-from managers.state.record import StateRecord
+from managers.state.printable_line import Line
+from managers.state.records.base import StateRecord
 from p2p.api.answers import HealthResponse, NodesResponse
 from p2p.client.node_http import node_http
 from ringrift_core.errors import InvalidArgumentError

@@ -14,8 +14,8 @@ from pydantic import BaseModel, ValidationError
 from managers.machine.node_folder import NodeFolder
 from managers.promotion.result import PromotionResult, dry_run_result
 from managers.report.learning.model_rows import ModelRow
-from managers.state.net_labels import NOTE_CHARS_MAX, normalize_name
-from managers.state.tasks import GauntletOutcome, GauntletTask
+from managers.state.records.net_labels import NOTE_CHARS_MAX, normalize_name
+from managers.state.records.tasks import GauntletOutcome, GauntletTask
 from p2p.api.answers import GatePlanResponse, JobResponse, ModelsResponse, QueuedJobResponse
 from p2p.api.nets.records import CHUNK_BYTES_MAX, NetTransferStatus, UploadStatus
 from p2p.client.node_http import NodeHttp

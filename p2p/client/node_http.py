@@ -16,7 +16,7 @@ from urllib.parse import quote, urlencode, urlsplit
 
 from pydantic import BaseModel, ConfigDict, ValidationError
 
-from managers.state.line import one_line
+from managers.state.printable_line import one_line
 from p2p.client.attached import attached
 from p2p.net.blocking_http import RequestBody, open_response, read_response_body
 from p2p.net.node_errors import NodeRefusal, NodeUnreachable, describe_connect_error, parse_error_body

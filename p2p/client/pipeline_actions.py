@@ -14,7 +14,7 @@ from typing import Generic, TypeVar
 from pydantic import ValidationError
 
 from managers.promotion.result import PromotionResult
-from managers.state.jobs import JobStatus
+from managers.state.records.jobs import JobStatus
 from p2p.api.answers import JobResponse, QueuedJobResponse, SyncResponse
 from p2p.api.scheduling_records import ExportResponse
 from p2p.client.attached import attached

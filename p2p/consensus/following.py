@@ -24,9 +24,9 @@ from managers.log.replica import Replica, ReplicatedMachine
 from managers.runtime.cancellation import exit_task_group
 from managers.state.cluster_state import ClusterState, CommandResult, is_large_cluster
 from managers.state.codec import decode_result
-from managers.state.members import LEADER
 from managers.state.ports import BusyError, LeaderAwareConsensus
-from managers.state.record import Count, StateRecord
+from managers.state.records.base import Count, StateRecord
+from managers.state.records.members import LEADER
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.consensus.effects import DivergenceKind
 from p2p.consensus.outdated import DivergedNodes

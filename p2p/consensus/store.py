@@ -17,7 +17,7 @@ from managers.log.durable_log import DurableLog
 from managers.log.log_files import LogFolder
 from managers.log.log_format import FRAME_BYTES_MAX, LENGTH, RECORD_BYTES_MAX
 from managers.log.log_recovery import read_log_folder
-from managers.state.schema_marks import FINALIZE_KIND, read_finalized_schema, read_snapshot_schema
+from managers.state.schema_detection import FINALIZE_KIND, read_finalized_schema, read_snapshot_schema
 from p2p.consensus.base import RaftSnapshot, parse_snapshot
 from p2p.consensus.codec import (
     TAG_BYTES,

@@ -67,8 +67,8 @@ def probe_numba_kernels() -> dict[str, object]:
 
 def probe_data_folder(root: Path, *, held: bool) -> DataFolderFacts:
     """Examine a data folder without changing it; `held`: a process uses it, so its log is not read."""
+    from managers.deciders.audit.implausible_records import find_implausible_outcomes, find_implausible_records  # noqa: PLC0415
     from managers.machine.node_folder import NodeFolder  # noqa: PLC0415 - takes seconds to load
-    from managers.state.untrue import find_implausible_outcomes, find_implausible_records  # noqa: PLC0415
     from ringrift_core.errors import StorageError  # noqa: PLC0415
 
     paths = NodeFolder(root)

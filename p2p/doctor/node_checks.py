@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from managers.runtime.condition import Condition, Severity, sort_by_severity
-from managers.state.members import removal_advice
+from managers.state.records.members import removal_advice
 from managers.state.schema import FINALIZE_COMMAND, SCHEMA_NEWEST
 from p2p.doctor.facts import (
     DataFolderFacts,

@@ -9,7 +9,7 @@ from email.utils import parsedate_to_datetime
 import aiohttp
 from pydantic import ValidationError
 
-from managers.state.line import one_line
+from managers.state.printable_line import one_line
 from p2p.doctor.facts import PeerFacts
 from p2p.membership.bootstrap import NodeInfo
 from p2p.net.http_client import HttpClient

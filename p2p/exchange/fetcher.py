@@ -29,7 +29,7 @@ from pydantic import ValidationError
 from managers.cluster.net_reports import SENDERS_MAX, NetDownloadReceipt
 from managers.files.file_ref import SIZE_MAX, FileKind, FileRef
 from managers.machine.throttling import wall_time
-from managers.state.record import append_bounded
+from managers.state.records.base import append_bounded
 from p2p.exchange.arriving import IncomingFile, IncomingFiles
 from p2p.exchange.catalogue import FileCatalogue
 from p2p.exchange.download import DownloadTimeouts, FetchError, ParallelDownload, Throttle, no_throttle

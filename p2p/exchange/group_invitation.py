@@ -8,9 +8,9 @@ import asyncio
 from pydantic import ValidationError
 
 from managers.files.file_ref import PeerMessage
-from managers.state.jobs import Job
 from managers.state.ports import LaunchError
-from managers.state.tasks import HelperTask
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import HelperTask
 from p2p.exchange.node_files import RESPONSE_BYTES_MAX, NodeFiles
 from p2p.exchange.round_transfer import WeightsRef, fetch_weights, serve_weights
 from p2p.net.node_calls import CallError

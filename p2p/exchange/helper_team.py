@@ -14,9 +14,9 @@ from pydantic import ValidationError
 from managers.jobs.job_progress import get_number
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.commands import Fail
-from managers.state.jobs import ASSIGNED, Job, JobEndCause, JobStatus, ReportedCause
-from managers.state.line import one_line
 from managers.state.ports import JobMessage
+from managers.state.printable_line import one_line
+from managers.state.records.jobs import ASSIGNED, Job, JobEndCause, JobStatus, ReportedCause
 from p2p.exchange.node_files import RESPONSE_BYTES_MAX, NodeFiles
 from p2p.exchange.round_transfer import READY_S, ROUND_S, WeightsRef, fetch_weights, serve_weights
 from ringrift_core.errors import RingriftError

@@ -19,10 +19,10 @@ from managers.jobs.distillation import JOB_PREFIX as DISTILLATION
 from managers.jobs.job_manager import LOCAL_JOB_PREFIX
 from managers.jobs.lost_training_data import GamesLostError, count_required_samples
 from managers.state.cluster_state import is_large_cluster
-from managers.state.jobs import Job
-from managers.state.learners import DataCount
 from managers.state.ports import LaunchError
-from managers.state.tasks import HelperTask, TrainingTask, effective_task, required_nets
+from managers.state.records.jobs import Job
+from managers.state.records.learners import DataCount
+from managers.state.records.tasks import HelperTask, TrainingTask, effective_task, required_nets
 from p2p.exchange.audits.guest_shards import GuestShardSource
 from p2p.exchange.download import FetchError
 from p2p.exchange.download_installer import find_local_file

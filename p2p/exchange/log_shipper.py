@@ -16,8 +16,8 @@ from managers.runtime.every import periodic_service
 from managers.runtime.redaction import redact_lines
 from managers.runtime.service import Service
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job
-from managers.state.members import LEADER
+from managers.state.records.jobs import Job
+from managers.state.records.members import LEADER
 from p2p.consensus.following import NodeRequester
 from p2p.net.node_calls import CallError, CallRefusedError
 from ringrift_core.backoff import backoff_s

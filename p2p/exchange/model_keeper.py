@@ -26,8 +26,8 @@ from managers.files.file_ref import FileKind
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.every import periodic_service
 from managers.state.cluster_state import ClusterState, is_large_cluster
-from managers.state.jobs import Job
-from managers.state.tasks import GauntletOutcome
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import GauntletOutcome
 from p2p.exchange.download import FetchError
 from p2p.exchange.download_installer import find_local_file
 from p2p.exchange.net_eviction import experiment_nets

@@ -9,8 +9,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from managers.deciders.audit.trust import trainer_node
 from managers.deciders.learning.promotion_controller import passed_nets
 from managers.state.cluster_state import ClusterState
-from managers.state.learners import Learner, NetStatus
-from managers.state.tasks import required_nets
+from managers.state.records.learners import Learner, NetStatus
+from managers.state.records.tasks import required_nets
 
 NEWEST = 20  # nets of a configuration that stay on an own node, whatever became of them
 NEWEST_MIN = 2  # where more would exceed NEWEST_BYTES

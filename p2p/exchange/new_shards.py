@@ -8,8 +8,8 @@ import asyncio
 
 from managers.deciders.sync_strategy import is_ephemeral
 from managers.runtime.every import periodic_service
-from managers.state.jobs import Job
 from managers.state.ports import JobMessage
+from managers.state.records.jobs import Job
 from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.replicas import choose_copy_targets
 from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX

@@ -11,7 +11,7 @@ from managers.files.file_ref import FileRef
 from managers.files.shard_table import ShardTable
 from managers.local_node import LocalNode
 from managers.state.cluster_state import ClusterState, is_large_cluster
-from managers.state.members import LEADER
+from managers.state.records.members import LEADER
 from p2p.exchange.audits.policy import AuditPolicySync
 from p2p.exchange.catalogue import FileCatalogue
 from p2p.exchange.download import FetchError

@@ -12,8 +12,8 @@ from pathlib import Path
 from managers.deciders.scheduling.gauntlet_parts import find_parts
 from managers.runtime.every import periodic_service
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import ASSIGNED, Job
-from managers.state.tasks import GauntletPartOutcome, GauntletPartTask
+from managers.state.records.jobs import ASSIGNED, Job
+from managers.state.records.tasks import GauntletPartOutcome, GauntletPartTask
 from p2p.exchange.download import FetchError
 from p2p.exchange.download_installer import destination_path
 from p2p.exchange.node_files import NodeFiles

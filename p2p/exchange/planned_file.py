@@ -1,6 +1,6 @@
 """PlannedFile: a file that a node will fetch from other nodes."""
 
-from managers.state.record import StateRecord
+from managers.state.records.base import StateRecord
 
 
 class PlannedFile(StateRecord):

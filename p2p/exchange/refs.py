@@ -14,9 +14,9 @@ from pydantic import AfterValidator, Field
 from managers.cluster.heartbeats import CHAMPIONS_MAX
 from managers.cluster.net_reports import NetDownloadReceipt, PendingNetDownload
 from managers.files.file_ref import SIZE_MAX, FileRef, PeerMessage
-from managers.state.line import Line
-from managers.state.record import Digest, Game, Time
-from managers.state.tokens import GUEST_NAME
+from managers.state.printable_line import Line
+from managers.state.records.base import Digest, Game, Time
+from managers.state.records.tokens import GUEST_NAME
 from ringrift_core.blob import CHUNK_BYTES
 
 NET_CHUNK_BYTES = 1 << 17  # chunks of nets: small, because each node passes them on to the next

@@ -7,7 +7,7 @@ from typing import Annotated
 from pydantic import Field
 
 from managers.files.file_ref import PeerMessage
-from managers.state.record import Count, Digest, Name
+from managers.state.records.base import Count, Digest, Name
 from p2p.exchange.node_files import NodeFiles
 from ringrift_core.blob import hash_file_chunks
 from ringrift_core.config.field_types import NetSize

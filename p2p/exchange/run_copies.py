@@ -12,8 +12,8 @@ from dataclasses import replace
 from managers.deciders.learning.transfer_budgets import run_copy_interval_s
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
-from managers.state.jobs import Job
 from managers.state.ports import JobMessage
+from managers.state.records.jobs import Job
 from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.refs import RunCopyRef
 from p2p.exchange.replicas import LiveNodes, choose_replica_nodes

@@ -3,9 +3,9 @@
 import asyncio
 
 from managers.jobs.job_manager import ActiveJob
-from managers.state.jobs import Job
 from managers.state.ports import JobMessage, LaunchError
-from managers.state.tasks import HelperTask
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import HelperTask
 from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.round_transfer import ROUND_S, WeightsRef, fetch_weights, serve_weights
 from ringrift_core.training.round_files import DELTA_FILE, START_FILE

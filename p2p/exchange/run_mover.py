@@ -13,7 +13,7 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from managers.jobs.spec_builder import build_job_spec
-from managers.state.jobs import Job
+from managers.state.records.jobs import Job
 from p2p.exchange.download import FetchError
 from p2p.exchange.node_files import RESPONSE_BYTES_MAX, NodeFiles
 from p2p.exchange.refs import RunCopyRef

@@ -8,7 +8,7 @@ from pathlib import Path
 from managers.files.file_ref import SIZE_MAX
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job
+from managers.state.records.jobs import Job
 from p2p.exchange.download_installer import RUN_COPY, destination_path
 from p2p.exchange.refs import RunCopyRef
 from ringrift_core.errors import StorageError

@@ -22,7 +22,7 @@ from managers.deciders.audit.schedule import OWN_DUTY, SCREENED_GAMES
 from managers.files.file_ref import FileRef
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.token_bucket import TokenBucket
-from managers.state.learners import DataCount
+from managers.state.records.learners import DataCount
 from p2p.exchange.download import FetchError, Throttle, no_throttle
 from p2p.exchange.download_installer import find_local_file
 from p2p.exchange.node_files import NodeFiles

@@ -8,10 +8,9 @@ from pydantic import ValidationError
 
 from managers.runtime.condition import Condition
 from managers.runtime.service import Beat, Service
-from managers.state.child_jobs import assigned_helpers
 from managers.state.commands import ReportTrainingPace
-from managers.state.jobs import Job, TrainingPace
 from managers.state.ports import JobMessage, LaunchError
+from managers.state.records.jobs import Job, TrainingPace, assigned_helpers
 from p2p.exchange.group_invitation import GroupInvitation, build_invitation
 from p2p.exchange.helper_team import CLIENT, HelperTeam
 from p2p.exchange.node_files import NodeFiles

@@ -15,8 +15,8 @@ from pydantic import Field, ValidationError
 
 from managers.files.file_ref import PeerMessage
 from managers.state.cluster_state import ClusterState
-from managers.state.members import LEADER
-from managers.state.record import Name
+from managers.state.records.base import Name
+from managers.state.records.members import LEADER
 from p2p.exchange.refs import CHUNKS_MAX
 from p2p.exchange.send_speed import UploadSpeedMeter
 from p2p.exchange.spread import DEFAULT_MBIT, RelayChain

@@ -11,7 +11,7 @@ from pathlib import Path
 import psutil
 
 from managers.jobs.job_log import RotatingJobLog
-from managers.state.line import one_line
+from managers.state.printable_line import one_line
 from ringrift_core.config.environment import SECRETS
 from ringrift_core.errors import RingriftError
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 
-from managers.state.members import Member
+from managers.state.records.members import Member
 from ringrift_core.config.environment import provider_public_address
 from ringrift_core.config.node_section import NodeSettings, default_node_id
 

@@ -17,8 +17,8 @@ from managers.cluster.machine_reports import PROTOCOL, PROTOCOL_OLDEST
 from managers.state.bounds import OUT_OF_BOUNDS, find_violation
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Join
-from managers.state.members import MEMBERS_MAX, Member
-from managers.state.record import Address, ClusterId, Count, PublicKey, StateRecord, Text
+from managers.state.records.base import Address, ClusterId, Count, PublicKey, StateRecord, Text
+from managers.state.records.members import MEMBERS_MAX, Member
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.membership.bootstrap import PROCESS_ID_BYTES, NodeInfo, NodeName, admitting_nodes, list_voter_contacts
 from p2p.membership.budget import PeerRateLimiter, RateLimit

@@ -24,7 +24,7 @@ from typing import Annotated
 from pydantic import Field
 
 from managers.state.cluster_state import ClusterState
-from managers.state.record import Address, ClusterId, StateRecord
+from managers.state.records.base import Address, ClusterId, StateRecord
 from ringrift_core.config.node_section import NODE_NAME, PEERS_MAX
 
 NodeName = Annotated[str, Field(pattern=f"^{NODE_NAME}$")]

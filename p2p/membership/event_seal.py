@@ -12,7 +12,7 @@ from pydantic import Field
 
 from managers.events.event import Event
 from managers.state.ports import StateSource
-from managers.state.record import StateRecord
+from managers.state.records.base import StateRecord
 from p2p.net.member_keys import MemberKeys
 from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url, verify_signature
 

@@ -25,8 +25,8 @@ from managers.runtime.every import every
 from managers.runtime.service import Beat
 from managers.runtime.steady_clock import seconds_since_boot
 from managers.state.cluster_state import ClusterState, is_large_cluster
-from managers.state.members import Member
 from managers.state.ports import StateSource
+from managers.state.records.members import Member
 from p2p.gossip.events import (
     DialFailed,
     DialPeer,

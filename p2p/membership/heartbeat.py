@@ -25,8 +25,8 @@ from managers.runtime.every import every
 from managers.runtime.service import Beat
 from managers.state.bounds import OUT_OF_BOUNDS, find_violation
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.members import LEADER, RoleLease
-from managers.state.record import Count, StateRecord
+from managers.state.records.base import Count, StateRecord
+from managers.state.records.members import LEADER, RoleLease
 from p2p.consensus.following import NodeRequester
 from p2p.net.node_calls import CallError, CallRefusedError
 

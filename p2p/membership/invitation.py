@@ -16,9 +16,9 @@ from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.codec import new_guest_name
 from managers.state.commands import Invite
-from managers.state.members import NodeOrigin
-from managers.state.record import ClusterId, Name, PublicKey, StateRecord, Text, Time
-from managers.state.tokens import Expiry, GuestOrigin
+from managers.state.records.base import ClusterId, Name, PublicKey, StateRecord, Text, Time
+from managers.state.records.members import NodeOrigin
+from managers.state.records.tokens import Expiry, GuestOrigin
 from p2p.membership.adoption import CLUSTER_ID_FACT
 from p2p.membership.bootstrap import CONTACTS_MAX, NodeContact, NodeName
 from p2p.membership.kept import CONTACTS_FACT

@@ -19,7 +19,7 @@ from managers.runtime.cancellation import exit_task_group
 from managers.state.codec import is_listed_as_guest
 from managers.state.commands import Join
 from managers.state.ports import BusyError
-from managers.state.record import StateRecord
+from managers.state.records.base import StateRecord
 from p2p.membership.admission import TEMPORARY_CODES, JoinRequest, JoinResponse, sign_join_request
 from p2p.membership.bootstrap import (
     CONTACTS_MAX,

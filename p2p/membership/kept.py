@@ -6,7 +6,7 @@ from typing import Protocol
 from pydantic import TypeAdapter, ValidationError
 
 from managers.machine.node_store import Json
-from managers.state.record import Address, Count
+from managers.state.records.base import Address, Count
 from p2p.membership.bootstrap import CONTACTS_MAX, AdoptedClusterId, NodeContact
 from ringrift_core.errors import StorageError
 

@@ -14,9 +14,9 @@ from pydantic import Field
 from managers.deciders.voter_policy import can_vote
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandPayload, Drain, Leave, SetVoters
-from managers.state.members import Member
-from managers.state.record import Name, StateRecord, Text
-from managers.state.tokens import PendingGuest
+from managers.state.records.base import Name, StateRecord, Text
+from managers.state.records.members import Member
+from managers.state.records.tokens import PendingGuest
 from p2p.consensus.following import NodeRequester
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import CallError, CallRefusedError

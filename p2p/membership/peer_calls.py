@@ -11,7 +11,7 @@ from urllib.parse import quote
 import aiohttp
 from pydantic import BaseModel, ValidationError
 
-from managers.state.line import one_line
+from managers.state.printable_line import one_line
 from p2p.membership.admission import JoinRequest, JoinResponse
 from p2p.membership.bootstrap import AdoptedClusterId, NodeInfo
 from p2p.membership.reach import DialBackRequest, DialBackResponse, KeyProof, KeyProofRequest

@@ -8,8 +8,8 @@ import asyncio
 import secrets
 from collections.abc import Collection, Mapping, Sequence
 
-from managers.state.members import Member
 from managers.state.ports import StateSource
+from managers.state.records.members import Member
 from p2p.membership.reach import NONCE_BYTES, KeyProofRequest, KeyProver, is_valid_proof
 from ringrift_core.errors import RingriftError
 

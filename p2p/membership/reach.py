@@ -15,9 +15,9 @@ from typing import Annotated, Protocol
 
 from pydantic import Field
 
-from managers.state.members import Member
 from managers.state.ports import BusyError
-from managers.state.record import Address, PublicKey, StateRecord
+from managers.state.records.base import Address, PublicKey, StateRecord
+from managers.state.records.members import Member
 from p2p.membership.budget import PeerRateLimiter, RateLimit
 from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url, verify_signature
 from p2p.net.peer import is_loopback, normalize_address

@@ -16,7 +16,7 @@ from typing import Annotated, Literal
 from pydantic import Field, ValidationError
 
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.record import Count, Digest, Name, StateRecord
+from managers.state.records.base import Count, Digest, Name, StateRecord
 from p2p.consensus.consensus_switch import ConsensusSwitch
 from p2p.consensus.following import NodeRequester, NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus

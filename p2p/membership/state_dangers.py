@@ -2,12 +2,12 @@
 
 from collections.abc import Iterator, Sequence, Set
 
+from managers.deciders.audit.implausible_records import find_implausible_records
 from managers.deciders.voter_policy import current_leader
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
-from managers.state.learners import COUNTED_MAX
-from managers.state.members import MEMBERS_MAX, removal_advice
-from managers.state.untrue import find_implausible_records
+from managers.state.records.learners import COUNTED_MAX
+from managers.state.records.members import MEMBERS_MAX, removal_advice
 
 WARNING_SHARE = 0.9  # share of a limit at which a warning is shown
 

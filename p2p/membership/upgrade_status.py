@@ -5,7 +5,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field, StrictBool
 
-from managers.state.record import StateRecord
+from managers.state.records.base import StateRecord
 from managers.state.schema import FINALIZE_COMMAND, FINALIZE_HINT, SCHEMA_NEWEST
 
 NAMED_MAX = 20

@@ -5,9 +5,9 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from managers.state.line import Line
-from managers.state.members import MEMBERS_MAX
-from managers.state.record import ClusterId, Count, Name, StateRecord
+from managers.state.printable_line import Line
+from managers.state.records.base import ClusterId, Count, Name, StateRecord
+from managers.state.records.members import MEMBERS_MAX
 from p2p.membership.bootstrap import CONTACTS_MAX, NodeContact
 from p2p.net.node_calls import CallError
 

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Literal
 from pydantic import ValidationError
 
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.line import one_line
-from managers.state.members import LEADER, Member
+from managers.state.printable_line import one_line
+from managers.state.records.members import LEADER, Member
 from p2p.consensus.consensus_switch import ConsensusSwitch
 from p2p.consensus.following import NodeRequester, NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus

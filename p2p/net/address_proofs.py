@@ -17,8 +17,8 @@ from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
 from random import Random  # noqa: TID251 - as a type
 
-from managers.state.members import Member
 from managers.state.ports import StateSource
+from managers.state.records.members import Member
 from ringrift_core.backoff import backoff_s
 
 TRIES_MAX = 8  # of a member that fail in a row: as many as it can name addresses

@@ -15,10 +15,10 @@ from managers.state import commands as asked
 from managers.state.bounds import OUT_OF_BOUNDS, find_violation
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Command
-from managers.state.learners import DataCount
-from managers.state.members import DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER, RENTER, NodeOrigin
-from managers.state.settings import ChangeSource, ClusterSettings
-from managers.state.tasks import HelperTask
+from managers.state.records.learners import DataCount
+from managers.state.records.members import DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER, RENTER, NodeOrigin
+from managers.state.records.settings import ChangeSource, ClusterSettings
+from managers.state.records.tasks import HelperTask
 from p2p.net.refusal import Refusal
 from ringrift_core.config.cluster_patch import SettingsPatch, validate_patch
 from ringrift_core.config.environment import ConfigError

@@ -20,7 +20,7 @@ from aiohttp.client_proto import ResponseHandler
 from aiohttp.client_reqrep import ConnectionKey
 from yarl import URL
 
-from managers.state.schema_marks import SCHEMA_NEWEST
+from managers.state.schema_detection import SCHEMA_NEWEST
 from p2p.net.key_pins import SERVER_NAME, KeyPin, PinMismatchError, unverified_tls_context
 from p2p.net.lanes import Lane
 from p2p.net.resolver import RESOLVER

@@ -37,7 +37,7 @@ from typing import Self, TypeVar
 import aiohttp
 
 from managers.runtime.circuit_breaker import CircuitBreaker
-from managers.state.line import one_line
+from managers.state.printable_line import one_line
 from p2p.net.envelope import ENVELOPE_HEADER, NONCE_BYTES, Recipient, SignedRequestParts, sign_request
 from p2p.net.http_client import RELAYED_PORT, BodyTooLargeError, HttpClient, RelayDialler, iter_body_chunks
 from p2p.net.key_pins import FindPin, no_pin

@@ -6,7 +6,7 @@ from typing import Literal
 
 from pydantic import ValidationError
 
-from managers.state.record import Name, PublicKey, StateRecord
+from managers.state.records.base import Name, PublicKey, StateRecord
 from p2p.net.node_key import IDENTITY_FOLDER
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import write_atomic

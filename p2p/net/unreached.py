@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 import aiohttp
 
-from managers.state.line import one_line
+from managers.state.printable_line import one_line
 from p2p.net.http_client import BodyTooLargeError
 from p2p.net.node_errors import HAS_EXPIRED, describe_connect_error
 from p2p.net.plain_http import CODE as TLS_THERE

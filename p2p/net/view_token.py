@@ -13,7 +13,7 @@ from p2p.net.node_key import encode_base64url
 
 VIEW_TOKEN_PREFIX = "rrv1."
 NAME_PREFIX = "guest."
-NAME_BYTES = 4  # random ones (managers/state/tokens.py: GUEST_NAME)
+NAME_BYTES = 4  # random ones (managers/state/records/tokens.py: GUEST_NAME)
 SECRET_BYTES = 32
 DOMAIN = b"ringrift-view/1\0"
 

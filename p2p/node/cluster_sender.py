@@ -18,7 +18,7 @@ from managers.report.diagnostics.outages import RESTART_S, OutageDetector
 from managers.report.status_cache import StatusCache
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState
-from managers.state.members import LEADER
+from managers.state.records.members import LEADER
 from p2p.consensus.following import NodeRequester
 from p2p.net.node_calls import CallError, CallRefusedError
 from p2p.notify.notifier import NotificationSender, Notifier

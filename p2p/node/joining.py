@@ -20,7 +20,7 @@ from managers.machine.gpu_probe import create_gpu_probe
 from managers.machine.resource_monitor import ResourceMonitor
 from managers.machine.state_manager import StateManager
 from managers.state.commands import Join
-from managers.state.members import NodeOrigin
+from managers.state.records.members import NodeOrigin
 from p2p.api.access import ListenerSecurity
 from p2p.api.cluster_reach_api import reachability_handlers
 from p2p.api.probes import probe_handlers

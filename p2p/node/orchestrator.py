@@ -30,9 +30,9 @@ from managers.runtime.live_settings import LiveSettings
 from managers.runtime.service import Beat, Service
 from managers.runtime.steady_clock import SteadyClock
 from managers.state.machine import StateMachine
-from managers.state.members import EXTERNAL_SYNC_LEADER, next_session
 from managers.state.ports import Launcher
 from managers.state.proposer import Proposer
+from managers.state.records.members import EXTERNAL_SYNC_LEADER, next_session
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.backup.external_sync import BackupScheduler
 from p2p.exchange.exchange import PeerFileExchange

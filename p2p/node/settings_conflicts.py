@@ -18,9 +18,9 @@ from managers.report.text_format import join_names
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import periodic_service
 from managers.runtime.service import Service
-from managers.state.members import LEADER
+from managers.state.records.members import LEADER
+from managers.state.records.settings import SettingValues
 from managers.state.schema import FINALIZE_COMMAND
-from managers.state.settings import SettingValues
 from p2p.api.answers import ConfigResponse
 from p2p.api.settings_records import ClusterConfig
 from p2p.consensus.following import NodeRequester

@@ -19,8 +19,8 @@ from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import periodic_service
 from managers.runtime.service import Service
 from managers.state.commands import ChangeSettings
-from managers.state.record import Count, StateRecord
-from managers.state.settings import ChangeSource, ClusterSettings, SettingValues
+from managers.state.records.base import Count, StateRecord
+from managers.state.records.settings import ChangeSource, ClusterSettings, SettingValues
 from ringrift_core.config.cluster_patch import (
     SettingsPatch,
     Values,

@@ -16,7 +16,7 @@ from managers.local_node import LocalNode
 from managers.log.local_consensus import LocalConsensus
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.members import LEADER
+from managers.state.records.members import LEADER
 from p2p.consensus.effects import VoterStatus
 from p2p.consensus.pipe import RaftPeer
 from p2p.consensus.raft_consensus import RaftConsensus

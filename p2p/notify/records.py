@@ -5,8 +5,8 @@ from typing import Annotated
 from pydantic import ConfigDict, Field
 
 from managers.report.diagnostics.notifications import NotificationLog
-from managers.state.line import Line
-from managers.state.record import Name, StateRecord
+from managers.state.printable_line import Line
+from managers.state.records.base import Name, StateRecord
 
 LOGS_BYTES_MAX = 4 << 20  # a node that is down takes about 150 bytes per receiver
 RECEIVERS_MAX = 32

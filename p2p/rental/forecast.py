@@ -18,7 +18,7 @@ from managers.rental.ledger import HOUR_S, AccountStatus, Ledger, RentalPhase
 from managers.rental.provider import MachineOffer, ProviderError
 from managers.rental.traffic_costs import FREE, GB, TrafficPrice
 from managers.runtime.steady_clock import SteadyClock
-from managers.state.record import StateRecord
+from managers.state.records.base import StateRecord
 from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S
 from p2p.net.credentials import SecretToken
 from p2p.rental import runpod, vast

@@ -11,7 +11,7 @@ from managers.local_node import LocalNode
 from managers.rental.cluster_view import ClusterView
 from managers.rental.cluster_view_builder import RenterObservations, build_cluster_view
 from managers.state.commands import CommandPayload, Drain
-from managers.state.members import RENTER
+from managers.state.records.members import RENTER
 from p2p.membership.bootstrap import NodeContact, list_voter_contacts
 from p2p.membership.invitation import create_join_token
 from p2p.membership.member_orders import MemberAdmin

@@ -24,7 +24,7 @@ import numpy as np
 from pydantic import BaseModel, ValidationError
 
 from managers.rental.provider import OrderRefusedError, ProviderError
-from managers.state.line import one_line
+from managers.state.printable_line import one_line
 from p2p.net.credentials import SecretToken
 from p2p.net.http_client import HttpClient, iter_body_chunks
 from p2p.net.node_errors import describe_connect_error

@@ -10,7 +10,7 @@ from managers.deciders.audit.trust import TrustPolicy
 from managers.local_node import LocalNode
 from managers.rental.ledger import Ledger
 from managers.state.commands import ConfirmRentals
-from managers.state.members import RENTER, NodeOrigin
+from managers.state.records.members import RENTER, NodeOrigin
 from managers.state.schema import FINALIZE_COMMAND
 from ringrift_core.errors import StorageError
 

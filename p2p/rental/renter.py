@@ -44,7 +44,7 @@ from managers.rental.provider import (
     ProviderError,
 )
 from managers.runtime.condition import Condition, ConditionType
-from managers.state.line import one_line
+from managers.state.printable_line import one_line
 from p2p.rental.worker_pool import run_concurrently
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.errors import RingriftError, StorageError

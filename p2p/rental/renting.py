@@ -32,8 +32,8 @@ from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
-from managers.state.cluster_role import ExclusiveRole
-from managers.state.members import RENTER, RoleLease
+from managers.state.exclusive_role import ExclusiveRole
+from managers.state.records.members import RENTER, RoleLease
 from p2p.consensus.following import NodeRequester
 from p2p.membership.member_orders import MemberAdmin
 from p2p.net.credentials import SecretToken

@@ -29,7 +29,7 @@ from managers.rental.provider import (
     ProviderError,
     meets_requirements,
 )
-from managers.state.line import one_line
+from managers.state.printable_line import one_line
 from p2p.rental.order import CUDA_MIN, HOME
 from p2p.rental.own_machine import URLS
 from p2p.rental.provider_calls import REFUSALS, ApiResponse, ProviderClient, ProviderEndpoint

@@ -29,7 +29,7 @@ from managers.rental.provider import (
     required_memory_gb,
 )
 from managers.rental.traffic_costs import FREE, TrafficPrice
-from managers.state.line import one_line
+from managers.state.printable_line import one_line
 from p2p.rental.order import CUDA_MIN
 from p2p.rental.own_machine import URLS
 from p2p.rental.provider_calls import REFUSALS, ApiResponse, ProviderClient, ProviderEndpoint

@@ -38,7 +38,7 @@ PAGE = Path(p2p.__file__).parents[1] / "docs" / "reference" / "python.md"
 MIGRATION_GUIDE = PAGE.parents[1] / "guide" / "migration.md"  # lists the names of p2p.client
 GENERATED = "<!-- generated"  # before 0.4.0, that list follows this marker in PAGE
 INTERNAL = (  # modules with names that the reference uses for other things
-    "managers.promotion.result", "managers.deciders.learning.shadow_tournament", "managers.state.jobs",
+    "managers.promotion.result", "managers.deciders.learning.shadow_tournament", "managers.state.records.jobs",
     "p2p.cli", "p2p.consensus.codec", "p2p.consensus.pipe", "p2p.consensus.process",
     "p2p.consensus.substitutes", "p2p.consensus.watch_form", "p2p.consensus.wire", "p2p.exchange",
     "p2p.local_cluster", "ringrift_core.commands", "ringrift_core.game.rules",

@@ -23,9 +23,9 @@ from managers.log.durable_log import DurableLog
 from managers.pipeline import Pipeline
 from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind
 from managers.state.commands import CommandPayload, HaltAll, Promote, ResumeAll
-from managers.state.jobs import Job
 from managers.state.ports import JobMessage, LeftoverJob
-from managers.state.tasks import GateOptions
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import GateOptions
 from p2p.node.running import running_node
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.readers.yaml_file import Plain

@@ -7,8 +7,8 @@ import pytest
 
 from managers.deciders.audit.schedule import INTERVAL_S, SCREENED_GAMES, AuditRequest
 from managers.state.commands import Drain, TakeRole
-from managers.state.members import LEADER
-from managers.state.tasks import SelfplayTask
+from managers.state.records.members import LEADER
+from managers.state.records.tasks import SelfplayTask
 from p2p.exchange.audits import guest_shards
 from p2p.exchange.exchange import PeerFileExchange
 from p2p.exchange.shard_reader import ShardReaderProcess

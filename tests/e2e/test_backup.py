@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from managers.machine.node_folder import NodeFolder
-from managers.state.jobs import JobStatus
+from managers.state.records.jobs import JobStatus
 from p2p.backup import external_sync
 from p2p.backup.contents import verify_backup
 from p2p.backup.head import read_backup_header

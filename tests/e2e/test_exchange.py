@@ -11,7 +11,7 @@ from managers.cluster.net_reports import PendingNetDownload
 from managers.jobs.spec_builder import build_job_spec
 from managers.state.commands import Cancel, Leave
 from managers.state.ports import LaunchError
-from managers.state.tasks import GateOptions, GauntletTask, SelfplayTask
+from managers.state.records.tasks import GateOptions, GauntletTask, SelfplayTask
 from p2p.exchange import job_inputs, shard_keeper
 from p2p.exchange.partial_file import PartialFile
 from p2p.exchange.refs import ChunkList

@@ -20,7 +20,7 @@ from managers.machine.node_folder import NodeFolder
 from managers.pipeline import Pipeline
 from managers.state.commands import AddNet, Enqueue, Promote
 from managers.state.ports import LaunchRequest
-from managers.state.tasks import TrainingTask
+from managers.state.records.tasks import TrainingTask
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.selfplay.shard import write_shard
 from tests.e2e.loop_process import GAME, tiny

@@ -7,7 +7,7 @@ import pytest
 
 from managers.state import cluster_state
 from managers.state.commands import AddNet, Promote, TakeRole
-from managers.state.members import LEADER
+from managers.state.records.members import LEADER
 from p2p.exchange import peer_manifests
 from tests.commanded import training
 from tests.e2e.exchange_world import ExchangeCluster, run

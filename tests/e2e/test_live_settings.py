@@ -9,7 +9,7 @@ import pytest
 
 from managers.promotion.model_installer import ModelInstaller
 from managers.state.commands import ChangeSettings
-from managers.state.settings import ChangeSource
+from managers.state.records.settings import ChangeSource
 from p2p.node.running import running_node
 from ringrift_core.config.catalog import get_setting
 from ringrift_core.config.cluster_scope import cluster_keys

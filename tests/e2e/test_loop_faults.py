@@ -25,9 +25,9 @@ from managers.machine.node_folder import NodeFolder
 from managers.pipeline import Pipeline
 from managers.runtime.steady_clock import SteadyClock
 from managers.state.commands import AddNet, HaltAll, Promote, ResumeAll
-from managers.state.jobs import Job, JobStatus
 from managers.state.machine import StateMachine
 from managers.state.ports import JobMessage
+from managers.state.records.jobs import Job, JobStatus
 from ringrift_core.config.environment import process_environment
 from ringrift_core.config.schema import Settings
 from ringrift_core.registry import ModelRegistry

@@ -21,8 +21,8 @@ from managers.cluster.machine_reports import OWN_VERSIONS
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.commands import Command, CommandPayload, Complete, Join, ReportDataCount, Start
-from managers.state.learners import DataCount
-from managers.state.tasks import GauntletOutcome, GauntletTask, TrainingOutcome
+from managers.state.records.learners import DataCount
+from managers.state.records.tasks import GauntletOutcome, GauntletTask, TrainingOutcome
 from p2p.api.cluster_reach_api import reachability_handlers
 from p2p.api.guard import AuthContext
 from p2p.api.node_api import build_node_app

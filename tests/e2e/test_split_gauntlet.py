@@ -5,7 +5,7 @@ import hashlib
 from pathlib import Path
 
 from managers.state.commands import Assign, Cancel, Complete, Enqueue
-from managers.state.tasks import GauntletPartOutcome, GauntletPartTask, GauntletTask
+from managers.state.records.tasks import GauntletPartOutcome, GauntletPartTask, GauntletTask
 from ringrift_core.evaluation.part_offer import OfferedPart, read_offer
 from ringrift_core.evaluation.stored_match import write_match
 from ringrift_core.storage import make_folder

@@ -11,7 +11,7 @@ from managers.jobs.spec_builder import shard_writing_options
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import SetSyncStrategy, TakeRole
-from managers.state.members import LEADER
+from managers.state.records.members import LEADER
 from p2p.exchange import node_files
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import ExchangeSettings

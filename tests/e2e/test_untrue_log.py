@@ -15,8 +15,8 @@ from managers.log.log_files import DiskFolder
 from managers.machine.node_folder import NodeFolder
 from managers.state.bounds import COUNT_MAX
 from managers.state.commands import Assign, Command, CommandPayload, Complete, Enqueue, Join, ReportDataCount, encode
-from managers.state.learners import DataCount
-from managers.state.tasks import GateOptions
+from managers.state.records.learners import DataCount
+from managers.state.records.tasks import GateOptions
 from tests.commanded import GAME, GAME_OF_THREE, digest, gauntlet_outcome, training, training_outcome
 
 BIN = Path(sys.executable).parent

@@ -5,9 +5,9 @@ from pydantic import ValidationError
 from managers.events.transition_events import derive_events
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind
-from managers.state.jobs import ASSIGNED, Job, JobStatus
-from managers.state.learners import Learner, NetStatus
 from managers.state.machine import StateMachine
+from managers.state.records.jobs import ASSIGNED, Job, JobStatus
+from managers.state.records.learners import Learner, NetStatus
 from managers.state.schema1 import canary_players
 
 ENDED = {JobStatus.SUCCEEDED, JobStatus.FAILED, JobStatus.CANCELLED, JobStatus.LOST}

@@ -35,7 +35,7 @@ from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Command, CommandPayload, FoundCluster, Join, TakeRole, encode
 from managers.state.machine import StateMachine
-from managers.state.members import LEADER
+from managers.state.records.members import LEADER
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.api.cluster_watch_api import non_voter_handlers
 from p2p.api.gossip_api import gossip_handlers

@@ -24,11 +24,11 @@ from managers.deciders.scheduling.gauntlet_parts import PendingChunk
 from managers.jobs.job_progress import JobProgress, ProgressMetrics, RunTimeEstimate
 from managers.state import commands as asked
 from managers.state.bounds import BOUNDS, COUNT_MAX
-from managers.state.jobs import Job, TrainingPace
-from managers.state.learners import DataCount
-from managers.state.members import RENTER, NodeOrigin
+from managers.state.records.jobs import Job, TrainingPace
+from managers.state.records.learners import DataCount
+from managers.state.records.members import RENTER, NodeOrigin
+from managers.state.records.tasks import GauntletPartOutcome, JobOutcome, TrainingOutcome
 from managers.state.schema import SCHEMA_NEWEST
-from managers.state.tasks import GauntletPartOutcome, JobOutcome, TrainingOutcome
 from p2p.membership.event_spread import BroadcastEvent
 from tests.commanded import canary_outcome, digest, gauntlet_outcome, rating, selfplay_outcome
 from tests.mesh_nodes import node_key

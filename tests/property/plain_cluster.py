@@ -9,7 +9,7 @@ from typing import Any
 
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState
-from managers.state.tasks import CanaryOutcome, CanaryTask, GateOptions, GauntletOutcome, TrainingOutcome
+from managers.state.records.tasks import CanaryOutcome, CanaryTask, GateOptions, GauntletOutcome, TrainingOutcome
 from tests.property.plain_experiments import PlainExperiments, view_experiments
 from tests.property.plain_refusal import RefusedError, require
 

@@ -1,8 +1,8 @@
 """Experiments in the plain model of the state (plain_cluster.py), and random commands about them."""
 
 from managers.state import commands
-from managers.state.experiments import ExperimentPlan
-from managers.state.tasks import TrialDesign, TrialOutcome, TrialTask
+from managers.state.records.experiments import ExperimentPlan
+from managers.state.records.tasks import TrialDesign, TrialOutcome, TrialTask
 from tests.property.plain_refusal import require
 
 DESIGN = TrialDesign(game="hex8_2p", players=[{"built_in": "random"}] * 2, trials=2, blocks=3, seed=1)

@@ -16,17 +16,15 @@ from hypothesis import HealthCheck, Phase, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_state_machine_as_test
 
-from managers.state import apply as reducer
 from managers.state import commands as asked
-from managers.state import jobs, learners, members
 from managers.state.codec import encode_command
-from managers.state.jobs import ASSIGNED, Job
-from managers.state.learners import DataCount
 from managers.state.machine import StateMachine
-from managers.state.members import LEADER
-from managers.state.record import append_bounded
-from managers.state.schema import SCHEMA_NEWEST
-from managers.state.tasks import (
+from managers.state.records import jobs, learners, members
+from managers.state.records.base import append_bounded
+from managers.state.records.jobs import ASSIGNED, Job
+from managers.state.records.learners import DataCount
+from managers.state.records.members import LEADER
+from managers.state.records.tasks import (
     CanaryOutcome,
     GateOptions,
     GauntletOutcome,
@@ -36,6 +34,8 @@ from managers.state.tasks import (
     SelfplayOutcome,
     TrainingOutcome,
 )
+from managers.state.reducers import apply as reducer
+from managers.state.schema import SCHEMA_NEWEST
 from tests import commanded
 from tests.property import SCALE
 from tests.property.cluster_checks import check_log, check_round_trip, check_step

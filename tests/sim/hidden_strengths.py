@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 import numpy as np
 
-from managers.state.tasks import (
+from managers.state.records.tasks import (
     AgentRating,
     CanaryBlocks,
     CanaryOutcome,

@@ -35,11 +35,11 @@ from managers.deciders.scheduling.training_groups import decide_helpers
 from managers.pipeline import PASS_S, ROLLBACK_S
 from managers.runtime.condition import Condition
 from managers.runtime.live_settings import LiveSettings
-from managers.state.apply import apply
 from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind, is_large_cluster
 from managers.state.commands import AddNet, Cancel, Command, CommandPayload, HaltAll, Promote, ResumeAll, decode, encode
-from managers.state.learners import NetStatus
 from managers.state.machine import StateMachine
+from managers.state.records.learners import NetStatus
+from managers.state.reducers.apply import apply
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.exchange.replicas import LiveNodes
 from ringrift_core.config.schema import Settings

@@ -6,9 +6,9 @@ from managers.deciders.scheduling.job_resources import job_memory_bytes
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind
 from managers.state.commands import Assign, Command, CommandPayload, Complete, Enqueue, Promote, RollBack
-from managers.state.jobs import Job
-from managers.state.learners import Learner
-from managers.state.tasks import GauntletTask, TrainingTask
+from managers.state.records.jobs import Job
+from managers.state.records.learners import Learner
+from managers.state.records.tasks import GauntletTask, TrainingTask
 from ringrift_core.config.schema import Settings
 from tests.sim.hidden_strengths import HiddenStrengths
 

@@ -19,10 +19,10 @@ from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.machine.gpu_probe import Gpu
 from managers.state.cluster_state import CommandResult
 from managers.state.commands import Complete, Fail, Join, QualifyCandidate, ReportDataCount, ReportNetwork, Start
-from managers.state.jobs import ASSIGNED, Job, JobStatus
-from managers.state.learners import DataCount
-from managers.state.members import NodeOrigin
-from managers.state.tasks import (
+from managers.state.records.jobs import ASSIGNED, Job, JobStatus
+from managers.state.records.learners import DataCount
+from managers.state.records.members import NodeOrigin
+from managers.state.records.tasks import (
     CanaryTask,
     GauntletTask,
     JobOutcome,

@@ -15,13 +15,13 @@ from managers.deciders.scheduling.queue_populator import QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import encode_status
-from managers.state.apply import CLIENTS_MAX
 from managers.state.cluster_state import ClusterState, CommandResult, LatestResponse
 from managers.state.commands import Cancel, Command, encode
-from managers.state.jobs import FINISHED_MAX, Job, JobStatus, JobTable
-from managers.state.learners import NETS_MAX, DataCount, Learner, NetRecord, NetStatus, Reign
 from managers.state.machine import StateMachine
-from managers.state.members import Member
+from managers.state.records.jobs import FINISHED_MAX, Job, JobStatus, JobTable
+from managers.state.records.learners import NETS_MAX, DataCount, Learner, NetRecord, NetStatus, Reign
+from managers.state.records.members import Member
+from managers.state.reducers.apply import CLIENTS_MAX
 from managers.state.schema import SCHEMA_NEWEST
 from tests.commanded import GAME, digest, selfplay
 from tests.game_settings import build_settings

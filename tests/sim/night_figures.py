@@ -9,7 +9,7 @@ from statistics import median
 from typing import TYPE_CHECKING
 
 from managers.rental.traffic_costs import GB
-from managers.state.learners import DataCount
+from managers.state.records.learners import DataCount
 from tests.sim.loop import BEGAN_AT, ClusterSim
 from tests.sim.resources import MBIT
 from tests.sim.shards import Shard

@@ -13,7 +13,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from managers.audit.guest_shard_rules import replay_window_start
-from managers.state.tasks import TrainingTask
+from managers.state.records.tasks import TrainingTask
 from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S, ARCHIVE_FILE_BYTES
 from p2p.exchange.job_inputs import AT_ONCE
 from p2p.exchange.replicas import choose_copy_targets

@@ -10,7 +10,7 @@ from math import inf, log2
 from pathlib import Path
 
 from benchmarks.scaling_law import GAME, ScalingLaw
-from managers.state.tasks import TrainingTask
+from managers.state.records.tasks import TrainingTask
 from ringrift_core.evaluation.equal_time import required_win_rate
 from ringrift_core.evaluation.odds import elo_to_win_rate
 from ringrift_core.game.config_key import ConfigKey

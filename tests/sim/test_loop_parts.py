@@ -5,8 +5,8 @@ from collections.abc import Callable
 import pytest
 
 from managers.state.cluster_state import TransitionKind
-from managers.state.learners import NetStatus
-from managers.state.tasks import TrainingTask
+from managers.state.records.learners import NetStatus
+from managers.state.records.tasks import TrainingTask
 from ringrift_core.config.schema import Settings
 from tests.sim.loop import ClusterSim, FaultRates, SimPlan
 

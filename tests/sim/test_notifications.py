@@ -12,7 +12,7 @@ from managers.report.diagnostics.outages import Connectivity, OutageDetector
 from managers.runtime.condition import Condition, ConditionRegistry, ConditionType, Severity
 from managers.runtime.duty import DutyStatus
 from managers.state.cluster_state import ClusterState
-from managers.state.members import LEADER, Member, NodeOrigin, RoleLease
+from managers.state.records.members import LEADER, Member, NodeOrigin, RoleLease
 from p2p.net.node_calls import CallRefusedError, UnreachableError
 from p2p.node.cluster_sender import ClusterNotificationSender
 from p2p.notify.notifier import NotificationSender, Notifier, build_notify_service

@@ -6,10 +6,9 @@ from typing import TYPE_CHECKING
 
 from managers.deciders.learning.transfer_budgets import helper_traffic_bytes
 from managers.deciders.scheduling.ddp_network import local_gpu_count
-from managers.state.child_jobs import assigned_helpers
 from managers.state.commands import Fail, ReportTrainingPace
-from managers.state.jobs import Job, JobEndCause, JobStatus, TrainingPace
-from managers.state.tasks import TrainingTask
+from managers.state.records.jobs import Job, JobEndCause, JobStatus, TrainingPace, assigned_helpers
+from managers.state.records.tasks import TrainingTask
 from ringrift_core.nn.net_size import WEIGHT_BYTES, count_parameters
 from ringrift_core.training.round_files import DILOCO_ROUNDS
 from tests.sim.resources import MBIT

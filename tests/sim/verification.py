@@ -9,8 +9,8 @@ from managers.audit.gauntlet_verifier import VERIFYING
 from managers.audit.verification_budget import new_verification_budget, search_limit_s
 from managers.deciders.audit.schedule import AuditAssignment, AuditResult, AuditSchedule
 from managers.deciders.learning.promotion_controller import PromotionBlocker
-from managers.state.learners import Learner, NetRecord
-from managers.state.tasks import GauntletOutcome, GauntletTask
+from managers.state.records.learners import Learner, NetRecord
+from managers.state.records.tasks import GauntletOutcome, GauntletTask
 from ringrift_core.evaluation import evidence
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.selfplay.suspicion import AuditCounts, CheatingTest

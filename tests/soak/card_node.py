@@ -12,8 +12,8 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from managers.state.jobs import JobStatus
-from managers.state.wording import job_reason
+from managers.state.reason_text import job_reason
+from managers.state.records.jobs import JobStatus
 from ringrift_core.config.loading import parse_override
 from ringrift_core.config.readers.yaml_file import Plain
 from tests.cards.node import playing_node

@@ -15,13 +15,13 @@ from typing import Any
 
 from managers.deciders.learning.promotion_controller import PromotionController
 from managers.machine import resource_monitor
-from managers.state import jobs as queue
 from managers.state.cluster_state import CommandResult
 from managers.state.commands import CommandPayload, Complete
-from managers.state.jobs import Job, JobTable
 from managers.state.leadership import Leadership
-from managers.state.members import LEADER
 from managers.state.proposer import Proposer
+from managers.state.records import jobs as queue
+from managers.state.records.jobs import Job, JobTable
+from managers.state.records.members import LEADER
 from managers.state.refusal import CommandRefused, RefusalCode
 from p2p.cli.node import main
 from p2p.node import orchestrator

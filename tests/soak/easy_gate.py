@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from managers.deciders.learning import feedback_loop_controller, training_coordinator
 from managers.deciders.learning.training_coordinator import gate_options
-from managers.state.tasks import GateOptions
+from managers.state.records.tasks import GateOptions
 from ringrift_core.config.schema import Settings
 from ringrift_core.evaluation import thresholds
 from ringrift_core.evaluation.thresholds import MatchupRule, OpponentRole, PassRule

@@ -25,8 +25,8 @@ from unittest.mock import patch
 
 from managers.machine.node_folder import NodeFolder
 from managers.pipeline import Pipeline
-from managers.state import learners
-from managers.state.jobs import JobStatus
+from managers.state.records import learners
+from managers.state.records.jobs import JobStatus
 from ringrift_core.config.readers.yaml_file import Plain
 from ringrift_core.nn.arch import ARCHS
 from ringrift_core.selfplay.shard import write_shard

@@ -10,8 +10,8 @@ from managers.log.durable_log import DurableLog
 from managers.log.log_files import DiskFolder
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import JobStatus
 from managers.state.machine import StateMachine
+from managers.state.records.jobs import JobStatus
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import file_sha256

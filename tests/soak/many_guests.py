@@ -32,10 +32,10 @@ from managers.jobs.game_counter import report_interval_s
 from managers.jobs.job_progress import ProgressMetrics, build_job_progress
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Command, Complete, Join, ReportDataCount, Start, encode
-from managers.state.jobs import JobStatus
-from managers.state.learners import DataCount
 from managers.state.machine import StateMachine
-from managers.state.members import NodeOrigin
+from managers.state.records.jobs import JobStatus
+from managers.state.records.learners import DataCount
+from managers.state.records.members import NodeOrigin
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.consensus.following import NonVoterConsensus, NonVoterTiming
 from p2p.membership.heartbeat import BEATS_PER_LEASE, Clocks, HeartbeatSender

@@ -21,8 +21,8 @@ from managers.log.local_consensus import LogSettings
 from managers.log.log_files import DiskFolder
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import Command, ReportDataCount, encode
-from managers.state.learners import DataCount
 from managers.state.machine import StateMachine
+from managers.state.records.learners import DataCount
 from p2p.net.node_client import request_json
 from tests.commanded import GAME
 from tests.sim.month_state import month_state

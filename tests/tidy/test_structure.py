@@ -75,7 +75,7 @@ CATCH_ALL = {  # a fault of whatever kind ends there: the Supervisor, the dispat
     "managers.runtime.supervisor",
     "managers.events.subscriber",
     "p2p.net.errors",
-    "managers.state.apply",
+    "managers.state.reducers.apply",
     "ringrift_core.jobs.__main__",
     "ringrift_core.play.__main__",
     "ringrift_core.serving.__main__",

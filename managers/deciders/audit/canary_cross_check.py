@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 
-from managers.state.learners import Learner
+from managers.state.records.learners import Learner
 
 GetWithdrawn = Callable[
     [], Mapping[str, float]

@@ -15,9 +15,9 @@ import numpy as np
 from pydantic import BaseModel, ConfigDict, Field
 
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import JobStatus
-from managers.state.line import Line
-from managers.state.record import Digest, Name, Time
+from managers.state.printable_line import Line
+from managers.state.records.base import Digest, Name, Time
+from managers.state.records.jobs import JobStatus
 from ringrift_core.selfplay.suspicion import LOW_COVERAGE, AuditCounts, AuditCoverage, CheatingTest, Count, CusumChart
 
 INTERVAL_S = 120.0  # between two screenings of a guest

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from managers.state.cluster_state import ClusterState
-from managers.state.members import NodeOrigin
+from managers.state.records.members import NodeOrigin
 from ringrift_core.backoff import backoff_s
 from ringrift_core.config.schema import Settings
 

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator, Mapping
 
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
-from managers.state.learners import Learner
+from managers.state.records.learners import Learner
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.geometry import SHAPES
 

@@ -9,13 +9,13 @@ from collections.abc import Callable, Iterator
 from managers.deciders.decision import Decision, build_wait, failure_backoff
 from managers.deciders.learning.pace import gauntlet_cooldown_s, gauntlet_time_share
 from managers.deciders.learning.training_coordinator import gate_options
-from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, QueueGauntlet
-from managers.state.jobs import Job, JobStatus
-from managers.state.learners import Learner, NetRecord, NetStatus
-from managers.state.tasks import GauntletTask
-from managers.state.wording import net_status_reason
+from managers.state.reason_text import net_status_reason
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.learners import Learner, NetRecord, NetStatus
+from managers.state.records.tasks import GauntletTask
+from managers.state.reducers.apply import derive_seed
 from ringrift_core.config.schema import Settings
 
 

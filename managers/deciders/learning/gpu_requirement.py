@@ -8,8 +8,8 @@ from managers.deciders.scheduling.job_resources import GPU_WAIT_S
 from managers.deciders.scheduling.training_machines import gpu_trainers
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel
-from managers.state.jobs import Job, JobStatus
-from managers.state.tasks import TrainingTask
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.tasks import TrainingTask
 from ringrift_core.config.schema import Settings
 
 RESIZED = "it was sized for a GPU, but none is usable; learning continues with shorter runs on CPUs"

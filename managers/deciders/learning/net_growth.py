@@ -14,10 +14,10 @@ from typing import NamedTuple
 
 from managers.deciders.scheduling.training_machines import concurrent_runs_max, trainers_max
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job
-from managers.state.learners import Learner, NetRecord
+from managers.state.records.jobs import Job
+from managers.state.records.learners import Learner, NetRecord
+from managers.state.records.tasks import RivalTask, is_size_contest
 from managers.state.schema import require_schema
-from managers.state.tasks import RivalTask, is_size_contest
 from ringrift_core.config.net_sizes import NAMED_SIZES, can_grow, list_larger_sizes, normalize_size
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError

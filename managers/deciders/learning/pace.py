@@ -17,8 +17,8 @@ from managers.deciders.scheduling.ddp_network import DDP_SHARE_S, DdpNetwork
 from managers.deciders.scheduling.job_resources import SAMPLES_PER_DEVICE, usable_devices
 from managers.deciders.scheduling.training_machines import RUN_S, SHARE_S, concurrent_runs_max, training_gpus
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job, JobStatus, JobTable
-from managers.state.tasks import NET_FREE_EVALUATORS, TrainingOutcome, TrainingTask
+from managers.state.records.jobs import Job, JobStatus, JobTable
+from managers.state.records.tasks import NET_FREE_EVALUATORS, TrainingOutcome, TrainingTask
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import MACHINES_MAX
 from ringrift_core.jobs.spec import resolve_playout_cap

@@ -16,8 +16,8 @@ from managers.runtime.condition import ConditionType
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Promote
-from managers.state.learners import Learner, NetRecord, NetStatus
-from managers.state.tasks import GauntletTask
+from managers.state.records.learners import Learner, NetRecord, NetStatus
+from managers.state.records.tasks import GauntletTask
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gauntlet_result import GauntletResult

@@ -15,9 +15,9 @@ from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision, build_wait
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import HoldRollbacks, RollBack
-from managers.state.learners import Learner
-from managers.state.learners import RollbackRecord as StateRollback
-from managers.state.ratings import promotion_elo
+from managers.state.records.learners import Learner
+from managers.state.records.learners import RollbackRecord as StateRollback
+from managers.state.records.ratings import promotion_elo
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import (

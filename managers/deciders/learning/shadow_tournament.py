@@ -8,11 +8,11 @@ plays the first batch again.
 
 from managers.deciders.audit.canary_cross_check import GetWithdrawn
 from managers.deciders.decision import Decision, build_wait, failure_backoff
-from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
-from managers.state.learners import Learner
-from managers.state.tasks import CanaryTask
+from managers.state.records.learners import Learner
+from managers.state.records.tasks import CanaryTask
+from managers.state.reducers.apply import derive_seed
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
 

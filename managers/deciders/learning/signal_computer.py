@@ -5,7 +5,7 @@ from enum import StrEnum
 
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.state.cluster_state import ClusterState
-from managers.state.learners import Learner, NetStatus
+from managers.state.records.learners import Learner, NetStatus
 from ringrift_core.config.schema import Settings
 from ringrift_core.training.budget import spent_sample_budget
 

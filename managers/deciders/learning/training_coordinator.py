@@ -21,13 +21,13 @@ from managers.deciders.learning.net_growth import (
 from managers.deciders.learning.pace import BATCH_MIN, FULL_TIME_SHARE, LearningPace, RunSize
 from managers.deciders.scheduling.training_machines import concurrent_runs_max, exclude_silent, gpu_trainers
 from managers.runtime.condition import Condition
-from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
-from managers.state.jobs import Job, JobStatus
-from managers.state.learners import Learner, NetRecord, NetStatus
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.learners import Learner, NetRecord, NetStatus
+from managers.state.records.tasks import GateOptions, RivalTask, TrainingTask
+from managers.state.reducers.apply import derive_seed
 from managers.state.schema import NotFinalizedError
-from managers.state.tasks import GateOptions, RivalTask, TrainingTask
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError
 from ringrift_core.training.budget import plan_training_steps

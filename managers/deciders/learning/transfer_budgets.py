@@ -9,7 +9,7 @@ from itertools import chain
 from math import inf
 
 from managers.state.cluster_state import ClusterState
-from managers.state.learners import Learner
+from managers.state.records.learners import Learner
 from ringrift_core.config.sections import MACHINES_MAX
 from ringrift_core.nn.net_size import ROUNDED_WEIGHTS_MIN, WEIGHT_BYTES
 from ringrift_core.training.round_files import DILOCO_ROUNDS

@@ -10,9 +10,9 @@ from managers.deciders.scheduling.job_resources import GB, job_memory_bytes, usa
 from managers.deciders.scheduling.selfplay_job_size import is_preemptible, process_count
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.commands import Assign, Cancel, CommandPayload
-from managers.state.jobs import Job
-from managers.state.members import Member
-from managers.state.tasks import is_child_task
+from managers.state.records.jobs import Job
+from managers.state.records.members import Member
+from managers.state.records.tasks import is_child_task
 
 GAUNTLET_KINDS = frozenset({"gauntlet", "part"})
 ON_SELFPLAY_CORES = frozenset({"selfplay", "trial"})  # so an experiment leaves runs and gauntlets their part of a node

@@ -1,7 +1,7 @@
 """Says where the child jobs of training runs may run, and queues rivals; pure.
 
 Helpers share a run's work (training_groups.py), and a rival trains the larger net that lost the latest contest. A run
-can do without either, so each is tried once. The state ends them with their run (managers/state/child_jobs.py).
+can do without either, so each is tried once. The state ends them with their run (managers/state/records/jobs.py).
 """
 
 from collections.abc import Mapping
@@ -11,11 +11,11 @@ from managers.deciders.learning.net_growth import RETRY_S, RivalNet, find_rival
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.ddp_network import DdpNetwork
 from managers.deciders.scheduling.training_machines import rank_helper_nodes
-from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
-from managers.state.jobs import ASSIGNED, Job, JobStatus
-from managers.state.tasks import HelperTask, RivalTask
+from managers.state.records.jobs import ASSIGNED, Job, JobStatus
+from managers.state.records.tasks import HelperTask, RivalTask
+from managers.state.reducers.apply import derive_seed
 from ringrift_core.config.schema import Settings
 
 CHILD_PRIORITY = 60  # above selfplay, below all jobs that the loop waits for

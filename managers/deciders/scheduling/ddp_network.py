@@ -13,8 +13,8 @@ from typing import NamedTuple
 from managers.deciders.scheduling.job_resources import SAMPLES_PER_DEVICE
 from managers.deciders.scheduling.training_machines import active_run_count
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import JobEndCause
-from managers.state.members import Member
+from managers.state.records.jobs import JobEndCause
+from managers.state.records.members import Member
 from ringrift_core.config.addresses import is_in_network
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import MACHINES_MAX

@@ -37,8 +37,8 @@ from managers.deciders.scheduling.training_machines import RUN_S, rank_helper_no
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, Release
-from managers.state.jobs import Job, JobStatus
-from managers.state.tasks import CHILD_KINDS, GauntletPartTask, GauntletTask, is_child_task, required_nets
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.tasks import CHILD_KINDS, GauntletPartTask, GauntletTask, is_child_task, required_nets
 from ringrift_core.config.schema import Settings
 
 AGEING_S = 600.0  # a job that has waited this long has risen by AGEING, and smaller jobs no longer overtake it

@@ -11,14 +11,14 @@ from statistics import fmean
 from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.decision import Decision
 from managers.deciders.scheduling.training_machines import GUEST_GPUS_MAX
-from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandPayload, DiscardTrials, EndExperiment, Enqueue, ReportExperimentUsage
-from managers.state.experiments import READING_S, Experiment, ExperimentStatus, SlotUsage
-from managers.state.jobs import ASSIGNED, Job, JobStatus
-from managers.state.members import Member
-from managers.state.tasks import TrialTask
-from managers.state.wording import job_reason
+from managers.state.reason_text import job_reason
+from managers.state.records.experiments import READING_S, Experiment, ExperimentStatus, SlotUsage
+from managers.state.records.jobs import ASSIGNED, Job, JobStatus
+from managers.state.records.members import Member
+from managers.state.records.tasks import TrialTask
+from managers.state.reducers.apply import derive_seed
 from ringrift_core.config.schema import Settings
 
 TRIAL_PRIORITY = 55  # above selfplay, below all other work of the learning loop

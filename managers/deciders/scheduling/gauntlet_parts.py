@@ -6,9 +6,9 @@ from typing import Annotated
 from pydantic import Field, TypeAdapter, ValidationError
 
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job, JobStatus
-from managers.state.record import StateRecord
-from managers.state.tasks import GauntletPartTask
+from managers.state.records.base import StateRecord
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.tasks import GauntletPartTask
 
 PENDING_MAX = 16  # chunks that a judge reports as yet to play
 

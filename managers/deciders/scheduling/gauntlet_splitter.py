@@ -14,9 +14,9 @@ from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, CommandPayload, Enqueue
-from managers.state.jobs import ASSIGNED, Job, JobStatus
-from managers.state.members import Member
-from managers.state.tasks import GauntletPartTask, GauntletTask
+from managers.state.records.jobs import ASSIGNED, Job, JobStatus
+from managers.state.records.members import Member
+from managers.state.records.tasks import GauntletPartTask, GauntletTask
 from ringrift_core.config.schema import Settings
 
 ChunksByGauntlet = Mapping[str, tuple[PendingChunk, ...]]  # by gauntlet job: chunks that its judge has yet to play

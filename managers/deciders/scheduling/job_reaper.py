@@ -15,7 +15,7 @@ from managers.deciders.decision import Decision
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import ExpireLeases, Release
-from managers.state.jobs import Job, JobStatus
+from managers.state.records.jobs import Job, JobStatus
 
 UNREPORTED_S = 120.0  # for a node to name the job in a heartbeat; at least two leases, in which four heartbeats come
 FETCH_S = 2000.0  # to fetch and start it: nodes give up after 1,800 s of fetching themselves

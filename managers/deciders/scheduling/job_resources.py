@@ -5,8 +5,8 @@ because only the node sees how much memory each device has left.
 """
 
 from managers.deciders.scheduling.selfplay_job_size import process_count
-from managers.state.jobs import Job
-from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask, Task, TrainingTask, effective_task
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import NET_FREE_EVALUATORS, SelfplayTask, Task, TrainingTask, effective_task
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import GPU_SLOTS_MAX
 

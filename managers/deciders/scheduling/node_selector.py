@@ -17,9 +17,9 @@ from managers.deciders.audit.trust import TRUST_SETTINGS, TrustPolicy, trainer_n
 from managers.deciders.scheduling.job_resources import uses_gpu
 from managers.state.bounds import bounded_sum
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job, JobStatus
-from managers.state.members import Member, NodeOrigin, describe_implausible
-from managers.state.tasks import (
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.members import Member, NodeOrigin, describe_implausible
+from managers.state.records.tasks import (
     CanaryTask,
     GauntletOutcome,
     GauntletPartOutcome,

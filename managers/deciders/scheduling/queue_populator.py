@@ -33,8 +33,8 @@ from managers.deciders.scheduling.selfplay_scheduler import (
 )
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
-from managers.state.jobs import QUEUED_MAX, Job, JobStatus
-from managers.state.tasks import NET_FREE_EVALUATORS, SelfplayTask
+from managers.state.records.jobs import QUEUED_MAX, Job, JobStatus
+from managers.state.records.tasks import NET_FREE_EVALUATORS, SelfplayTask
 from ringrift_core.config.schema import Settings
 
 SELFPLAY_PRIORITY = 50

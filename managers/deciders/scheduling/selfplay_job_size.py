@@ -5,8 +5,8 @@ selfplay would fill the queue. So there are about JOBS_WANTED selfplay jobs at m
 """
 
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job
-from managers.state.tasks import SelfplayTask
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import SelfplayTask
 
 JOBS_WANTED = 1024  # up to this many cores, each has its own job
 TEAM_MAX = 64  # processes of one job

@@ -24,10 +24,10 @@ from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.job_resources import gpu_slots
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job
-from managers.state.learners import Learner, NetStatus
-from managers.state.members import Member
-from managers.state.tasks import SelfplayOpponent, SelfplayTask
+from managers.state.records.jobs import Job
+from managers.state.records.learners import Learner, NetStatus
+from managers.state.records.members import Member
+from managers.state.records.tasks import SelfplayOpponent, SelfplayTask
 from ringrift_core.config.schema import Settings
 
 IMPROVING = frozenset({NetStatus.PASSED, NetStatus.PROMOTED})

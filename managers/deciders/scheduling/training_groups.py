@@ -18,13 +18,12 @@ from managers.deciders.scheduling.training_machines import (
     trainers_max,
 )
 from managers.runtime.condition import Condition, ConditionType
-from managers.state.apply import derive_seed
-from managers.state.child_jobs import assigned_helpers
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Cancel, Enqueue
-from managers.state.jobs import Job, JobEndCause, JobStatus, TrainingPace
+from managers.state.records.jobs import Job, JobEndCause, JobStatus, TrainingPace, assigned_helpers
+from managers.state.records.tasks import ChildTask, HelperTask, TrainingEngine, TrainingTask
+from managers.state.reducers.apply import derive_seed
 from managers.state.schema import FINALIZE_COMMAND
-from managers.state.tasks import ChildTask, HelperTask, TrainingEngine, TrainingTask
 from ringrift_core.config.schema import Settings
 
 HELPERS_MAX = 32  # for one net of a run, replacements included

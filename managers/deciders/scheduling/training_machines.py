@@ -6,10 +6,10 @@ from math import ceil
 from managers.deciders.audit.trust import TrustPolicy
 from managers.deciders.learning.transfer_budgets import affordable_helpers, net_interval_s
 from managers.deciders.scheduling.job_resources import usable_devices
-from managers.state.apply import derive_seed
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job
-from managers.state.members import Member
+from managers.state.records.jobs import Job
+from managers.state.records.members import Member
+from managers.state.reducers.apply import derive_seed
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import MACHINES_MAX
 

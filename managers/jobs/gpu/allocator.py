@@ -17,9 +17,9 @@ from managers.jobs.gpu.ledger import GIB as GIB  # noqa: PLC0414 - released unde
 from managers.jobs.memory_budget import selfplay_processes_max
 from managers.machine.gpu_probe import Gpu
 from managers.runtime.live_settings import LiveSettings
-from managers.state.line import one_line
 from managers.state.ports import JobMessage
-from managers.state.tasks import Task, TrainingTask, effective_task
+from managers.state.printable_line import one_line
+from managers.state.records.tasks import Task, TrainingTask, effective_task
 from ringrift_core.capacity import usable_cores
 from ringrift_core.config.schema import Settings
 from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT

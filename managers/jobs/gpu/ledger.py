@@ -5,7 +5,7 @@ from math import ceil, inf
 
 from managers.deciders.scheduling.job_resources import usable_devices
 from managers.machine.gpu_probe import Gpu
-from managers.state.tasks import TrainingTask
+from managers.state.records.tasks import TrainingTask
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import RulesError
 from ringrift_core.game import geometry

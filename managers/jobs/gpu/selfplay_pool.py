@@ -14,7 +14,6 @@ from math import inf
 
 from managers.jobs.gpu.allocator import POLL_S, GpuAllocator, cuda_visible_devices
 from managers.jobs.selfplay_team import SUMMED_EVENTS
-from managers.state.apply import derive_seed
 from managers.state.ports import (
     ExitCause,
     JobExit,
@@ -25,6 +24,7 @@ from managers.state.ports import (
     LaunchError,
     LaunchRequest,
 )
+from managers.state.reducers.apply import derive_seed
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.spec import SelfplaySpec
 

@@ -4,8 +4,8 @@ from typing import Literal
 
 from pydantic import Field
 
-from managers.state.line import Line, LongLine
-from managers.state.record import StateRecord
+from managers.state.printable_line import Line, LongLine
+from managers.state.records.base import StateRecord
 
 
 class RemedyButton(StateRecord):

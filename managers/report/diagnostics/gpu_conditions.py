@@ -11,8 +11,8 @@ from managers.deciders.scheduling.job_resources import uses_gpu
 from managers.jobs.gpu.ledger import required_gpu_bytes
 from managers.runtime.condition import Condition, ConditionType
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job, JobStatus
-from managers.state.tasks import is_child_task
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.tasks import is_child_task
 
 IDLE_S = 60.0  # how long work may wait while a GPU is idle before that is reported: a job takes seconds to start
 GB = 1e9

@@ -11,8 +11,8 @@ from pydantic import ConfigDict, Field
 
 from managers.report.diagnostics.incidents import IncidentChange, IncidentTracker, summarize_changes
 from managers.runtime.condition import Condition, Severity, sort_by_severity
-from managers.state.line import one_line
-from managers.state.record import Name, StateRecord, Time
+from managers.state.printable_line import one_line
+from managers.state.records.base import Name, StateRecord, Time
 
 NOTIFY_AFTER_S = 45.0  # for which a condition must hold; with the sender's group wait, about a minute
 BURST = 4  # messages about one type of condition within WINDOW_S, after which they are THROTTLED_S apart

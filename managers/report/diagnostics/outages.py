@@ -12,7 +12,7 @@ from functools import lru_cache
 from managers.report.text_format import join_names
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState
-from managers.state.members import MEMBERS_MAX, Member, NodeOrigin
+from managers.state.records.members import MEMBERS_MAX, Member, NodeOrigin
 
 DOWN_AFTER_S = 10.0  # without contact; a live node refutes a suspicion sooner
 RESTART_S = 300.0  # for a node that was stopped cleanly, or that starts together with this one, to come back

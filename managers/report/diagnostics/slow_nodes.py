@@ -25,8 +25,8 @@ from managers.runtime.unschedulable import (
     resolve_reason,
 )
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job
-from managers.state.members import Member
+from managers.state.records.jobs import Job
+from managers.state.records.members import Member
 
 CLOCK_S = 60.0  # by which clocks may differ: nodes refuse calls of others that are further apart
 SLOW_S = 1.0  # round trip of a heartbeat from which on a machine loses time with every file and command

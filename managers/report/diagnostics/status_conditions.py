@@ -23,7 +23,7 @@ from managers.report.text_format import (
 from managers.runtime.condition import Condition, ConditionType, Severity, merge_conditions
 from managers.runtime.health import HEALTHY_STATES
 from managers.runtime.unschedulable import INTENDED, SILENT, resolve_reason
-from managers.state.members import CLOCK_SESSION_MIN
+from managers.state.records.members import CLOCK_SESSION_MIN
 from managers.state.schema import FINALIZE_HINT
 
 RECENT_S = 6 * 3600.0  # in which something should have got stronger

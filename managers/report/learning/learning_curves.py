@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 
 from managers.rental.spending_history import SpendingHistory
 from managers.state.cluster_state import ClusterState
-from managers.state.record import StateRecord
-from managers.state.run_history import LOSSES, LossSample, RunRecord, RunSummary, rebuild_history
+from managers.state.records.base import StateRecord
+from managers.state.records.run_history import LOSSES, LossSample, RunRecord, RunSummary, rebuild_history
 
 CSV_COLUMNS = (
     "run", "step", "samples", "time", "dollars", *(f"train_{name}" for name in LOSSES), "learning_rate",

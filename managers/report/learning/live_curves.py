@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from managers.report.learning.model_history import win_rate_thresholds
 from managers.report.status_records import GameStatus, JobStatusRow
 from managers.state.cluster_state import ClusterState
-from managers.state.record import StateRecord
-from managers.state.tasks import GateOptions, GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask
+from managers.state.records.base import StateRecord
+from managers.state.records.tasks import GateOptions, GauntletOutcome, GauntletTask, TrainingOutcome, TrainingTask
 
 POINTS_MAX = 120  # a page asks for them every few seconds
 RESULTS_MAX = 60  # the latest training runs, and the latest gauntlets

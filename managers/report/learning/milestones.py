@@ -12,9 +12,9 @@ from managers.report.learning.time_estimates import FEW_SAMPLES_FACTOR, NOW, UNK
 from managers.report.status_records import CandidateStage, Milestone
 from managers.report.text_format import upper_first
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job, JobStatus
-from managers.state.learners import Learner, NetStatus
-from managers.state.tasks import GauntletTask, is_dry_run
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.learners import Learner, NetStatus
+from managers.state.records.tasks import GauntletTask, is_dry_run
 
 DURATIONS_MAX = 5  # latest jobs of a kind that its duration is taken from
 SCANNED_JOBS_MAX = 2_000  # latest ended jobs that are searched for them

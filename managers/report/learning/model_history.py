@@ -6,11 +6,11 @@ from typing import Literal
 
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job
-from managers.state.learners import NetRecord
-from managers.state.line import Line
-from managers.state.record import StateRecord
-from managers.state.tasks import (
+from managers.state.printable_line import Line
+from managers.state.records.base import StateRecord
+from managers.state.records.jobs import Job
+from managers.state.records.learners import NetRecord
+from managers.state.records.tasks import (
     GateOptions,
     GauntletOutcome,
     GauntletTask,

@@ -8,11 +8,11 @@ from pydantic import ConfigDict, Field
 
 from managers.promotion.version_numbers import VersionNumbers
 from managers.state.cluster_state import ClusterState
-from managers.state.learners import Learner
-from managers.state.ratings import promotion_elo
-from managers.state.record import StateRecord
-from managers.state.tasks import CanaryOutcome, GauntletOutcome
-from managers.state.wording import net_status_reason
+from managers.state.reason_text import net_status_reason
+from managers.state.records.base import StateRecord
+from managers.state.records.learners import Learner
+from managers.state.records.ratings import promotion_elo
+from managers.state.records.tasks import CanaryOutcome, GauntletOutcome
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
 

@@ -12,8 +12,8 @@ from statistics import median
 from managers.deciders.learning.pace import BATCH_MIN, RUN_OVERHEAD_S
 from managers.jobs.progress_estimator import MatchupForecast, gauntlet_opponent_roles
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job
-from managers.state.tasks import TrainingTask
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import TrainingTask
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.geometry import SHAPES, list_cells

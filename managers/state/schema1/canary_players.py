@@ -6,7 +6,7 @@ Games whose job the state has forgotten, and failed attempts that were retried, 
 from collections.abc import Mapping
 
 from managers.state.cluster_state import ClusterState
-from managers.state.learners import Learner
+from managers.state.records.learners import Learner
 from managers.state.schema1.records import map_learners
 
 

@@ -8,9 +8,9 @@ from collections.abc import Mapping
 
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandPayload, Fail, Release
-from managers.state.jobs import Job, JobEndCause, JobStatus
-from managers.state.learners import AbortedGauntlet, NetRecord
-from managers.state.record import truncate
+from managers.state.records.base import truncate
+from managers.state.records.jobs import Job, JobEndCause, JobStatus
+from managers.state.records.learners import AbortedGauntlet, NetRecord
 from managers.state.schema1.records import map_jobs, map_nets
 
 LOSS_MESSAGES: Mapping[JobEndCause | None, str] = {

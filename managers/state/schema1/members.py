@@ -15,7 +15,6 @@ from collections.abc import Iterable
 from functools import lru_cache
 from typing import TypeVar
 
-from managers.state.apply import apply
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import (
     AddViewToken,
@@ -30,8 +29,9 @@ from managers.state.commands import (
     TakeRole,
     YieldRole,
 )
-from managers.state.members import Member, NodeOrigin, RoleLease
-from managers.state.tokens import AdminTokenRecord, GuestOrigin, PendingGuest, ViewToken
+from managers.state.records.members import Member, NodeOrigin, RoleLease
+from managers.state.records.tokens import AdminTokenRecord, GuestOrigin, PendingGuest, ViewToken
+from managers.state.reducers.apply import apply
 
 GUEST_NAME = re.compile(r"guest\.[0-9a-f]{8}")
 INVITED_PREFIX = "guest.00"

@@ -5,10 +5,10 @@ from typing import TypeVar
 
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import AddNet, CommandPayload, Complete
-from managers.state.jobs import Job
-from managers.state.learners import NetRecord
+from managers.state.records.jobs import Job
+from managers.state.records.learners import NetRecord
+from managers.state.records.tasks import TrainingOutcome
 from managers.state.schema1.records import map_jobs, map_nets
-from managers.state.tasks import TrainingOutcome
 
 DEFAULT_ARCH = "nano"
 ARCHS = ("nano", "micro", "small", "base", "large", "huge")

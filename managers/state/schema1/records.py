@@ -3,8 +3,8 @@
 from collections.abc import Callable
 
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job
-from managers.state.learners import Learner, NetRecord
+from managers.state.records.jobs import Job
+from managers.state.records.learners import Learner, NetRecord
 
 
 def map_jobs(state: ClusterState, convert: Callable[[Job], Job]) -> ClusterState:

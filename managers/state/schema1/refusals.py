@@ -6,7 +6,7 @@ from functools import cache
 from string import Formatter
 
 from managers.state.cluster_state import ClusterState, CommandResult
-from managers.state.record import truncate
+from managers.state.records.base import truncate
 from managers.state.refusal import CommandRefusal, RefusalCode
 
 SENTENCES: Mapping[RefusalCode, str] = {

@@ -4,9 +4,9 @@ from collections.abc import Callable
 
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandPayload, Enqueue
-from managers.state.jobs import Job
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import TrainingTask
 from managers.state.schema1.records import map_jobs
-from managers.state.tasks import TrainingTask
 
 SEPARATOR = " or "
 

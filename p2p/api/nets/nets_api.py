@@ -9,12 +9,12 @@ from aiohttp import web
 from managers.promotion.net_importer import VERSION
 from managers.promotion.result import manual_gate_options
 from managers.report.learning.model_rows import ModelRow
-from managers.state.apply import derive_seed
 from managers.state.cluster_state import CommandResult
 from managers.state.commands import AddNet, CommandPayload, LabelNet, QueueGauntlet
-from managers.state.net_labels import choose_free_name, find_named_net, has_label_capacity, normalize_name
+from managers.state.records.net_labels import choose_free_name, find_named_net, has_label_capacity, normalize_name
+from managers.state.records.tasks import is_dry_run
+from managers.state.reducers.apply import derive_seed
 from managers.state.schema import require_schema
-from managers.state.tasks import is_dry_run
 from p2p.api.answers import QueuedJobResponse
 from p2p.api.distribution_api import find_net_file
 from p2p.api.forwarding import FORWARDED_BY, SUSPECT_LEADER_S

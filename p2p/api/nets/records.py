@@ -6,8 +6,8 @@ from pydantic import Field
 
 from managers.promotion.tickets import ModelPath
 from managers.report.learning.model_rows import ModelRow
-from managers.state.net_labels import NetNote
-from managers.state.record import Digest, StateRecord
+from managers.state.records.base import Digest, StateRecord
+from managers.state.records.net_labels import NetNote
 
 CHUNK_BYTES_MAX = 1 << 20  # nginx refuses larger bodies by default
 

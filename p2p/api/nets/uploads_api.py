@@ -14,7 +14,7 @@ from managers.promotion.net_importer import version_path
 from managers.promotion.uploads import IDLE_S, Upload, UploadStore
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
-from managers.state.line import one_line
+from managers.state.printable_line import one_line
 from p2p.api.nets.operations import BackgroundOperations
 from p2p.api.nets.records import UploadRequest, UploadStatus
 from p2p.api.node_facade import NodeFacade

@@ -9,7 +9,7 @@ import typer
 from pydantic import ValidationError
 
 from managers.experiments.records import ExperimentRequest
-from managers.state.tasks import VARIANTS_MAX
+from managers.state.records.tasks import VARIANTS_MAX
 from p2p.cli.duration import parse_duration
 from ringrift_core.config.cluster_patch import reject_per_node_key
 

@@ -14,9 +14,9 @@ from managers.jobs.job_manager import JobHost
 from managers.jobs.memory_budget import selfplay_processes_max
 from managers.jobs.selfplay_net_updater import LINK_FILE, repoint_symlink
 from managers.machine.gpu_probe import Gpu
-from managers.state.jobs import Job
 from managers.state.ports import JobProcess, Launcher
-from managers.state.tasks import SelfplayTask, Task, TrainingTask
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import SelfplayTask, Task, TrainingTask
 from p2p.doctor.gpu.job_watch import JobMonitor
 from p2p.doctor.gpu.measured import JobLimit
 from ringrift_core.capacity import usable_memory

@@ -23,7 +23,7 @@ from managers.machine.gpu_probe import Gpu, GpuProbe, GpuSnapshot
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
 from managers.state.ports import JobMessage, JobProcess, LaunchRequest
-from managers.state.tasks import SelfplayTask, TrainingTask
+from managers.state.records.tasks import SelfplayTask, TrainingTask
 from p2p.doctor.facts import FactModel
 from p2p.doctor.gpu.job_watch import JobMonitor
 from p2p.doctor.gpu.load_watch import GpuLoadMonitor, mean_utilization

@@ -12,7 +12,7 @@ from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
-from managers.state.learners import DataCount
+from managers.state.records.learners import DataCount
 from p2p.exchange.audits.auditor import AUDIT_S, Auditor
 from p2p.exchange.node_files import NodeFiles
 from p2p.net.node_calls import CallError

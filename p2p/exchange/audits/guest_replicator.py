@@ -15,7 +15,7 @@ from managers.jobs.game_counter import GameCounter
 from managers.runtime.condition import ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic_service
-from managers.state.learners import DataCount
+from managers.state.records.learners import DataCount
 from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S
 from p2p.exchange.node_files import NodeFiles, current_leader
 from p2p.exchange.replicas import LiveNodes

@@ -23,7 +23,7 @@ from managers.promotion.tickets import PromotionRequest, PromotionTicket, Ticket
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
 from managers.state.machine import StateMachine
-from managers.state.tasks import OpponentResult, SelfplayTask
+from managers.state.records.tasks import OpponentResult, SelfplayTask
 from p2p.api.node_api import build_route_defs
 from p2p.api.promotion_api import promotion_handlers
 from p2p.api.promotion_forms import RollbackRequest

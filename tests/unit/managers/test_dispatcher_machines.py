@@ -12,9 +12,9 @@ from managers.deciders.scheduling.job_resources import GAMES_BYTES, GB, GPU_WAIT
 from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Assign, Cancel, Command, Complete, Fail, encode
-from managers.state.jobs import Job
 from managers.state.machine import StateMachine
-from managers.state.tasks import SelfplayOutcome
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import SelfplayOutcome
 from tests.commanded import GAME, OTHER_GAME, A, StateBuilder, selfplay, training
 from tests.game_settings import build_settings
 

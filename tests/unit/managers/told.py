@@ -4,10 +4,10 @@ from managers.events.event import Event
 from managers.events.transition_events import derive_events
 from managers.state import commands as asked
 from managers.state.cluster_state import CommandResult, TransitionKind
-from managers.state.jobs import TrainingPace
-from managers.state.learners import DataCount
+from managers.state.records.jobs import TrainingPace
+from managers.state.records.learners import DataCount
+from managers.state.records.tasks import GateOptions
 from managers.state.schema import SCHEMA_NEWEST
-from managers.state.tasks import GateOptions
 from tests.commanded import (
     GAME,
     StateBuilder,

@@ -6,9 +6,9 @@ from datetime import UTC, datetime
 from managers.log.local_consensus import LocalConsensus
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Assign, CommandPayload, Complete, Join, QueueGauntlet
-from managers.state.jobs import Job, JobStatus
 from managers.state.proposer import Proposer
-from managers.state.tasks import GateOptions, GauntletOutcome, GauntletTask
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.tasks import GateOptions, GauntletOutcome, GauntletTask
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gauntlet import build_matchup_result, explain_verdict
 from ringrift_core.evaluation.gauntlet_result import GauntletResult, SearchParameters, overall_verdict

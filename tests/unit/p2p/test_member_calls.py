@@ -11,7 +11,7 @@ import pytest
 from aiohttp.test_utils import TestClient, TestServer
 
 from managers.state.commands import CommandPayload, FoundCluster, Join, Leave, SetVoters, TakeRole
-from managers.state.members import LEADER
+from managers.state.records.members import LEADER
 from p2p.api.access import load_listener_security
 from p2p.api.node_api import build_node_app
 from p2p.api.request_metrics import RequestMetrics

@@ -8,7 +8,7 @@ from managers.jobs.job_progress import JobProgress
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import DutyRegistry
 from managers.state.commands import Complete, Fail, HaltAll
-from managers.state.learners import DataCount
+from managers.state.records.learners import DataCount
 from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, A, StateBuilder, selfplay, training_outcome
 

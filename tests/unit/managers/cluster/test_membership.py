@@ -10,7 +10,7 @@ from managers.cluster.leader_summary import LeaderSummary, build_summary, trim_s
 from managers.cluster.machine_reports import OWN_VERSIONS
 from managers.jobs.job_progress import JobProgress, build_job_progress
 from managers.state.commands import ExpireLeases, Join, TakeRole
-from managers.state.members import LEADER
+from managers.state.records.members import LEADER
 from p2p.membership.heartbeat import RESPONSE_BYTES_MAX, HeartbeatResponse
 from tests.commanded import GAME, StateBuilder, digest, selfplay
 from tests.unit.managers.cluster.test_silence import FakeGossip

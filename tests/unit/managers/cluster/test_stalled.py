@@ -7,7 +7,7 @@ from managers.cluster.stalled_jobs import StalledJobReaper
 from managers.jobs.job_progress import JobProgress, ProgressMetrics
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import HaltAll
-from managers.state.jobs import JobStatus
+from managers.state.records.jobs import JobStatus
 from ringrift_core.config.schema import Settings
 from tests.commanded import A, StateBuilder, selfplay, training
 

@@ -3,7 +3,7 @@
 from managers.deciders.scheduling.job_reaper import FETCH_S, PAUSE_S, UNREPORTED_S, UnstartedJobReaper
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Assign, HaltAll, Release, ResumeAll, Start
-from managers.state.jobs import JobStatus
+from managers.state.records.jobs import JobStatus
 from ringrift_core.config.schema import Settings
 from tests.commanded import StateBuilder, training
 

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from managers.deciders.audit.schedule import INTERVAL_S, OVERDUE_S, OWN_DUTY, AuditResult, AuditSchedule
-from managers.state.members import CLOCK_SESSION_MIN
+from managers.state.records.members import CLOCK_SESSION_MIN
 from ringrift_core.selfplay.suspicion import AuditCounts
 from tests.commanded import StateBuilder, selfplay
 

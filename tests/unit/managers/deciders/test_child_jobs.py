@@ -19,7 +19,7 @@ from managers.state.commands import (
     Release,
     ReportTrainingPace,
 )
-from managers.state.jobs import TrainingPace
+from managers.state.records.jobs import TrainingPace
 from managers.state.schema import NotFinalizedError
 from tests.commanded import GAME, OTHER_GAME, A, StateBuilder, selfplay, training, training_outcome
 from tests.game_settings import build_settings

@@ -7,7 +7,7 @@ import pytest
 from managers.deciders.scheduling.dispatcher import Dispatcher, aged_priority
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Assign, Cancel, Drain, Enqueue, Fail, HaltAll
-from managers.state.tasks import CanaryTask
+from managers.state.records.tasks import CanaryTask
 from tests.commanded import GAME, OTHER_GAME, A, B, StateBuilder, selfplay, training
 from tests.game_settings import build_settings
 from tests.unit.managers.splitting import SplitGauntletState

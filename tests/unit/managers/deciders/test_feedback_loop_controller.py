@@ -4,7 +4,7 @@ import pytest
 
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController, newest_candidate
 from managers.state.commands import AddNet, Cancel, Complete, HoldRollbacks, Promote, QueueGauntlet
-from managers.state.learners import NetStatus
+from managers.state.records.learners import NetStatus
 from tests.commanded import GAME, A, B, C, StateBuilder, gauntlet_outcome
 from tests.game_settings import build_settings
 

@@ -9,7 +9,7 @@ from managers.deciders.scheduling.queue_populator import QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler, assign_games
 from managers.deciders.scheduling.training_machines import RUN_S
 from managers.state.commands import Cancel, Leave
-from managers.state.members import CLOCK_SESSION_MIN
+from managers.state.records.members import CLOCK_SESSION_MIN
 from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.commanded import GAME, OTHER_GAME, StateBuilder, selfplay, training
 from tests.game_settings import build_settings

@@ -11,8 +11,8 @@ from managers.deciders.scheduling.gauntlet_parts import (
 from managers.deciders.scheduling.gauntlet_splitter import GauntletSplitter
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Cancel, Complete, Drain, Enqueue, ExpireLeases, Fail, HaltAll, Release
-from managers.state.jobs import JobStatus
-from managers.state.tasks import GauntletPartTask
+from managers.state.records.jobs import JobStatus
+from managers.state.records.tasks import GauntletPartTask
 from tests.commanded import GAME, gauntlet_outcome, training
 from tests.game_settings import build_settings
 from tests.unit.managers.splitting import PLAYED, SplitGauntletState, ahead

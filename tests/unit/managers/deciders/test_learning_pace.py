@@ -4,8 +4,8 @@ import pytest
 
 from managers.deciders.learning.pace import CONTEST_S, NET_S, RUN_OVERHEAD_S, RUN_S, LearningPace, RunSize
 from managers.state.commands import Complete
-from managers.state.members import CLOCK_SESSION_MIN
-from managers.state.tasks import SelfplayTask, TrainingOutcome, TrainingTask
+from managers.state.records.members import CLOCK_SESSION_MIN
+from managers.state.records.tasks import SelfplayTask, TrainingOutcome, TrainingTask
 from ringrift_core.nn.net_size import WEIGHT_BYTES, count_parameters
 from tests.commanded import GAME, INVITED_PREFIX, OTHER_GAME, A, StateBuilder
 from tests.game_settings import build_settings

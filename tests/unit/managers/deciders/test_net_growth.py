@@ -9,8 +9,8 @@ from managers.deciders.learning.net_growth import (
     validate_larger_size,
 )
 from managers.state.commands import Complete, Fail
-from managers.state.learners import Learner, NetRecord, Reign
-from managers.state.tasks import TrainingOutcome
+from managers.state.records.learners import Learner, NetRecord, Reign
+from managers.state.records.tasks import TrainingOutcome
 from ringrift_core.errors import RulesError
 from tests.commanded import GAME, OTHER_GAME, A, StateBuilder, training
 from tests.game_settings import build_settings

@@ -4,9 +4,9 @@ import pytest
 
 from managers.deciders.scheduling.node_selector import NodeSelector, job_throughput, rival_holder
 from managers.state.commands import Complete, Drain, Fail, ReportDataCount
-from managers.state.jobs import Job
-from managers.state.learners import DataCount
-from managers.state.tasks import JobOutcome, SelfplayOutcome, TrainingOutcome
+from managers.state.records.jobs import Job
+from managers.state.records.learners import DataCount
+from managers.state.records.tasks import JobOutcome, SelfplayOutcome, TrainingOutcome
 from tests.commanded import GAME, OTHER_GAME, A, B, StateBuilder, gauntlet_outcome, selfplay, training, training_outcome
 from tests.unit.managers.splitting import PLAYED, SplitGauntletState
 

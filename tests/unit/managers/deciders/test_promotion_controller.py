@@ -9,8 +9,8 @@ from managers.deciders.learning.training_coordinator import gate_options
 from managers.report.condition_rows import render_wait_row
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Promote, QueueGauntlet, RollBack
-from managers.state.learners import NetStatus
-from managers.state.tasks import GateOptions
+from managers.state.records.learners import NetStatus
+from managers.state.records.tasks import GateOptions
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import PromotionSettings

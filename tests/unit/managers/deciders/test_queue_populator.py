@@ -10,7 +10,7 @@ from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.bounds import COUNT_MAX
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Assign, Cancel, Drain, Enqueue, HaltAll, Leave
-from managers.state.tasks import SelfplayTask
+from managers.state.records.tasks import SelfplayTask
 from tests.commanded import GAME, OTHER_GAME, A, B, StateBuilder, selfplay, training
 from tests.game_settings import build_settings
 

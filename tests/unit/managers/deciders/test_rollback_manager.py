@@ -6,7 +6,7 @@ from managers.deciders.decision import Decision
 from managers.deciders.learning.rollback_manager import RollbackManager, get_rollback_history
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import HoldRollbacks, RollBack
-from managers.state.learners import CanaryJobGames, ChampionBaseline, Learner, ReportedCanaryBlocks
+from managers.state.records.learners import CanaryJobGames, ChampionBaseline, Learner, ReportedCanaryBlocks
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import RollbackSettings

@@ -7,8 +7,8 @@ import pytest
 
 from managers.deciders.scheduling.selfplay_scheduler import JobTargets, SelfplayScheduler
 from managers.state.commands import Cancel, Enqueue, QualifyCandidate, QueueGauntlet
-from managers.state.members import Member
-from managers.state.tasks import AgentRating, CanaryTask, GateOptions, SelfplayOpponent
+from managers.state.records.members import Member
+from managers.state.records.tasks import AgentRating, CanaryTask, GateOptions, SelfplayOpponent
 from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, OTHER_GAME, A, B, StateBuilder, gauntlet_outcome, selfplay
 from tests.game_settings import build_settings

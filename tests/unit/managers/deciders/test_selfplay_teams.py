@@ -7,7 +7,7 @@ from managers.deciders.scheduling.dispatcher import Dispatcher
 from managers.deciders.scheduling.job_resources import GAMES_BYTES
 from managers.deciders.scheduling.queue_populator import TEAM_WAIT_S, QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
-from managers.state.members import CLOCK_SESSION_MIN
+from managers.state.records.members import CLOCK_SESSION_MIN
 from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.commanded import StateBuilder, selfplay, training
 from tests.game_settings import build_settings

@@ -4,7 +4,7 @@ import pytest
 
 from managers.deciders.learning.shadow_tournament import ShadowTournament, canary_opponents
 from managers.state.commands import AddNet, Cancel, Enqueue, Promote
-from managers.state.tasks import CanaryTask
+from managers.state.records.tasks import CanaryTask
 from tests.commanded import GAME, A, B, C, StateBuilder, canary_outcome
 from tests.game_settings import build_settings
 

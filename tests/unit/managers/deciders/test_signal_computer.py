@@ -10,7 +10,7 @@ from managers.deciders.learning.signal_computer import (
     elo_velocity,
     elo_with_margin,
 )
-from managers.state.tasks import AgentRating, GateOptions
+from managers.state.records.tasks import AgentRating, GateOptions
 from tests.commanded import GAME, A, B, C, StateBuilder, gauntlet_outcome
 from tests.game_settings import build_settings
 

@@ -4,8 +4,8 @@ import pytest
 
 from managers.deciders.learning.training_coordinator import TrainingCoordinator, gate_options
 from managers.state.commands import AddNet, Enqueue, Promote
-from managers.state.learners import DataCount, NetStatus
-from managers.state.tasks import GateOptions, TrainingOutcome, TrainingTask
+from managers.state.records.learners import DataCount, NetStatus
+from managers.state.records.tasks import GateOptions, TrainingOutcome, TrainingTask
 from ringrift_core.errors import RulesError
 from tests.commanded import GAME, OTHER_GAME, START, A, B, StateBuilder, training, training_outcome
 from tests.game_settings import build_settings

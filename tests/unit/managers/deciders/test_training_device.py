@@ -10,7 +10,7 @@ from managers.deciders.scheduling.job_resources import GPU_WAIT_S
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.report.condition_rows import render_wait_row
 from managers.state.commands import Fail, Release
-from managers.state.jobs import JobEndCause
+from managers.state.records.jobs import JobEndCause
 from tests.commanded import GAME, training
 from tests.game_settings import build_settings
 from tests.unit.managers.deciders.test_learning_pace import LearningState

@@ -15,8 +15,8 @@ from managers.state.commands import (
     ReportNetwork,
     ReportTrainingPace,
 )
-from managers.state.jobs import JobEndCause, TrainingPace
-from managers.state.members import CLOCK_SESSION_MIN
+from managers.state.records.jobs import JobEndCause, TrainingPace
+from managers.state.records.members import CLOCK_SESSION_MIN
 from p2p.net.command_rights import RIGHTS
 from tests.commanded import GAME, OTHER_GAME, A, StateBuilder, training, training_outcome
 from tests.game_settings import build_settings

@@ -4,7 +4,7 @@ import pytest
 
 from managers.deciders.scheduling.training_machines import concurrent_runs_max, diloco_group_size, rank_helper_nodes
 from managers.state.commands import Drain
-from managers.state.members import CLOCK_SESSION_MIN
+from managers.state.records.members import CLOCK_SESSION_MIN
 from ringrift_core.config.loading import load_settings
 from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.commanded import INVITED_PREFIX, OTHER_GAME, A, StateBuilder, training, training_outcome

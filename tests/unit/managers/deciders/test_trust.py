@@ -7,7 +7,7 @@ from managers.deciders.scheduling.dispatcher import AGEING_S, Dispatcher
 from managers.deciders.scheduling.node_selector import OTHER_NODE_WAIT_S, NodeSelector
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import AddNet, Assign, Complete
-from managers.state.tasks import GateOptions, TrainingOutcome
+from managers.state.records.tasks import GateOptions, TrainingOutcome
 from p2p.membership.invitation import create_join_token
 from tests.commanded import A, B, StateBuilder, selfplay, training
 from tests.game_settings import build_settings

@@ -8,7 +8,7 @@ import pytest
 from managers.deciders import voter_policy
 from managers.deciders.voter_policy import VoterPolicy
 from managers.state.commands import Join, TakeRole
-from managers.state.members import LEADER
+from managers.state.records.members import LEADER
 from tests.commanded import StateBuilder
 
 NODES = "abcdefghi"

@@ -11,7 +11,7 @@ from managers.deciders.voter_policy import (
     find_better_leader,
 )
 from managers.state.commands import Drain, Join, SetVoters, TakeRole
-from managers.state.members import LEADER
+from managers.state.records.members import LEADER
 from tests.commanded import StateBuilder
 
 LONG = REPLACE_AFTER_S + 1

@@ -8,8 +8,8 @@ from managers.deciders.learning.shadow_tournament import ShadowTournament
 from managers.deciders.scheduling.node_selector import NodeSelector
 from managers.report.condition_rows import render_wait_row
 from managers.state.commands import Complete, Enqueue, Fail, TakeRole
-from managers.state.members import RENTER
-from managers.state.tasks import CanaryTask
+from managers.state.records.members import RENTER
+from managers.state.records.tasks import CanaryTask
 from tests.commanded import GAME, A, B, StateBuilder, canary_outcome
 from tests.game_settings import build_settings
 

@@ -17,10 +17,10 @@ from managers.events.event_journal import (
     format_cursor,
     parse_cursor,
 )
-from managers.state.apply import apply
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Command, CommandPayload, Enqueue, HaltAll, Join, ResumeAll
-from managers.state.tasks import SelfplayTask
+from managers.state.records.tasks import SelfplayTask
+from managers.state.reducers.apply import apply
 from ringrift_core.errors import RulesError
 from tests.commanded import GAME, NODE
 

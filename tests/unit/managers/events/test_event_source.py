@@ -5,10 +5,10 @@ import pytest
 from managers.events.catalog import EVENTS
 from managers.events.transition_events import GAME_EVENTS, JOB_EVENTS, NO_REASON
 from managers.state import commands as asked
-from managers.state import jobs
 from managers.state.cluster_state import TransitionKind
-from managers.state.learners import DataCount
-from managers.state.tasks import AgentRating, GateOptions
+from managers.state.records import jobs
+from managers.state.records.learners import DataCount
+from managers.state.records.tasks import AgentRating, GateOptions
 from tests.commanded import (
     GAME,
     START,

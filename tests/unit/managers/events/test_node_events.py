@@ -15,9 +15,9 @@ from managers.runtime.service import ServiceState, ServiceStatus
 from managers.runtime.unschedulable import DISK_PRESSURE
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState
-from managers.state.jobs import Job
 from managers.state.ports import JobMessage
-from managers.state.tasks import GateOptions, GauntletTask, Task
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import GateOptions, GauntletTask, Task
 from ringrift_core.errors import RulesError
 from tests.commanded import GAME, StateBuilder, canary, digest, gauntlet_outcome, selfplay, training, training_outcome
 from tests.unit.managers.told import everything, short

@@ -12,7 +12,7 @@ from managers.jobs import game_counter
 from managers.jobs.game_counter import INCOMING_AGE_S, GameCounter
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import ReportDataCount
-from managers.state.learners import DataCount
+from managers.state.records.learners import DataCount
 from ringrift_core.config.schema import Settings
 from ringrift_core.selfplay.shard_folder import LEFTOVER_AGE_S
 from tests.commanded import GAME, START, StateBuilder

@@ -11,12 +11,12 @@ import pytest
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.jobs import distillation
 from managers.jobs.distillation import DAY_S, RETRY_S, DistillationService
-from managers.state.cluster_role import ExclusiveRole
 from managers.state.commands import HaltAll, ResumeAll, TakeRole
-from managers.state.members import DISTILLATION_LEADER
+from managers.state.exclusive_role import ExclusiveRole
 from managers.state.ports import ExitCause
 from managers.state.proposer import Proposer
-from managers.state.tasks import TrainingTask
+from managers.state.records.members import DISTILLATION_LEADER
+from managers.state.records.tasks import TrainingTask
 from tests.commanded import GAME, A, B, StateBuilder
 from tests.unit.managers.jobs.test_job_manager import FakeChild, JobManagerHarness, until
 

@@ -27,7 +27,6 @@ from managers.state.commands import (
     ResumeAll,
     decode,
 )
-from managers.state.jobs import Job
 from managers.state.machine import StateMachine
 from managers.state.ports import (
     ExitCause,
@@ -41,7 +40,8 @@ from managers.state.ports import (
     NoJobInputs,
 )
 from managers.state.proposer import Proposer
-from managers.state.tasks import CanaryTask
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import CanaryTask
 from ringrift_core.errors import StorageError
 from tests.commanded import GAME, A, B, StateBuilder, selfplay, training
 from tests.game_settings import build_settings

@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from managers.jobs.job_outcome import RATINGS_MAX, parse_outcome
-from managers.state.jobs import Job
-from managers.state.tasks import (
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import (
     CanaryOutcome,
     CanaryTask,
     GateOptions,

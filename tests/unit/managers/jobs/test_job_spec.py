@@ -6,8 +6,8 @@ import pytest
 
 from managers.jobs.spec_builder import build_job_spec
 from managers.machine.node_folder import NodeFolder
-from managers.state.jobs import Job
-from managers.state.tasks import (
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import (
     CanaryTask,
     GateOptions,
     GauntletPartTask,

@@ -9,8 +9,8 @@ import pytest
 
 from managers.jobs.selfplay_net_updater import RETRY_S
 from managers.machine.node_folder import NodeFolder
-from managers.state.jobs import Job
 from managers.state.ports import ExitCause
+from managers.state.records.jobs import Job
 from ringrift_core.errors import RulesError
 from tests.commanded import A, B, StateBuilder, selfplay
 from tests.unit.managers.jobs.test_job_manager import FakeChild, JobManagerHarness, assigned, run, until

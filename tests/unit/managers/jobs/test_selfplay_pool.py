@@ -14,8 +14,8 @@ from managers.jobs.job_progress import format_progress
 from managers.jobs.memory_budget import selfplay_processes_max
 from managers.machine.gpu_probe import Gpu
 from managers.state.commands import Assign, Enqueue
-from managers.state.jobs import JobStatus
 from managers.state.ports import ExitCause
+from managers.state.records.jobs import JobStatus
 from tests.cards.card_speed import process_bytes
 from tests.commanded import A, StateBuilder, selfplay, training
 from tests.unit.managers.jobs.test_job_manager import JobManagerHarness, run

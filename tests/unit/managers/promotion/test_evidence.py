@@ -16,7 +16,7 @@ from managers.deciders.learning.promotion_controller import PromotionController
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Assign, Complete, QueueGauntlet, Release
-from managers.state.tasks import GauntletOutcome, GauntletPartOutcome
+from managers.state.records.tasks import GauntletOutcome, GauntletPartOutcome
 from ringrift_core.evaluation.gauntlet_result import read_gauntlet, write_gauntlet
 from ringrift_core.evaluation.stored_match import list_rated_files
 from ringrift_core.storage import make_folder

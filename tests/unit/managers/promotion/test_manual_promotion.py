@@ -22,11 +22,11 @@ from managers.promotion.tickets import (
 )
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import AddNet, Cancel, CommandPayload, HaltAll, Promote, QueueGauntlet, RollBack
-from managers.state.learners import Learner
 from managers.state.machine import StateMachine
 from managers.state.ports import BusyError
 from managers.state.proposer import Proposer
-from managers.state.tasks import GateOptions
+from managers.state.records.learners import Learner
+from managers.state.records.tasks import GateOptions
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import PromotionSettings
 from ringrift_core.errors import RulesError, StorageError

@@ -18,10 +18,10 @@ from managers.report.status import StatusInputs, build_node_status
 from managers.runtime.live_settings import LiveSettings
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import FinalizeUpgrade, Promote
-from managers.state.learners import Learner
 from managers.state.machine import StateMachine
 from managers.state.proposer import Proposer
-from managers.state.tasks import AgentRating
+from managers.state.records.learners import Learner
+from managers.state.records.tasks import AgentRating
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.registry import ModelRegistry, RollbackThresholds, Trigger

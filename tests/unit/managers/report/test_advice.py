@@ -9,7 +9,7 @@ from managers.report.diagnostics.status_conditions import PLATEAU_REMEDY, SEE_JO
 from managers.report.status_records import DaemonRow, NodeStatus
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.health import Health
-from managers.state.members import Halt
+from managers.state.records.members import Halt
 from p2p.api.routes import find_route
 from tests.commanded import GAME
 from tests.prepared_status import NOW, game_status, node_row, status

@@ -13,8 +13,8 @@ from managers.report.status_records import CONDITIONS_MAX
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.runtime.health import Health
 from managers.state.commands import ChangeSettings, Join
-from managers.state.members import Halt
-from managers.state.settings import ChangeSource
+from managers.state.records.members import Halt
+from managers.state.records.settings import ChangeSource
 from p2p.api.advice_api import merge_advice
 from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, StateBuilder, single_node

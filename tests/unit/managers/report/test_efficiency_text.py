@@ -5,7 +5,7 @@ from rich.console import Console
 from managers.cluster.gpu_efficiency import WasteCause
 from managers.report.diagnostics.advice import build_advice_rows
 from managers.report.status_explanations import BOTTLENECKS
-from managers.state.line import LINE_MAX
+from managers.state.printable_line import LINE_MAX
 from p2p.api.metrics import render_metrics
 from p2p.cli.loop_view import render_status
 from tests.rented_fleet import MeteredFleet

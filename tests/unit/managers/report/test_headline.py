@@ -9,7 +9,7 @@ from managers.report.diagnostics.headline import RULES
 from managers.report.diagnostics.status_conditions import PLATEAU_REMEDY, SEE_JOBS, SEE_MACHINES
 from managers.report.status_records import CandidateStage, CandidateStatus, Milestone, NetDistribution, NodeStatus
 from managers.runtime.health import Health
-from managers.state.members import Halt
+from managers.state.records.members import Halt
 from tests.commanded import GAME, digest
 from tests.prepared_status import HOUR_S, NOW, champion_status, game_status, node_row, status
 

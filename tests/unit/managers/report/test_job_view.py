@@ -9,7 +9,7 @@ from managers.deciders.scheduling.job_resources import GB, NET_BYTES
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.report.job_details import DispatchContext, explain_job_status
 from managers.state.commands import Assign, Cancel, Complete, Drain, Fail
-from managers.state.jobs import Job
+from managers.state.records.jobs import Job
 from tests.commanded import GAME, NODE, OTHER_GAME, A, StateBuilder, digest, selfplay, single_node, training
 from tests.game_settings import build_settings
 from tests.unit.managers.splitting import PLAYED, SplitGauntletState

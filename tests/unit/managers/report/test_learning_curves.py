@@ -18,7 +18,7 @@ from managers.report.learning.learning_curves import (
     tensorboard_filename,
 )
 from managers.state.commands import FinalizeUpgrade
-from managers.state.run_history import RUNS_MAX, SAMPLES_MAX
+from managers.state.records.run_history import RUNS_MAX, SAMPLES_MAX
 from p2p.rental.spending_sync import SpendingSync
 from tests.commanded import GAME, StateBuilder
 from tests.lone_node import StubNode

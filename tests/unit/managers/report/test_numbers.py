@@ -16,7 +16,7 @@ from managers.report.learning.live_curves import EVERY_S, POINTS_MAX, CurveSampl
 from managers.report.learning.milestones import EtaEstimator
 from managers.report.status import JobActivity, StatusInputs, build_node_status
 from managers.state.commands import Assign, Complete, Join, Release, Start
-from managers.state.tasks import GateOptions, TrainingTask
+from managers.state.records.tasks import GateOptions, TrainingTask
 from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, NODE, StateBuilder, digest, selfplay, single_node, training, training_outcome
 from tests.unit.managers.cluster.test_membership import led_by

@@ -29,11 +29,11 @@ from managers.report.status_records import (
 from managers.runtime.health import compute_health
 from managers.runtime.service import ServiceState, ServiceStatus
 from managers.state.commands import Fail, FoundCluster, HaltAll, Join, ReportDataCount, ResumeAll, TakeRole
-from managers.state.jobs import JobTable
-from managers.state.learners import DataCount
-from managers.state.line import LINE_MAX, one_line
-from managers.state.members import LEADER
 from managers.state.ports import JobUsage
+from managers.state.printable_line import LINE_MAX, one_line
+from managers.state.records.jobs import JobTable
+from managers.state.records.learners import DataCount
+from managers.state.records.members import LEADER
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.registry import ModelRegistry

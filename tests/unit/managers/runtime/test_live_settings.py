@@ -9,7 +9,7 @@ from managers.report.diagnostics.advice import build_advice
 from managers.report.status import StatusInputs, build_node_status
 from managers.runtime.live_settings import LiveSettings, list_cluster_games
 from managers.state.commands import Cancel, TakeRole
-from managers.state.members import LEADER
+from managers.state.records.members import LEADER
 from ringrift_core.config.loading import load_settings
 from tests.commanded import GAME, OTHER_GAME, A, StateBuilder, selfplay
 

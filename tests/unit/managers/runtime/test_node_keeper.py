@@ -15,7 +15,7 @@ from managers.machine.trend_conditions import find_trend_conditions, forecast_di
 from managers.runtime.circuit_breaker import CircuitBreaker, StoredCircuit
 from managers.runtime.condition import Condition
 from managers.state.cluster_state import ClusterState
-from managers.state.members import RoleLease
+from managers.state.records.members import RoleLease
 from ringrift_core.errors import StorageError
 
 

@@ -6,14 +6,14 @@ from typing import get_args
 
 import pytest
 
-from managers.state import apply as reducer
 from managers.state import commands as asked
-from managers.state import learners
-from managers.state.apply import WorkingState, apply, derive_seed
 from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind
-from managers.state.learners import DataCount
+from managers.state.records import learners
+from managers.state.records.learners import DataCount
+from managers.state.records.tasks import GateOptions
+from managers.state.reducers import apply as reducer
+from managers.state.reducers.apply import WorkingState, apply, derive_seed
 from managers.state.refusal import CommandRefused, RefusalCode
-from managers.state.tasks import GateOptions
 from tests.commanded import GAME, START, StateBuilder, digest, promotion, selfplay, training, training_outcome
 
 HALT = asked.HaltAll(by="me", reason="smoke")

@@ -6,11 +6,11 @@ import pytest
 from pydantic import BaseModel, TypeAdapter
 
 from managers.cluster.heartbeats import NodeReport
+from managers.deciders.audit.implausible_records import find_implausible_outcomes, find_implausible_records
 from managers.state.bounds import BOUNDS, COUNT_MAX, find_violation
 from managers.state.commands import Command, Join, ReportDataCount
-from managers.state.learners import DataCount, Learner
-from managers.state.tasks import GauntletOutcome
-from managers.state.untrue import find_implausible_outcomes, find_implausible_records
+from managers.state.records.learners import DataCount, Learner
+from managers.state.records.tasks import GauntletOutcome
 from p2p.membership.heartbeat import HeartbeatResponse
 from p2p.net.command_rights import RIGHTS
 from tests.commanded import GAME, StateBuilder, digest, gauntlet_outcome, training_outcome

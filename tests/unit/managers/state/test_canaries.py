@@ -3,8 +3,8 @@
 import pytest
 
 from managers.state import commands as asked
-from managers.state.learners import CanaryJobGames
-from managers.state.tasks import CanaryBlocks, CanaryOutcome
+from managers.state.records.learners import CanaryJobGames
+from managers.state.records.tasks import CanaryBlocks, CanaryOutcome
 from tests.commanded import (
     GAME,
     GAME_OF_THREE,

@@ -2,9 +2,9 @@
 
 import asyncio
 
-from managers.state.cluster_role import LEASE_S, RENEW_BEFORE_S, ExclusiveRole
 from managers.state.commands import TakeRole
-from managers.state.members import DISTILLATION_LEADER
+from managers.state.exclusive_role import LEASE_S, RENEW_BEFORE_S, ExclusiveRole
+from managers.state.records.members import DISTILLATION_LEADER
 from ringrift_core.errors import StorageError
 from tests.commanded import StateBuilder
 

@@ -23,7 +23,7 @@ from managers.state.commands import (
     encode,
 )
 from managers.state.machine import StateMachine
-from managers.state.members import RENTER, NodeOrigin
+from managers.state.records.members import RENTER, NodeOrigin
 from managers.state.schema import NotFinalizedError
 from p2p.backup.restore import build_new_cluster_state
 from p2p.net.command_rights import authorize_command

@@ -3,10 +3,10 @@
 import pytest
 
 from managers.state import commands as asked
-from managers.state import jobs as queue
 from managers.state.cluster_state import TransitionKind
-from managers.state.jobs import JobStatus
-from managers.state.tasks import GateOptions
+from managers.state.records import jobs as queue
+from managers.state.records.jobs import JobStatus
+from managers.state.records.tasks import GateOptions
 from tests.commanded import (
     GAME,
     GAME_OF_THREE,

@@ -3,12 +3,12 @@
 import pytest
 
 from managers.state import commands as asked
-from managers.state import learners as learn
 from managers.state.cluster_state import TransitionKind
-from managers.state.learners import ChampionBaseline, DataCount, NetStatus
-from managers.state.record import TEXT_MAX
-from managers.state.tasks import GateOptions, GauntletTask
-from managers.state.wording import net_status_reason
+from managers.state.reason_text import net_status_reason
+from managers.state.records import learners as learn
+from managers.state.records.base import TEXT_MAX
+from managers.state.records.learners import ChampionBaseline, DataCount, NetStatus
+from managers.state.records.tasks import GateOptions, GauntletTask
 from ringrift_core.evaluation.odds import elo_to_win_rate
 from tests.commanded import (
     GAME,

@@ -11,12 +11,12 @@ from pydantic import BaseModel, ValidationError
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState, CommandResult, LatestResponse, StateTransition
 from managers.state.commands import Command, decode, encode
-from managers.state.experiments import ExperimentArm
-from managers.state.jobs import Job
-from managers.state.learners import DataCount, Learner, NetRecord, ReportedCanaryBlocks
 from managers.state.machine import StateMachine
-from managers.state.record import TEXT_MAX
-from managers.state.tasks import (
+from managers.state.records.base import TEXT_MAX
+from managers.state.records.experiments import ExperimentArm
+from managers.state.records.jobs import Job
+from managers.state.records.learners import DataCount, Learner, NetRecord, ReportedCanaryBlocks
+from managers.state.records.tasks import (
     GateOptions,
     SelfplayOpponent,
     SelfplayTask,

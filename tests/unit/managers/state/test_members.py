@@ -4,8 +4,8 @@ import pytest
 from pydantic import ValidationError
 
 from managers.state import commands as asked
-from managers.state import members as people
 from managers.state.cluster_state import TransitionKind
+from managers.state.records import members as people
 from tests.commanded import START, StateBuilder, selfplay, selfplay_outcome
 
 KEY, OTHER_KEY = "A" * 43, "B" * 42 + "A"

@@ -4,10 +4,10 @@ import pytest
 
 from managers.deciders.learning.promotion_controller import passed_nets
 from managers.promotion.result import last_evaluation
-from managers.state import learners, net_labels
 from managers.state.commands import LabelNet, QueueGauntlet
-from managers.state.net_labels import choose_free_name, normalize_name
-from managers.state.tasks import GateOptions
+from managers.state.records import learners, net_labels
+from managers.state.records.net_labels import choose_free_name, normalize_name
+from managers.state.records.tasks import GateOptions
 from p2p.exchange.net_eviction import unneeded_nets
 from ringrift_core.errors import RulesError
 from tests.commanded import GAME, StateBuilder, add_net_command, digest, gauntlet_outcome

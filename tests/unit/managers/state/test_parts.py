@@ -3,7 +3,7 @@
 import pytest
 
 from managers.state.commands import Complete, Enqueue, Fail
-from managers.state.jobs import JobStatus
+from managers.state.records.jobs import JobStatus
 from tests.commanded import gauntlet_outcome
 from tests.unit.managers.splitting import PLAYED, SplitGauntletState
 

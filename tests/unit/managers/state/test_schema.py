@@ -5,7 +5,7 @@ import pytest
 from managers.state.codec import encode_command
 from managers.state.commands import Command, FinalizeUpgrade, HaltAll, decode, encode
 from managers.state.machine import StateMachine
-from managers.state.record import StateRecord
+from managers.state.records.base import StateRecord
 from managers.state.schema import NotFinalizedError, added_in, require_schema, required_schema
 
 MACHINE = StateMachine()

@@ -14,7 +14,7 @@ from managers.state.cluster_state import ClusterState, snapshot_format
 from managers.state.codec import encode_command, encode_state
 from managers.state.commands import Command, FinalizeUpgrade, HaltAll
 from managers.state.machine import StateMachine
-from managers.state.schema_marks import SCHEMA_NEWEST, SchemaTooNewError, read_finalized_schema
+from managers.state.schema_detection import SCHEMA_NEWEST, SchemaTooNewError, read_finalized_schema
 from p2p.backup.backup import write_backup
 from p2p.backup.restore import restore
 from p2p.consensus.channel import VERSION_BY_SCHEMA, VERSIONS

@@ -5,8 +5,8 @@ import pytest
 from managers.deciders.learning.shadow_tournament import ShadowTournament
 from managers.state.codec import encode_state
 from managers.state.commands import FinalizeUpgrade
-from managers.state.ratings import search_adjusted_elo
-from managers.state.tasks import AgentRating
+from managers.state.records.ratings import search_adjusted_elo
+from managers.state.records.tasks import AgentRating
 from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, A, B, C, StateBuilder, canary_outcome, gauntlet_outcome
 

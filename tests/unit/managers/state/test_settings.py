@@ -1,7 +1,7 @@
 """The settings in the state: compare-and-set, limits, exact values."""
 
 from managers.state.commands import ChangeSettings
-from managers.state.settings import HISTORY_MAX, KEYS_MAX, VALUES_BYTES_MAX
+from managers.state.records.settings import HISTORY_MAX, KEYS_MAX, VALUES_BYTES_MAX
 from tests.commanded import StateBuilder
 
 

@@ -1,8 +1,8 @@
 """Counts of what ever happened: each thing once, whatever is forgotten later."""
 
 from managers.state.commands import Cancel, ExpireLeases, Fail
-from managers.state.jobs import LOSSES_MAX
-from managers.state.learners import Learner
+from managers.state.records.jobs import LOSSES_MAX
+from managers.state.records.learners import Learner
 from tests.commanded import GAME, NODE, StateBuilder, digest, rollback, single_node
 
 

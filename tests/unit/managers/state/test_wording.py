@@ -10,9 +10,9 @@ import managers.state
 from managers.state.cluster_state import CommandResult
 from managers.state.codec import decode_result
 from managers.state.commands import Cancel, Drain
-from managers.state.jobs import JobEndCause
+from managers.state.reason_text import JOB_CAUSES, REFUSALS, job_reason
+from managers.state.records.jobs import JobEndCause
 from managers.state.refusal import CommandRefusal, RefusalCode
-from managers.state.wording import JOB_CAUSES, REFUSALS, job_reason
 from tests.commanded import StateBuilder
 
 

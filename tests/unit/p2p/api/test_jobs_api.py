@@ -10,7 +10,7 @@ from managers.events.transition_events import derive_events
 from managers.jobs.job_log import RotatingJobLog
 from managers.report.status import JobActivity
 from managers.state.commands import Assign, Complete, Fail, Join, Start
-from managers.state.tasks import TrainingOutcome
+from managers.state.records.tasks import TrainingOutcome
 from p2p.api import logs_api
 from p2p.net.node_calls import CallRefusedError
 from tests.commanded import NODE, StateBuilder, digest, single_node

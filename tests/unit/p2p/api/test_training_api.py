@@ -7,8 +7,8 @@ from aiohttp.test_utils import TestClient, TestServer
 from aiohttp.web import Application
 
 from managers.state.commands import Join, ReportDataCount
-from managers.state.learners import DataCount
-from managers.state.tasks import TrainingTask
+from managers.state.records.learners import DataCount
+from managers.state.records.tasks import TrainingTask
 from p2p.api.node_api import build_route_defs
 from p2p.api.training_api import training_handlers
 from p2p.net.errors import error_middleware

@@ -10,9 +10,9 @@ import pytest
 
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import DutyRegistry
-from managers.state.cluster_role import ExclusiveRole
 from managers.state.commands import TakeRole
-from managers.state.members import EXTERNAL_SYNC_LEADER
+from managers.state.exclusive_role import ExclusiveRole
+from managers.state.records.members import EXTERNAL_SYNC_LEADER
 from p2p.backup import external_sync
 from p2p.backup.external_sync import HOUR_S, MISSED_MAX, POSTPONED_MAX, RETRY_S, BackupScheduler
 from tests.commanded import StateBuilder

@@ -1,9 +1,9 @@
 """What a new cluster knows of the old one."""
 
 from managers.state.commands import FoundCluster, Join, ReportDataCount, SetVoters, TakeRole
-from managers.state.jobs import JobStatus
-from managers.state.learners import DataCount
-from managers.state.members import LEADER
+from managers.state.records.jobs import JobStatus
+from managers.state.records.learners import DataCount
+from managers.state.records.members import LEADER
 from p2p.backup.restore import build_new_cluster_state
 from tests.commanded import GAME, NODE, digest, single_node
 

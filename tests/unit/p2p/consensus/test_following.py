@@ -25,8 +25,8 @@ from managers.state.commands import (
     encode,
 )
 from managers.state.machine import StateMachine
-from managers.state.members import LEADER
 from managers.state.ports import BusyError
+from managers.state.records.members import LEADER
 from p2p.consensus import following as following_module
 from p2p.consensus.following import NonVoterConsensus, NonVoterTiming, NoVoterError, ProposeResponse
 from p2p.consensus.state_copy import read_state_copy

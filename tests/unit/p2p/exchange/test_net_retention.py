@@ -10,7 +10,7 @@ import pytest
 
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import Enqueue
-from managers.state.tasks import SelfplayTask
+from managers.state.records.tasks import SelfplayTask
 from p2p.exchange import net_eviction
 from p2p.exchange.net_eviction import choose_evicted_nets, unneeded_nets
 from p2p.exchange.net_retention import NetRetention

@@ -11,7 +11,7 @@ from managers.files.file_ref import FileRef
 from managers.files.shard_table import ShardTable
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import ReportDataCount
-from managers.state.learners import DataCount
+from managers.state.records.learners import DataCount
 from p2p.exchange import retention
 from p2p.exchange.retention import ShardRetention, find_expired_shards
 from ringrift_core.config.node_section import NodeSettings

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from managers.state.tasks import (
+from managers.state.records.tasks import (
     CanaryTask,
     GateOptions,
     GauntletTask,

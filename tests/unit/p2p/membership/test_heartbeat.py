@@ -17,8 +17,8 @@ from managers.state.bounds import OUT_OF_BOUNDS
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Command, CommandPayload, FoundCluster, Join, TakeRole, encode
 from managers.state.machine import StateMachine
-from managers.state.members import LEADER
-from managers.state.settings import ClusterSettings
+from managers.state.records.members import LEADER
+from managers.state.records.settings import ClusterSettings
 from p2p.api.heartbeat_api import heartbeat_handlers
 from p2p.membership.heartbeat import BAD_BODY, PATH, Clocks, HeartbeatResponse, HeartbeatSender, HeartbeatTimes
 from p2p.net.node_calls import CallRefusedError, UnreachableError

@@ -12,8 +12,8 @@ from managers.deciders.voter_policy import choose_voters
 from managers.files.file_ref import FileRef
 from managers.state.cluster_state import CommandResult
 from managers.state.commands import CommandPayload, Complete, ReportDataCount, SetVoters, TakeRole
-from managers.state.learners import DataCount
-from managers.state.members import LEADER
+from managers.state.records.learners import DataCount
+from managers.state.records.members import LEADER
 from p2p.membership.member_orders import MemberAdmin, MemberResponse
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import CallRefusedError, UnreachableError

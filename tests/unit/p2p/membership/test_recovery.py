@@ -23,7 +23,7 @@ from managers.state.commands import (
     encode,
 )
 from managers.state.machine import StateMachine
-from managers.state.members import LEADER
+from managers.state.records.members import LEADER
 from p2p.cli.node import app
 from p2p.consensus.codec import NO_OP, encode_payloads
 from p2p.consensus.requests import TAG_BYTES

@@ -10,7 +10,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from managers.runtime.circuit_breaker import CircuitBreaker
-from managers.state.members import CLOCK_SESSION_MIN, Member
+from managers.state.records.members import CLOCK_SESSION_MIN, Member
 from p2p.api.cluster_reach_api import reachability_handlers
 from p2p.membership.peer_calls import KeyProofClient
 from p2p.membership.reach import DialBackService, is_member_at_address

@@ -23,8 +23,8 @@ from managers.state.commands import (
     TakeRole,
     YieldRole,
 )
-from managers.state.learners import DataCount
-from managers.state.members import LEADER, RENTER
+from managers.state.records.learners import DataCount
+from managers.state.records.members import LEADER, RENTER
 from p2p.net.command_rights import RIGHTS, authorize_command
 from p2p.net.refusal import Refusal
 from tests.commanded import GAME, StateBuilder, selfplay, selfplay_outcome

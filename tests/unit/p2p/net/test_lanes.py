@@ -10,8 +10,8 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from managers.state.commands import FoundCluster, Join
-from managers.state.members import CLOCK_SESSION_MIN
 from managers.state.ports import BusyError
+from managers.state.records.members import CLOCK_SESSION_MIN
 from p2p.api.routes import ROUTES
 from p2p.net import relays
 from p2p.net.connection_places import ConnectionLimits, ConnectionSlot, ConnectionSlots

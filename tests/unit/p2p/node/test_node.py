@@ -13,7 +13,7 @@ import p2p.client
 from managers.events.transition_text import ActivityLine
 from managers.report.status_records import NodeStatus
 from managers.state.commands import Promote
-from managers.state.tally import count_promotions
+from managers.state.reducers.lifetime_counts import count_promotions
 from p2p.node.node_server import log_outcome
 from p2p.node.running import running_node
 from p2p.node.stop import ShutdownState, preemption_signals

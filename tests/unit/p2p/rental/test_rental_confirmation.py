@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from managers.audit.member_reliability import MemberReliability
 from managers.rental.ledger import Ledger, Rental, RentalPhase
 from managers.runtime.live_settings import LiveSettings
-from managers.state.members import RENTER
+from managers.state.records.members import RENTER
 from p2p.rental.rental_confirmation import confirm_rented_guests
 from ringrift_core.config.schema import Settings
 from tests.lone_node import StubNode

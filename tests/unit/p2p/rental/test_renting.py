@@ -7,9 +7,9 @@ import pytest
 
 from managers.rental.cost_report import BudgetRequest
 from managers.rental.ledger import Ledger
-from managers.state.cluster_role import LEASE_S
 from managers.state.commands import Join, SetVoters
-from managers.state.members import RENTER
+from managers.state.exclusive_role import LEASE_S
+from managers.state.records.members import RENTER
 from p2p.net.credentials import SecretToken
 from p2p.net.node_calls import CallError
 from p2p.rental.ledger_file import LedgerFile

@@ -5,8 +5,8 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from managers.state.members import Member, NodeOrigin
-from managers.state.record import Count, Name, PublicKey, StateRecord, Time
+from managers.state.records.base import Count, Name, PublicKey, StateRecord, Time
+from managers.state.records.members import Member, NodeOrigin
 from managers.state.refusal import CommandRefused, RefusalCode
 
 GUEST_NAME = re.compile(r"guest\.[0-9a-f]{8}")  # the syntax that manifests and ledgers require; it grants nothing

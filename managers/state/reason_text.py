@@ -4,9 +4,9 @@ from collections import defaultdict
 from collections.abc import Mapping
 
 from managers.state.cluster_state import CommandResult
-from managers.state.jobs import Job, JobEndCause
-from managers.state.learners import NetRecord
-from managers.state.record import truncate
+from managers.state.records.base import truncate
+from managers.state.records.jobs import Job, JobEndCause
+from managers.state.records.learners import NetRecord
 from managers.state.refusal import RefusalCode
 
 REFUSALS: Mapping[RefusalCode, str] = {

@@ -12,11 +12,6 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from managers.state import commands as asked
-from managers.state import experiment_commands, identity
-from managers.state import jobs as queue
-from managers.state import learners as learn
-from managers.state import members as people
-from managers.state.child_jobs import find_orphans, require_parent
 from managers.state.cluster_state import (
     ClusterState,
     CommandResult,
@@ -25,16 +20,17 @@ from managers.state.cluster_state import (
     TransitionKind,
     snapshot_format,
 )
-from managers.state.experiments import require_open_trial
-from managers.state.jobs import Job, JobEndCause, JobStatus
-from managers.state.learners import Learner
-from managers.state.net_labels import label_net
-from managers.state.record import append_bounded
-from managers.state.refusal import CommandRefusal, CommandRefused, RefusalCode
-from managers.state.run_history import LossCurve, RunRecord, append_run, rebuild_history
-from managers.state.settings import ClusterSettings, Provenance, add_revision
-from managers.state.tally import count_transitions
-from managers.state.tasks import (
+from managers.state.records import jobs as queue
+from managers.state.records import learners as learn
+from managers.state.records import members as people
+from managers.state.records.base import append_bounded
+from managers.state.records.experiments import require_open_trial
+from managers.state.records.jobs import Job, JobEndCause, JobStatus, find_orphans, require_parent
+from managers.state.records.learners import Learner
+from managers.state.records.net_labels import label_net
+from managers.state.records.run_history import LossCurve, RunRecord, append_run, rebuild_history
+from managers.state.records.settings import ClusterSettings, Provenance, add_revision
+from managers.state.records.tasks import (
     CanaryOutcome,
     CanaryTask,
     ChildTask,
@@ -48,6 +44,9 @@ from managers.state.tasks import (
     TrialOutcome,
     TrialTask,
 )
+from managers.state.reducers import experiment_commands, membership
+from managers.state.reducers.lifetime_counts import count_transitions
+from managers.state.refusal import CommandRefusal, CommandRefused, RefusalCode
 from ringrift_core.game.config_key import ConfigKey
 
 CLIENTS_MAX = 4096  # whose last answers are remembered
@@ -450,7 +449,7 @@ def _finalize_upgrade(change: WorkingState, payload: asked.FinalizeUpgrade) -> N
 
 def _join_member(change: WorkingState, payload: asked.Join) -> None:
     member = people.Member(**payload.model_dump(exclude={"kind"}), joined_at=change.now)
-    change.state = identity.join(change.state, member)
+    change.state = membership.join(change.state, member)
     change.record(TransitionKind.MEMBER_JOINED, node=payload.node)
     _revoke_leases(change, payload.node, payload.session, JobEndCause.NODE_RESTARTED)
 
@@ -463,13 +462,13 @@ def _report_network(change: WorkingState, payload: asked.ReportNetwork) -> None:
 
 
 def _drain_node(change: WorkingState, payload: asked.Drain) -> None:
-    change.state = identity.drain(change.state, payload.node, draining=payload.draining)
+    change.state = membership.drain(change.state, payload.node, draining=payload.draining)
     change.record(TransitionKind.MEMBER_CHANGED, node=payload.node)
 
 
 def _remove_member(change: WorkingState, payload: asked.Leave) -> None:
     member = change.state.members.get(payload.node)
-    change.state = identity.leave(change.state, payload.node)
+    change.state = membership.leave(change.state, payload.node)
     if member is None:
         return
     if payload.node in change.state.voters:
@@ -565,11 +564,11 @@ _REDUCERS: Mapping[type, Callable[[WorkingState, Any], None]] = {
     asked.FinalizeUpgrade: _finalize_upgrade,
     asked.Join: _join_member,
     asked.ReportNetwork: _report_network,
-    asked.Invite: _without_transitions(identity.add_invitation),
-    asked.ConfirmRentals: _without_transitions(identity.confirm_rentals),
-    asked.AddViewToken: _without_transitions(identity.add_view_token),
-    asked.SetAdminToken: _without_transitions(identity.set_admin_token),
-    asked.RevokeAdminToken: _without_transitions(identity.revoke_admin_token),
+    asked.Invite: _without_transitions(membership.add_invitation),
+    asked.ConfirmRentals: _without_transitions(membership.confirm_rentals),
+    asked.AddViewToken: _without_transitions(membership.add_view_token),
+    asked.SetAdminToken: _without_transitions(membership.set_admin_token),
+    asked.RevokeAdminToken: _without_transitions(membership.revoke_admin_token),
     asked.ExpireLeases: _expire_leases,
     asked.Drain: _drain_node,
     asked.Leave: _remove_member,

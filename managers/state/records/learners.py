@@ -12,8 +12,7 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from managers.state.bounds import bounded_sum
-from managers.state.jobs import Job, JobEndCause, JobStatus
-from managers.state.record import (
+from managers.state.records.base import (
     ELO_MAX,
     Count,
     Digest,
@@ -26,10 +25,9 @@ from managers.state.record import (
     Text,
     Time,
 )
-from managers.state.refusal import CommandRefused, RefusalCode
-from managers.state.run_history import RunHistory, apply_ratings
-from managers.state.schema import added_in
-from managers.state.tasks import (
+from managers.state.records.jobs import Job, JobEndCause, JobStatus
+from managers.state.records.run_history import RunHistory, apply_ratings
+from managers.state.records.tasks import (
     AgentRating,
     CanaryBlocks,
     CanaryOutcome,
@@ -40,6 +38,8 @@ from managers.state.tasks import (
     TrainingOutcome,
     TrainingTask,
 )
+from managers.state.refusal import CommandRefused, RefusalCode
+from managers.state.schema import added_in
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.sections import SyncStrategyName
 from ringrift_core.evaluation.odds import elo_to_win_rate
@@ -197,7 +197,7 @@ class Learner(StateRecord):
     rated_at: Time | None = None
     rated_search: SearchVersion = added_in(2, 1)  # of all nets in `ratings`
     search_gain: Elo = added_in(2, 0.0)  # what the champion gained when `rated_search` last changed
-    tally: dict[Name, Count] = Field(default_factory=dict)  # counts over all time (tally.py)
+    tally: dict[Name, Count] = Field(default_factory=dict)  # counts over all time (reducers/lifetime_counts.py)
     sync_override: SyncOverride | None = added_in(2, None)  # the latest
     history: RunHistory = added_in(2, ())
 

@@ -2,10 +2,16 @@
 
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import AdoptVariant, DiscardTrials, EndExperiment, ReportExperimentUsage, StartExperiment
-from managers.state.experiments import AdoptedVariant, Experiment, add_experiment, add_trial_result, require_running
-from managers.state.jobs import Job
+from managers.state.records.experiments import (
+    AdoptedVariant,
+    Experiment,
+    add_experiment,
+    add_trial_result,
+    require_running,
+)
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import TrialOutcome, TrialTask
 from managers.state.refusal import CommandRefused, RefusalCode
-from managers.state.tasks import TrialOutcome, TrialTask
 
 
 def start_experiment(state: ClusterState, payload: StartExperiment, now: float) -> ClusterState:

@@ -8,7 +8,7 @@ from typing import Annotated
 
 from pydantic import Field
 
-from managers.state.learners import Learner, NetRecord, require_net, with_net
+from managers.state.records.learners import Learner, NetRecord, require_net, with_net
 from managers.state.refusal import CommandRefused, RefusalCode
 from ringrift_core.errors import InvalidArgumentError
 

@@ -2,12 +2,12 @@
 
 from typing import TypeVar
 
-from managers.state import members
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import AddViewToken, ConfirmRentals, Invite, RevokeAdminToken, SetAdminToken
-from managers.state.members import Member, NodeOrigin
+from managers.state.records import members
+from managers.state.records.members import Member, NodeOrigin
+from managers.state.records.tokens import AdminTokenRecord, PendingGuest, ViewToken
 from managers.state.refusal import CommandRefused, RefusalCode
-from managers.state.tokens import AdminTokenRecord, PendingGuest, ViewToken
 
 T = TypeVar("T")
 Node = TypeVar("Node", Member, PendingGuest)

@@ -10,7 +10,7 @@ from typing import Annotated
 
 from pydantic import Field, StrictBool, StrictFloat, StrictInt, StrictStr
 
-from managers.state.record import Count, Name, StateRecord, Text, Time
+from managers.state.records.base import Count, Name, StateRecord, Text, Time
 from managers.state.refusal import CommandRefused, RefusalCode
 from ringrift_core.config.catalog import format_yaml
 

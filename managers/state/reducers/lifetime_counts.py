@@ -5,8 +5,8 @@ Names are `training.STATUS` (succeeded, failed, cancelled, lost), `verdict.VERDI
 """
 
 from managers.state.cluster_state import ClusterState, StateTransition, TransitionKind
-from managers.state.learners import Learner
-from managers.state.tasks import GauntletOutcome, is_dry_run
+from managers.state.records.learners import Learner
+from managers.state.records.tasks import GauntletOutcome, is_dry_run
 
 
 def count_transitions(state: ClusterState, transitions: tuple[StateTransition, ...]) -> ClusterState:

@@ -1,8 +1,10 @@
-"""The job queue: jobs are queued, leased to a node, run and end.
+"""The job queue: jobs are queued, leased to a node, run and end; child jobs end with their training run.
 
 Each assignment gives the job a new fence (fencing token), the seq of the assignment; commands with another fence come
 from an outdated assignment and are refused. A job returns to the queue in three ways: a failure costs an attempt, the
 loss of its node is counted as a loss, a release costs nothing.
+
+The command that takes away a child's purpose also cancels it, so no core is held for a run that is gone.
 """
 
 from collections.abc import Iterator
@@ -12,22 +14,25 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from managers.state.record import Count, Name, StateRecord, Text, Time, append_bounded
-from managers.state.refusal import CommandRefused, RefusalCode
-from managers.state.schema import added_in
-from managers.state.tasks import (
+from managers.state.records.base import Count, Name, StateRecord, Text, Time, append_bounded
+from managers.state.records.tasks import (
     ChildTask,
     GauntletOutcome,
     GauntletPartTask,
     GauntletTask,
     HelperTask,
     JobOutcome,
+    RivalTask,
     SelfplayTask,
     Task,
     TrainingTask,
     TrialTask,
     effective_task,
+    is_child_task,
+    is_size_contest,
 )
+from managers.state.refusal import CommandRefused, RefusalCode
+from managers.state.schema import added_in
 from ringrift_core.config.field_types import NetSize
 
 FINISHED_MAX = 10_000  # ended jobs that the state remembers
@@ -49,7 +54,7 @@ class JobStatus(StrEnum):
 
 
 class JobEndCause(StrEnum):
-    """The causes of an attempt's end that the state or a decider knows; wording.py has the text for people."""
+    """The causes of an attempt's end that the state or a decider knows; reason_text.py has the text for people."""
 
     OUT_OF_MEMORY = "out_of_memory"
     LEASE_EXPIRED = "lease_expired"
@@ -301,3 +306,41 @@ def _finish_job(jobs: JobTable, job: Job, status: JobStatus, now: float, **chang
     del active[job.id]
     finished = append_bounded(jobs.finished, job.id, ended, FINISHED_MAX)
     return jobs.model_copy(update={"active": active, "finished": finished})
+
+
+def require_parent(jobs: JobTable, task: ChildTask) -> None:
+    """Refuse a new child job unless its run can use it."""
+    if _orphan_reason(jobs, task, is_assigned=False):
+        raise CommandRefused(RefusalCode.TRAINING_NOT_RUNNING, job=task.run)
+
+
+def assigned_helpers(jobs: JobTable, run: Job) -> list[Job]:
+    """The helpers of a run's present assignment that have a node, by rank."""
+    by_rank = {
+        job.task.rank: job
+        for job in jobs.active.values()
+        if job.task.kind == "helper" and job.task.run_fence == run.fence and job.status in ASSIGNED
+    }
+    return [by_rank[rank] for rank in sorted(by_rank)]
+
+
+def find_orphans(jobs: JobTable) -> Iterator[tuple[Job, str]]:
+    """The child jobs that must end, each with the reason."""
+    for job in jobs.active.values():
+        if is_child_task(job.task) and (reason := _orphan_reason(jobs, job.task, is_assigned=job.status in ASSIGNED)):
+            yield job, reason
+
+
+def _orphan_reason(jobs: JobTable, task: ChildTask, *, is_assigned: bool) -> str:
+    run = next(iter(jobs.for_game(task.game, "training")), None)
+    if isinstance(task, RivalTask) and run is not None and is_size_contest(run.task):
+        return "a contest needs the larger net"
+    if run is None or run.id != task.run:
+        # A rival takes longer than a short run, and would never finish if it had to stop when that run succeeds.
+        is_aborted = task.run in jobs.finished and jobs.finished[task.run].status is not JobStatus.SUCCEEDED
+        return "" if isinstance(task, RivalTask) and is_assigned and not is_aborted else f"{task.run} has ended"
+    if not isinstance(task, HelperTask):
+        return ""
+    if run.pace is None or run.fence != task.run_fence:
+        return f"{run.id} was interrupted"
+    return "" if run.pace.size == task.training.size else f"{run.id} has moved on to its second net"

@@ -4,9 +4,9 @@ from collections.abc import Awaitable, Callable
 
 from managers.state.cluster_state import CommandResult
 from managers.state.commands import CommandPayload, TakeRole, YieldRole
-from managers.state.members import RoleLease
 from managers.state.ports import StateSource
 from managers.state.proposer import Clock
+from managers.state.records.members import RoleLease
 from ringrift_core.errors import StorageError
 
 LEASE_S = 400.0

@@ -10,9 +10,9 @@ from typing import Annotated
 from pydantic import Field
 
 from managers.state.bounds import COUNT_MAX
-from managers.state.jobs import Job
-from managers.state.record import Count, Digest, Elo, Name, StateRecord, Time
-from managers.state.tasks import AgentRating, TrainingOutcome, TrainingTask
+from managers.state.records.base import Count, Digest, Elo, Name, StateRecord, Time
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import AgentRating, TrainingOutcome, TrainingTask
 
 RUNS_MAX = 256
 RECENT_RUNS = 16  # are not thinned out, because their gauntlets may be pending

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable
 
-from managers.state.learners import Learner
-from managers.state.tasks import AgentRating
+from managers.state.records.learners import Learner
+from managers.state.records.tasks import AgentRating
 
 
 def find_rating(ratings: Iterable[AgentRating], sha256: str) -> AgentRating | None:

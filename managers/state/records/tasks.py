@@ -7,7 +7,18 @@ from typing import Annotated, Literal, TypeGuard
 
 from pydantic import Field
 
-from managers.state.record import Count, Digest, Elo, Game, Name, Saturated, SearchVersion, StateRecord, Stem, Text
+from managers.state.records.base import (
+    Count,
+    Digest,
+    Elo,
+    Game,
+    Name,
+    Saturated,
+    SearchVersion,
+    StateRecord,
+    Stem,
+    Text,
+)
 from managers.state.schema import added_in
 from ringrift_core.config.field_types import NetSize, NetVersion
 from ringrift_core.config.hyperparameters import Hyperparameters
@@ -101,7 +112,7 @@ class TrainingTask(Hyperparameters, TrainingTaskBase):
 
 
 class ChildTask(StateRecord):
-    """Optional training on another machine that belongs to a training job (child_jobs.py)."""
+    """Optional training on another machine that belongs to a training job (jobs.py)."""
 
     SINCE = 2
 

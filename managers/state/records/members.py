@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from managers.state.bounds import find_violation, within_bounds
-from managers.state.record import Address, Count, IpAddress, Name, PublicKey, StateRecord, Text, Time
+from managers.state.records.base import Address, Count, IpAddress, Name, PublicKey, StateRecord, Text, Time
 from managers.state.refusal import CommandRefused, RefusalCode
 from managers.state.schema import added_in
 

@@ -1,0 +1,4 @@
+"""Applies commands to the whole replicated state, with the effects that cross subjects; pure and total.
+
+Open first: apply.py.
+"""
