@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from managers.report.status_records import NodeStatus
-from p2p.api.scheduling_records import ExportResponse
+from p2p.api.schemas.manual_steps import ExportResponse
 from p2p.cli.node_target import TOKEN, call_node, choose_node, parse_json
 from p2p.client.experiments import ExperimentClient
 from p2p.client.pipeline_actions import EXPORT_S

@@ -11,9 +11,9 @@ from typing import Any
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
-from p2p.api.access import load_listener_security
-from p2p.api.node_api import build_node_app
+from p2p.api.listener_security import load_listener_security
 from p2p.api.request_metrics import RequestMetrics
+from p2p.api.server import build_node_app
 from p2p.net.credentials import ADMIN_VARIABLE
 from p2p.node.node_server import NodeServer
 from ringrift_core.config.node_section import NodeSettings

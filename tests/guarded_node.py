@@ -12,11 +12,11 @@ from dataclasses import dataclass, field
 
 from aiohttp import web
 
-from p2p.api.access import list_allowed_hosts
-from p2p.api.forms import EmptyBody
-from p2p.api.guard import PRINCIPAL, SENDER, AuthContext, auth_middleware
-from p2p.api.node_api import build_route_defs
-from p2p.api.session_api import session_handlers
+from p2p.api.auth_middleware import PRINCIPAL, SENDER, AuthContext, auth_middleware
+from p2p.api.listener_security import list_allowed_hosts
+from p2p.api.public.sessions import session_handlers
+from p2p.api.schemas.requests import EmptyBody
+from p2p.api.server import build_route_defs
 from p2p.net.cluster_tokens import ClusterTokenVerifier
 from p2p.net.connection_limits import ConnectionAcceptor, ConnectionHandler, create_limited_runner
 from p2p.net.connection_places import ConnectionLimits

@@ -25,23 +25,21 @@ from managers.runtime.service import ServiceState, ServiceStatus
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import CommandPayload, HaltAll, ResumeAll
 from managers.state.refusal import CommandRefusal, RefusalCode
-from p2p.api.access import ListenerSecurity
-from p2p.api.admin_api import halt_and_daemon_handlers
-from p2p.api.advice_api import advice_handlers
-from p2p.api.cluster_api import elo_and_config_handlers
-from p2p.api.curves_api import curves_handlers
-from p2p.api.elsewhere import PeerQueries
-from p2p.api.event_stream import EventStreams
-from p2p.api.events_api import event_handlers
-from p2p.api.jobs_api import job_handlers
-from p2p.api.logs_api import LogsApi
-from p2p.api.models_api import model_handlers
-from p2p.api.node_api import build_node_app, openapi_handlers
-from p2p.api.nodes_api import NodeRowCache, nodes_handlers
+from p2p.api.admin.halt_and_daemons import halt_and_daemon_handlers
+from p2p.api.event_streams import EventStreams
+from p2p.api.listener_security import ListenerSecurity
+from p2p.api.peer_queries import PeerQueries
+from p2p.api.public.elo_and_config import elo_and_config_handlers
+from p2p.api.public.events import event_handlers
+from p2p.api.public.jobs import job_handlers
+from p2p.api.public.learning_curves import curves_handlers
+from p2p.api.public.logs import LogsApi
+from p2p.api.public.models import model_handlers
+from p2p.api.public.nodes import NodeRowCache, nodes_handlers
+from p2p.api.public.sessions import session_handlers
+from p2p.api.public.status import advice_handlers, status_handlers
 from p2p.api.request_metrics import RequestMetrics
-from p2p.api.server import ServerDependencies
-from p2p.api.session_api import session_handlers
-from p2p.api.status_api import status_handlers
+from p2p.api.server import ServerDependencies, build_node_app, openapi_handlers
 from p2p.net.credentials import Credentials
 from p2p.net.json_answer import Handlers
 from p2p.net.node_calls import CallRefusedError, UnreachableError

@@ -12,9 +12,9 @@ from aiohttp.test_utils import TestServer
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import FoundCluster
-from p2p.api.guard import AuthContext
-from p2p.api.node_api import build_node_app
+from p2p.api.auth_middleware import AuthContext
 from p2p.api.request_metrics import RequestMetrics
+from p2p.api.server import build_node_app
 from p2p.net.credentials import Credentials
 from p2p.net.envelope import RequestVerifier
 from p2p.net.json_answer import Handlers

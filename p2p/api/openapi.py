@@ -8,8 +8,8 @@ import orjson
 from pydantic import BaseModel, ValidationError
 from pydantic.json_schema import models_json_schema
 
-from p2p.api.answers import OpenApiResponse
 from p2p.api.routes import ROUTES, QueryParam, Route
+from p2p.api.schemas.responses import OpenApiResponse
 from p2p.net.principals import EVERYBODY
 
 TITLE = "RingRift node"

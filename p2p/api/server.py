@@ -1,6 +1,6 @@
-"""Opens the node's HTTP listeners: the Unix socket, the main port, and two ports for monitoring.
+"""Builds a node's aiohttp application, and serves it on the Unix socket, the main port and monitoring ports.
 
-    async with listening(answering, node, note, must_listen=True) as found: ...
+async with listening(answering, node, note, must_listen=True) as found: ...
 
 The guard checks every request. Clients of the Unix socket are admins. TCP ports also have connection limits, and TLS
 if it is configured.
@@ -9,7 +9,7 @@ if it is configured.
 import asyncio
 import os
 import socket
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -17,11 +17,13 @@ from pathlib import Path
 from aiohttp import web
 
 from managers.runtime.condition import Condition, ConditionType, Severity
-from p2p.api.access import ListenerSecurity
-from p2p.api.event_stream import EventStreams
-from p2p.api.guard import AuthContext
-from p2p.api.node_api import build_node_app
-from p2p.api.request_metrics import RequestMetrics
+from p2p.api.auth_middleware import AuthContext, auth_middleware
+from p2p.api.event_streams import EventStreams
+from p2p.api.listener_security import ListenerSecurity
+from p2p.api.openapi import openapi_json
+from p2p.api.release_0_1_compat import strip_new_fields_middleware
+from p2p.api.request_metrics import RequestMetrics, request_count_middleware
+from p2p.api.routes import ROUTES, Route
 from p2p.net.connection_limits import (
     ConnectionAcceptor,
     ConnectionHandler,
@@ -29,20 +31,64 @@ from p2p.net.connection_limits import (
     raise_open_file_limit,
 )
 from p2p.net.connection_places import ConnectionLimits
-from p2p.net.json_answer import Handlers
+from p2p.net.errors import error_middleware
+from p2p.net.json_answer import Handlers, raw_json_response
 from p2p.net.node_socket import make_socket_path, remove_socket_record, write_socket_record
 from p2p.net.relays import RelayClient
 from ringrift_core.config.node_section import NodeSettings
-from ringrift_core.errors import StorageError
+from ringrift_core.errors import InvariantError, StorageError
 
+# The largest limit of any route; the guard enforces the limit of each route
+BODY_BYTES_MAX = max(route.body_bytes_max for route in ROUTES)
 CLOSE_S = 2.0  # for responses in progress at shutdown
 BACKLOG = 1024  # all members connect to a new leader at the same time
 RESOLVE_S = 10.0  # to look up the name in node.host
 LIMITS = ConnectionLimits()
 MONITORING_LIMITS = ConnectionLimits(total=64, per_site=16)
 MONITORING_PORTS = ("metrics_port", "health_port")
-
 ShowMessage = Callable[[str], None]
+
+
+def build_node_app(
+    handlers: Handlers, auth: AuthContext, metrics: RequestMetrics, *, aliased: bool = False
+) -> web.Application:
+    """An application with these handlers; with `aliased`, only those that the monitoring ports serve."""
+    middlewares = [
+        request_count_middleware(metrics),
+        error_middleware,
+        auth_middleware(auth),
+        strip_new_fields_middleware,
+    ]
+    app = web.Application(middlewares=middlewares, client_max_size=BODY_BYTES_MAX)
+    routes = [route for route in ROUTES if route.aliased] if aliased else ROUTES
+    app.add_routes(build_route_defs(handlers, routes))
+    return app
+
+
+def build_route_defs(handlers: Handlers, routes: Iterable[Route] = ROUTES) -> list[web.RouteDef]:
+    """The aiohttp routes of all rows that have a handler; InvariantError for a handler without a row."""
+    known = {f"{route.method} {route.pattern}" for route in ROUTES}
+    if unknown := sorted(handlers.keys() - known):
+        raise InvariantError(f"no route is called {', '.join(unknown)}")
+    return [
+        web.route(route.method, route.pattern, handler)
+        if route.method != "GET"
+        else web.get(route.pattern, handler)  # takes HEAD too
+        for route in routes
+        if (handler := handlers.get(f"{route.method} {route.pattern}")) is not None
+    ]
+
+
+def openapi_handlers() -> Handlers:
+    """The handler of `/openapi.json`, which describes the table of routes."""
+    cached: list[str] = []
+
+    async def openapi(_request: web.Request) -> web.Response:
+        if not cached:
+            cached.append(await asyncio.to_thread(openapi_json))
+        return raw_json_response(cached[0])
+
+    return {"GET /openapi.json": openapi}
 
 
 @dataclass(frozen=True, slots=True)

@@ -48,7 +48,7 @@ def show_settings(
     if as_json:
         typer.echo(content)
     else:
-        from p2p.api.answers import ConfigResponse
+        from p2p.api.schemas.responses import ConfigResponse
         from p2p.cli.config_view import format_settings
 
         typer.echo("\n".join(format_settings(parse_json(ConfigResponse, content), path)))
@@ -115,7 +115,7 @@ def diff(
     as_json: RawJsonOption = False,
 ) -> None:
     """Show where the cluster's settings differ from the defaults and from the node's own, or from a file."""
-    from p2p.api.settings_records import ClusterConfig
+    from p2p.api.schemas.settings import ClusterConfig
     from p2p.cli.config_view import format_settings_diff
 
     if file is not None:
@@ -130,7 +130,7 @@ def diff(
 @config.command()
 def history(url: UrlOption = None, data_dir: FolderOption = None, as_json: RawJsonOption = False) -> None:
     """List the latest revisions of the cluster's settings: who changed what, and when."""
-    from p2p.api.settings_records import ConfigHistory
+    from p2p.api.schemas.settings import ConfigHistory
     from p2p.cli.config_view import format_history
 
     content = call_node(choose_node(url, data_dir), "/config/history")
@@ -205,7 +205,7 @@ def _parse_assignments(assignments: list[str]) -> dict[str, str]:
 
 
 def _send_settings_change(node: NodeTarget, path: str, body: Mapping[str, object], *, as_json: bool) -> None:
-    from p2p.api.settings_records import ConfigChangeResult
+    from p2p.api.schemas.settings import ConfigChangeResult
     from p2p.cli.config_view import format_change_result
 
     content = call_node(node, path, "POST", body)

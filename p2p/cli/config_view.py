@@ -4,8 +4,8 @@ from collections.abc import Iterator, Mapping, Set
 from datetime import UTC, datetime
 
 from managers.state.schema import FINALIZE_COMMAND
-from p2p.api.answers import ConfigResponse
-from p2p.api.settings_records import ClusterConfig, ConfigChangeResult, ConfigHistory, SettingChange
+from p2p.api.schemas.responses import ConfigResponse
+from p2p.api.schemas.settings import ClusterConfig, ConfigChangeResult, ConfigHistory, SettingChange
 from p2p.cli.node_view import format_value
 from ringrift_core.config.catalog import all_settings, unknown_setting_error
 

@@ -56,14 +56,14 @@ def daemons(
     if as_json:
         typer.echo(content)
         return
-    from p2p.api.answers import DaemonResponse
+    from p2p.api.schemas.responses import DaemonResponse
 
     typer.echo(f"{name}: {parse_json(DaemonResponse, content).state}")
 
 
 def _start_stopped_daemons(node: NodeTarget, names: Sequence[str], *, as_json: bool) -> None:
     """Start those of some daemons, by default of all, that are down, and show them."""
-    from p2p.api.answers import DaemonsResponse
+    from p2p.api.schemas.responses import DaemonsResponse
     from p2p.client.daemons import UP
 
     daemons = parse_json(DaemonsResponse, call_node(node, "/admin/daemons")).daemons
@@ -75,7 +75,7 @@ def _start_stopped_daemons(node: NodeTarget, names: Sequence[str], *, as_json: b
 
 def _print_daemons(node: NodeTarget, names: Sequence[str] = (), *, as_json: bool) -> None:
     """Show some daemons, by default all; as JSON always all."""
-    from p2p.api.answers import DaemonsResponse
+    from p2p.api.schemas.responses import DaemonsResponse
     from p2p.cli.node_questions import make_console
     from p2p.cli.node_view import daemons_table
 

@@ -59,7 +59,7 @@ def incidents(
 
 def _print_events(node: NodeTarget, since: str | None, types: list[str], *, as_json: bool, follow: bool) -> int:
     """Print the events page by page, and return their number."""
-    from p2p.api.answers import EventsResponse
+    from p2p.api.schemas.responses import EventsResponse
     from p2p.cli.node_view import format_event
 
     cursor, outage_s, count = since, 0.0, 0

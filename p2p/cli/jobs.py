@@ -38,7 +38,7 @@ def _list_or_show_jobs(
     as_json: RawJsonOption = False,
 ) -> None:
     """List the jobs, or show one: its task, its result, and the reason for its state."""
-    from p2p.api.answers import JobResponse, JobsResponse
+    from p2p.api.schemas.responses import JobResponse, JobsResponse
     from p2p.cli.job_view import format_job
     from p2p.cli.node_view import jobs_table
 
@@ -104,7 +104,7 @@ def validate_job_id(job_id: str) -> str:
 
 
 def _print_saved_log_tails(node: NodeTarget, job_id: str, *, as_json: bool) -> None:
-    from p2p.api.answers import LogTailsResponse
+    from p2p.api.schemas.responses import LogTailsResponse
     from p2p.cli.job_view import format_log_tail
 
     content = call_node(node, f"/jobs/{validate_job_id(job_id)}/log-tails?previous=1")
@@ -122,7 +122,7 @@ def _print_saved_log_tails(node: NodeTarget, job_id: str, *, as_json: bool) -> N
 
 def _print_log(node: NodeTarget, job_id: str, *, follow: bool, as_json: bool) -> None:
     """Fetch page by page; a job that has moved continues with the log of its new node."""
-    from p2p.api.answers import JobLogResponse
+    from p2p.api.schemas.responses import JobLogResponse
 
     path, at, log_node, outage_s = f"/jobs/{validate_job_id(job_id)}/log", 0, "", 0.0
     note = ""

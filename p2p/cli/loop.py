@@ -263,7 +263,7 @@ def print_halt_or_resume(
 
 def halt_or_resume(settings: "Settings", name: str, reason: str, url: str | None = None) -> tuple[bool, str]:
     """Halt or resume; returns whether that changed anything, and why not."""
-    from p2p.api.answers import CommandResponse
+    from p2p.api.schemas.responses import CommandResponse
     from p2p.cli.node_target import NodeTarget, call_node, choose_node, parse_json
     from p2p.net.node_errors import NodeUnreachable
 
@@ -278,7 +278,7 @@ def halt_or_resume(settings: "Settings", name: str, reason: str, url: str | None
         return found.changed, found.reason
     require_data_dir(settings)
     from managers.state.commands import HaltAll, ResumeAll
-    from p2p.api.admin_api import ADMIN
+    from p2p.api.admin.halt_and_daemons import ADMIN
 
     command = HaltAll(by=ADMIN, reason=reason) if name == "halt" else ResumeAll(by=ADMIN)
     result = run_coroutine(write_command_offline(settings, command))

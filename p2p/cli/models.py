@@ -41,7 +41,7 @@ def list_models(
         if as_json or any(option is not None for option in (game, grow, url, data_dir)):
             raise typer.BadParameter(f"put the options after `{context.invoked_subcommand}`")
         return
-    from p2p.api.answers import ModelsResponse, QueuedJobResponse
+    from p2p.api.schemas.responses import ModelsResponse, QueuedJobResponse
     from p2p.cli.node_view import models_table
     from ringrift_core.game.config_key import ConfigKey
 

@@ -12,7 +12,7 @@ from managers.report.learning.milestones import format_short_duration
 from managers.report.learning.model_rows import ModelRow
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, NodeStatus
 from managers.state.printable_line import one_line
-from p2p.api.answers import NodeUsageRow
+from p2p.api.schemas.responses import NodeUsageRow
 from p2p.cli.table import TerminalTable
 from p2p.membership.voter_report import VoterRow, VotersResponse
 

@@ -115,14 +115,14 @@ def log(
     as_json: RawJsonOption = False,
 ) -> None:
     """Print the end of the log of any node that is running."""
-    from p2p.api.answers import NodeLogResponse
+    from p2p.api.schemas.responses import NodeLogResponse
 
     content = call_node(choose_node(url, data_dir), f"/nodes/{_validate_node_name(node)}/log?lines={lines}")
     typer.echo(content if as_json else "\n".join(parse_json(NodeLogResponse, content).lines))
 
 
 def _list_nodes(target: NodeTarget, *, list_all: bool, as_json: bool) -> None:
-    from p2p.api.answers import ClusterUsageResponse, NodesResponse
+    from p2p.api.schemas.responses import ClusterUsageResponse, NodesResponse
     from p2p.cli.node_view import render_members
     from ringrift_core.errors import RingriftError
 

@@ -74,7 +74,7 @@ def promote(
     if url is not None and data_dir is not None:
         raise typer.BadParameter("--url is for a remote node and cannot be combined with --data-dir")
     from managers.promotion.tickets import PromotionRequest
-    from p2p.api.promotion_forms import RollbackRequest
+    from p2p.api.schemas.requests import RollbackRequest
     from p2p.cli.node_target import choose_node
     from p2p.node import promotion_command as command
     from p2p.node.promotion import games_with_champions, resolve_model_path, run_interruptible

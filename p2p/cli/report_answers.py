@@ -18,7 +18,7 @@ from managers.report.learning.learning_curves import LearningCurves
 from managers.report.learning.live_curves import LiveCurves
 from managers.report.learning.model_rows import ModelRow
 from managers.report.status_records import JobStatusRow, NodeStatus
-from p2p.api.answers import (
+from p2p.api.schemas.responses import (
     ClusterUsageResponse,
     EventsResponse,
     GateResponse,

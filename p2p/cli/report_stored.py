@@ -20,7 +20,7 @@ from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus
 from managers.runtime.live_settings import resolve_settings
 from managers.state.cluster_state import ClusterState
-from p2p.api.answers import JobsResponse, LineageResponse, ModelsResponse
+from p2p.api.schemas.responses import JobsResponse, LineageResponse, ModelsResponse
 from p2p.cli.loop import load_cli_settings, read_stored_status, require_data_dir, run_coroutine
 from p2p.cli.options import compile_kernels, now_s
 from p2p.membership.recovery import prepare_recovery

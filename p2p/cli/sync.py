@@ -30,7 +30,7 @@ def sync_once(node: NodeTarget, what: str, *, as_json: bool) -> None:
         typer.echo(content)
         return
     from managers.state.printable_line import one_line
-    from p2p.api.answers import SyncResponse
+    from p2p.api.schemas.responses import SyncResponse
 
     found = parse_json(SyncResponse, content)
     more = "" if found.done else "; the node is still fetching more"

@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from managers.report.status_records import DaemonRow, LoopRow, NodeStatus
 from managers.runtime.service import ServiceState
-from p2p.api.answers import DaemonResponse
+from p2p.api.schemas.responses import DaemonResponse
 from p2p.client.attached import node_on_this_thread
 from p2p.client.cluster_status import STATUS
 from p2p.client.node_http import node_http, segment

@@ -8,7 +8,7 @@ from managers.report.status_records import NodeRow
 from managers.runtime.health import Health
 from managers.state.printable_line import Line
 from managers.state.records.base import StateRecord
-from p2p.api.answers import HealthResponse, NodesResponse
+from p2p.api.schemas.responses import HealthResponse, NodesResponse
 from p2p.client.node_http import node_http
 from ringrift_core.errors import InvalidArgumentError
 

@@ -16,8 +16,8 @@ from managers.promotion.result import PromotionResult, dry_run_result
 from managers.report.learning.model_rows import ModelRow
 from managers.state.records.net_labels import NOTE_CHARS_MAX, normalize_name
 from managers.state.records.tasks import GauntletOutcome, GauntletTask
-from p2p.api.answers import GatePlanResponse, JobResponse, ModelsResponse, QueuedJobResponse
-from p2p.api.nets.records import CHUNK_BYTES_MAX, NetTransferStatus, UploadStatus
+from p2p.api.schemas.net_transfer import CHUNK_BYTES_MAX, NetTransferStatus, UploadStatus
+from p2p.api.schemas.responses import GatePlanResponse, JobResponse, ModelsResponse, QueuedJobResponse
 from p2p.client.node_http import NodeHttp
 from p2p.net.blocking_http import RequestBody
 from p2p.net.errors import RequestError

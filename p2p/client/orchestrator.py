@@ -21,8 +21,8 @@ from managers.promotion.net_importer import version_path
 from managers.promotion.result import PromotionResult
 from managers.promotion.tickets import PromotionTicket, ticket_number
 from managers.report.status_records import NodeStatus
-from p2p.api.answers import JobResponse, QueuedJobResponse
-from p2p.api.scheduling_records import CleanupResponse, NodeSchedule, SchedulingResponse
+from p2p.api.schemas.manual_steps import CleanupResponse, NodeSchedule, SchedulingResponse
+from p2p.api.schemas.responses import JobResponse, QueuedJobResponse
 from p2p.client.node_http import node_http, segment
 from p2p.client.promotion import PromotionController
 from p2p.client.promotion_client import PROMOTE_PATH

@@ -15,8 +15,8 @@ from pydantic import ValidationError
 
 from managers.promotion.result import PromotionResult
 from managers.state.records.jobs import JobStatus
-from p2p.api.answers import JobResponse, QueuedJobResponse, SyncResponse
-from p2p.api.scheduling_records import ExportResponse
+from p2p.api.schemas.manual_steps import ExportResponse
+from p2p.api.schemas.responses import JobResponse, QueuedJobResponse, SyncResponse
 from p2p.client.attached import attached
 from p2p.client.node_http import node_http
 from p2p.client.orchestrator import fetch_job

@@ -6,7 +6,7 @@ from typing import Self
 from managers.promotion.result import PromotionResult
 from managers.promotion.tickets import PromotionRequest
 from managers.state.ports import BusyError
-from p2p.api.answers import PromotionsResponse
+from p2p.api.schemas.responses import PromotionsResponse
 from p2p.client.attached import node_on_this_thread
 from p2p.client.node_http import node_http
 from p2p.client.promotion_client import PROMOTE_PATH, PromotionClient, over_http

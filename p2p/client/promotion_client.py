@@ -20,8 +20,8 @@ from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_importer import version_path
 from managers.promotion.result import GauntletPlan, PromotionResult
 from managers.promotion.tickets import NUMBER_MIN, PromotionRequest, PromotionTicket, TicketStatus
-from p2p.api.answers import DistributionResponse
-from p2p.api.promotion_forms import RollbackRequest
+from p2p.api.schemas.requests import RollbackRequest
+from p2p.api.schemas.responses import DistributionResponse
 from p2p.client.cluster_status import with_reports
 from p2p.client.node_http import NodeHttp
 from p2p.net.errors import RequestError

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import asdict
 
 from managers.promotion.manual_rollback import RollbackResult
-from p2p.api.answers import BaselineResponse, ConfigResponse, RollbacksResponse, ShouldRollbackResponse
+from p2p.api.schemas.responses import BaselineResponse, ConfigResponse, RollbacksResponse, ShouldRollbackResponse
 from p2p.client.attached import node_on_this_thread
 from p2p.client.node_http import node_http
 from p2p.net.node_errors import NodeRefusal

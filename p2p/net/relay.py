@@ -2,7 +2,7 @@
 
 Such a node opens connections to this one and leaves them here, parked. When another member asks for one, this node
 copies bytes between the two and does nothing else: over TLS it cannot read them, and it cannot forge signed calls.
-Both connections begin as HTTP requests with `Upgrade` (p2p/api/relay_api.py); relays.py has the other two sides.
+Both connections begin as HTTP requests with `Upgrade` (p2p/api/peer/relay.py); relays.py has the other two sides.
 """
 
 import asyncio

@@ -21,12 +21,12 @@ from managers.machine.resource_monitor import ResourceMonitor
 from managers.machine.state_manager import StateManager
 from managers.state.commands import Join
 from managers.state.records.members import NodeOrigin
-from p2p.api.access import ListenerSecurity
-from p2p.api.cluster_reach_api import reachability_handlers
-from p2p.api.probes import probe_handlers
+from p2p.api.admin.upgrade import schema_version_handlers
+from p2p.api.listener_security import ListenerSecurity
+from p2p.api.liveness_and_readiness import probe_handlers
+from p2p.api.peer.join import reachability_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerDependencies, open_listeners
-from p2p.api.upgrade_api import schema_version_handlers
 from p2p.consensus.following import NoVoterError
 from p2p.membership.addresses import (
     advertised_addresses,

@@ -15,61 +15,50 @@ from managers.runtime.service import Beat, Service
 from managers.serving.move_workers import MoveWorkerPool
 from managers.serving.play_process import create_play_client
 from managers.state.machine import StateMachine
-from p2p.api.access import ListenerSecurity
-from p2p.api.admin_api import halt_and_daemon_handlers
-from p2p.api.advice_api import advice_handlers
-from p2p.api.audits_api import guest_audit_handlers
-from p2p.api.cluster_api import elo_and_config_handlers
-from p2p.api.cluster_join_api import join_handlers
-from p2p.api.cluster_reach_api import reachability_handlers
-from p2p.api.cluster_voters_api import voter_status_handlers
-from p2p.api.cluster_watch_api import non_voter_handlers
-from p2p.api.curves_api import curves_handlers
+from p2p.api.admin.experiments import ExperimentsApi
+from p2p.api.admin.halt_and_daemons import halt_and_daemon_handlers
+from p2p.api.admin.manual_steps import scheduling_handlers, shard_export_handlers, sync_handlers, training_handlers
+from p2p.api.admin.members import handle_own_pause_locally, member_handlers, token_handlers
+from p2p.api.admin.net_path_translator import NetPathTranslator
+from p2p.api.admin.nets import NetsApi
+from p2p.api.admin.notifications import notify_handlers
+from p2p.api.admin.promotions import distribution_handlers, promotion_handlers
+from p2p.api.admin.settings import SettingsApi, settings_error_translations
+from p2p.api.admin.upgrade import schema_version_handlers, upgrade_error_translations, upgrade_handlers
+from p2p.api.admin.uploads import UploadsApi
+from p2p.api.auth_middleware import AuthContext
 from p2p.api.dashboard_api import dashboard_handlers
-from p2p.api.distribution_api import distribution_handlers
-from p2p.api.elsewhere import PeerQueries
-from p2p.api.event_stream import EventStreams
-from p2p.api.events_api import event_handlers
-from p2p.api.experiments_api import ExperimentsApi
-from p2p.api.export_api import shard_export_handlers
-from p2p.api.forwarding import LeaderForwarder, add_leader_forwarding
-from p2p.api.games_api import GamesApi
-from p2p.api.gossip_api import gossip_handlers
-from p2p.api.guard import AuthContext
-from p2p.api.heartbeat_api import heartbeat_handlers
-from p2p.api.jobs_api import job_handlers
-from p2p.api.learning_api import LessonsApi
-from p2p.api.logs_api import LogsApi
-from p2p.api.members_api import handle_own_pause_locally, member_handlers
-from p2p.api.models_api import model_handlers
-from p2p.api.nets.nets_api import NetsApi
-from p2p.api.nets.uploads_api import UploadsApi
-from p2p.api.new_shards_api import shard_copy_handlers
-from p2p.api.node_api import openapi_handlers
-from p2p.api.node_champions import NodeChampions
+from p2p.api.event_streams import EventStreams
+from p2p.api.leader_forwarder import LeaderForwarder, add_leader_forwarding
+from p2p.api.listener_security import ListenerSecurity
+from p2p.api.liveness_and_readiness import probe_handlers
 from p2p.api.node_facade import NodeFacade
-from p2p.api.nodes_api import NodeRowCache, nodes_handlers
-from p2p.api.notify_api import notify_handlers
-from p2p.api.order_translation import NetPathTranslator
-from p2p.api.play_api import PlayApi
-from p2p.api.probes import probe_handlers
-from p2p.api.promotion_api import promotion_handlers
-from p2p.api.relay_api import relay_handlers
+from p2p.api.peer.consensus import non_voter_handlers, voter_status_handlers
+from p2p.api.peer.file_exchange import (
+    download_parent_handlers,
+    guest_audit_handlers,
+    shard_copy_handlers,
+    unfinished_games_handlers,
+)
+from p2p.api.peer.heartbeat_and_gossip import gossip_handlers, heartbeat_handlers
+from p2p.api.peer.join import join_handlers, reachability_handlers
+from p2p.api.peer.relay import relay_handlers
+from p2p.api.peer.training_runs import ddp_group_handlers, run_helper_handlers, run_replica_handlers
+from p2p.api.peer_queries import PeerQueries
+from p2p.api.public.elo_and_config import elo_and_config_handlers
+from p2p.api.public.events import event_handlers
+from p2p.api.public.games import GamesApi
+from p2p.api.public.jobs import job_handlers
+from p2p.api.public.learning_curves import curves_handlers
+from p2p.api.public.logs import LogsApi
+from p2p.api.public.models import model_handlers
+from p2p.api.public.node_champions import NodeChampions
+from p2p.api.public.nodes import NodeRowCache, ResourceUsageApi, nodes_handlers
+from p2p.api.public.play import LessonsApi, PlayApi
+from p2p.api.public.sessions import session_handlers
+from p2p.api.public.status import advice_handlers, status_handlers
 from p2p.api.request_metrics import RequestMetrics
-from p2p.api.run_copies_api import run_replica_handlers
-from p2p.api.run_helper_api import ddp_group_handlers, run_helper_handlers
-from p2p.api.scheduling_api import scheduling_handlers
-from p2p.api.server import ServerDependencies, open_listeners
-from p2p.api.session_api import session_handlers
-from p2p.api.settings_api import SettingsApi, settings_error_translations
-from p2p.api.spread_api import download_parent_handlers
-from p2p.api.status_api import status_handlers
-from p2p.api.sync_api import sync_handlers
-from p2p.api.tokens_api import token_handlers
-from p2p.api.training_api import training_handlers
-from p2p.api.unfinished_games_api import unfinished_games_handlers
-from p2p.api.upgrade_api import schema_version_handlers, upgrade_error_translations, upgrade_handlers
-from p2p.api.usage_api import ResourceUsageApi
+from p2p.api.server import ServerDependencies, open_listeners, openapi_handlers
 from p2p.client.attached import attach, detach
 from p2p.consensus.watch import WatchFeed
 from p2p.exchange.log_shipper import LogShipper

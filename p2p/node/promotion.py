@@ -29,7 +29,7 @@ from managers.runtime.live_settings import resolve_settings
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.ports import JobMessage
 from managers.state.records.tasks import GauntletOutcome, GauntletTask
-from p2p.api.promotion_forms import RollbackRequest
+from p2p.api.schemas.requests import RollbackRequest
 from p2p.client.node_http import NodeHttp
 from p2p.client.promotion_client import PromotionClient, ShowMessage, promotion_client
 from p2p.net.errors import RequestError

@@ -12,7 +12,7 @@ import typer
 from managers.promotion.net_importer import version_path
 from managers.promotion.result import PromotionResult
 from managers.promotion.tickets import PromotionRequest
-from p2p.api.promotion_forms import RollbackRequest
+from p2p.api.schemas.requests import RollbackRequest
 from p2p.client.nets import NetClient
 from p2p.client.node_http import NodeHttp
 from p2p.node.promotion import (

@@ -19,7 +19,7 @@ from managers.pipeline import EVERYTHING, Pipeline
 from managers.state.commands import Join
 from managers.state.ports import JobProcess
 from managers.state.reducers.lifetime_counts import count_promotions
-from p2p.api.access import load_listener_security
+from p2p.api.listener_security import load_listener_security
 from p2p.membership.addresses import exclude_own_addresses, own_addresses
 from p2p.membership.bootstrap import BootstrapResult
 from p2p.membership.kept import FactStore, load_contacts

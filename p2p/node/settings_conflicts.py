@@ -21,8 +21,8 @@ from managers.runtime.service import Service
 from managers.state.records.members import LEADER
 from managers.state.records.settings import SettingValues
 from managers.state.schema import FINALIZE_COMMAND
-from p2p.api.answers import ConfigResponse
-from p2p.api.settings_records import ClusterConfig
+from p2p.api.schemas.responses import ConfigResponse
+from p2p.api.schemas.settings import ClusterConfig
 from p2p.consensus.following import NodeRequester
 from p2p.net.node_calls import CallError
 from p2p.node.settings_sync import SettingsSync

@@ -14,7 +14,7 @@ from aiohttp import web
 from pydantic import ValidationError
 
 from managers.rental.cost_report import BudgetRequest, CostReport
-from p2p.api.elsewhere import PeerQueries
+from p2p.api.peer_queries import PeerQueries
 from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 from p2p.rental.renting import RentalService

@@ -16,7 +16,7 @@ from pydantic import BaseModel, ValidationError
 
 from managers.runtime.condition import Condition, ConditionType
 from managers.serving.move_workers import ChampionFile, MoveWorkerPool
-from p2p.api.move_api import LoadedChampion, unwrap_worker_response
+from p2p.api.public.moves import LoadedChampion, unwrap_worker_response
 from p2p.net.errors import RequestError
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey

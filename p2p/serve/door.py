@@ -9,7 +9,7 @@ from collections.abc import Collection, Sequence
 
 from aiohttp import web
 
-from p2p.api.guard import BODY_S, CHALLENGE, NEEDS_TOKEN, NO_CREDENTIAL
+from p2p.api.auth_middleware import BODY_S, CHALLENGE, NEEDS_TOKEN, NO_CREDENTIAL
 from p2p.api.routes import Route
 from p2p.net.connection_limits import mark_authenticated
 from p2p.net.credentials import parse_bearer_token

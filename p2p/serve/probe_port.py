@@ -7,8 +7,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 from aiohttp import web
 
-from p2p.api.node_api import build_route_defs
-from p2p.api.server import MONITORING_LIMITS, bind_tcp_socket, describe_bind_error
+from p2p.api.server import MONITORING_LIMITS, bind_tcp_socket, build_route_defs, describe_bind_error
 from p2p.net.connection_limits import ConnectionAcceptor, create_limited_runner
 from p2p.net.errors import error_middleware
 from p2p.net.json_answer import Handlers

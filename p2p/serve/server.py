@@ -25,12 +25,12 @@ from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.runtime.supervisor import Supervisor
 from managers.serving.move_workers import PENDING_MAX, MoveWorkerPool
-from p2p.api.answers import OpenApiResponse
-from p2p.api.move_api import move_handlers
+from p2p.api.liveness_and_readiness import probe_handlers
 from p2p.api.openapi import openapi_json
-from p2p.api.probes import probe_handlers
+from p2p.api.public.moves import move_handlers
 from p2p.api.request_metrics import METRICS_TYPE
 from p2p.api.routes import GAME_BYTES_MAX, MOVE_ROUTES, PROBE_ROUTES, get
+from p2p.api.schemas.responses import OpenApiResponse
 from p2p.api.server import bind_tcp_socket, describe_bind_error
 from p2p.net.connection_limits import ConnectionAcceptor, create_limited_runner
 from p2p.net.connection_places import ConnectionLimits

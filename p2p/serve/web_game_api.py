@@ -12,7 +12,7 @@ from aiohttp import web
 
 from managers.serving.move_workers import MoveWorkerPool
 from managers.state.ports import BusyError
-from p2p.api.move_api import ChampionProvider, LoadedChampion, cancel_on_disconnect, unwrap_worker_response
+from p2p.api.public.moves import ChampionProvider, LoadedChampion, cancel_on_disconnect, unwrap_worker_response
 from p2p.api.routes import GAME_BYTES_MAX
 from p2p.net.connection_limits import expect_large_body
 from p2p.net.errors import RequestError

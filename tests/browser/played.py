@@ -9,7 +9,7 @@ from pathlib import Path
 import numpy as np
 from pydantic import BaseModel
 
-from p2p.api.learning_api import COURSE
+from p2p.api.public.play import COURSE
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.notation import Position
 from ringrift_core.play.attempt import build_lesson_state

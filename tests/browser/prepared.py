@@ -33,7 +33,7 @@ from managers.report.status_records import (
     NodeRow,
     NodeStatus,
 )  # fmt: skip
-from p2p.api.answers import (
+from p2p.api.schemas.responses import (
     ClusterUsageResponse,
     EventsResponse,
     GateResponse,

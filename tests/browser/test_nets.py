@@ -8,7 +8,7 @@ from contextlib import contextmanager
 import pytest
 from typer.testing import CliRunner
 
-from p2p.api.nets.records import CHUNK_BYTES_MAX
+from p2p.api.schemas.net_transfer import CHUNK_BYTES_MAX
 from p2p.cli.main import app
 from p2p.cli.node import app as node_app
 from p2p.client.nets import NetClient

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from p2p.api.settings_records import ClusterConfig, ConfigHistory
+from p2p.api.schemas.settings import ClusterConfig, ConfigHistory
 from tests.browser.test_dashboard import STRANGER, TOO_FAINT, WIDTHS, browse, go
 from tests.mesh_cluster import ProcessCluster
 

@@ -24,7 +24,7 @@ from managers.events.event import DataEventType
 from managers.report.status import StatusInputs, build_node_status
 from managers.state.machine import StateMachine
 from p2p import client
-from p2p.api.metrics import render_metrics
+from p2p.api.node_metrics import render_metrics
 from p2p.api.openapi import openapi
 from p2p.cli.main import app
 from p2p.cli.node import app as node_app

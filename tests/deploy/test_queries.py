@@ -18,7 +18,7 @@ import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
 from managers.runtime.condition import Condition, ConditionType, Severity
-from p2p.api.metrics import render_metrics
+from p2p.api.node_metrics import render_metrics
 from tests.deploy.prometheus_server import JOB, Prometheus, prometheus, recorded_targets, rules_of
 from tests.rented_fleet import MeteredFleet
 from tests.tidy import ROOT

@@ -15,10 +15,8 @@ from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import DutyRegistry
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import ReportDataCount
-from p2p.api.audits_api import guest_audit_handlers
-from p2p.api.new_shards_api import shard_copy_handlers
-from p2p.api.run_copies_api import run_replica_handlers
-from p2p.api.spread_api import download_parent_handlers
+from p2p.api.peer.file_exchange import download_parent_handlers, guest_audit_handlers, shard_copy_handlers
+from p2p.api.peer.training_runs import run_replica_handlers
 from p2p.exchange.exchange import PeerFileExchange
 from p2p.exchange.node_files import current_leader
 from p2p.net.json_answer import Handlers

@@ -12,9 +12,8 @@ import pytest
 from managers.cluster.machine_reports import OWN_VERSIONS, PROTOCOL
 from managers.machine.state_manager import StateManager
 from managers.state.commands import FoundCluster, Join
-from p2p.api.access import ListenerSecurity
-from p2p.api.cluster_join_api import join_handlers
-from p2p.api.cluster_reach_api import reachability_handlers
+from p2p.api.listener_security import ListenerSecurity
+from p2p.api.peer.join import join_handlers, reachability_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerDependencies, open_listeners
 from p2p.doctor.peer_probe import probe_peers

@@ -23,7 +23,7 @@ from managers.rental.cost_report import BudgetRequest
 from managers.rental.provider import ListedMachine, MachineStatus, ProviderError
 from managers.runtime.duty import DutySpec
 from managers.state.commands import Cancel, ChangeSettings, QueueGauntlet
-from p2p.api.access import load_listener_security
+from p2p.api.listener_security import load_listener_security
 from p2p.backup import external_sync
 from p2p.exchange import shard_merger
 from p2p.exchange.download import FetchError

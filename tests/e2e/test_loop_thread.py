@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from managers.report.status_cache import StatusCache
-from p2p.api.access import ListenerSecurity
+from p2p.api.listener_security import ListenerSecurity
 from p2p.api.routes import ROUTES
 from p2p.net.credentials import Credentials
 from p2p.node.node_server import NodeServer

@@ -23,10 +23,10 @@ from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.commands import Command, CommandPayload, Complete, Join, ReportDataCount, Start
 from managers.state.records.learners import DataCount
 from managers.state.records.tasks import GauntletOutcome, GauntletTask, TrainingOutcome
-from p2p.api.cluster_reach_api import reachability_handlers
-from p2p.api.guard import AuthContext
-from p2p.api.node_api import build_node_app
+from p2p.api.auth_middleware import AuthContext
+from p2p.api.peer.join import reachability_handlers
 from p2p.api.request_metrics import RequestMetrics
+from p2p.api.server import build_node_app
 from p2p.membership.invitation import redeem_join_token
 from p2p.net.credentials import Credentials
 from p2p.net.envelope import RequestVerifier

@@ -9,7 +9,7 @@ from managers.deciders.learning import transfer_budgets
 from managers.jobs.spec_builder import build_job_spec
 from managers.state.commands import Cancel, Release, TakeRole
 from managers.state.records.jobs import Job
-from p2p.api.run_copies_api import run_replica_handlers
+from p2p.api.peer.training_runs import run_replica_handlers
 from p2p.exchange.refs import RunCopyRef
 from p2p.net.node_calls import CallRefusedError
 from ringrift_core.blob import BlobRef

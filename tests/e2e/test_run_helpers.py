@@ -16,7 +16,7 @@ from managers.runtime.duty import DutyRegistry
 from managers.state.commands import Cancel, HaltAll, TakeRole
 from managers.state.ports import ExitCause, LaunchError
 from managers.state.proposer import Proposer
-from p2p.api.run_helper_api import ddp_group_handlers, run_helper_handlers
+from p2p.api.peer.training_runs import ddp_group_handlers, run_helper_handlers
 from p2p.exchange import helper_team
 from p2p.exchange.exchange import PeerFileExchange
 from p2p.exchange.round_transfer import WeightsRef

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from p2p.api.spread_api import download_parent_handlers
+from p2p.api.peer.file_exchange import download_parent_handlers
 from p2p.exchange.download import FetchError
 from p2p.exchange.fetcher import FileFetcher
 from p2p.exchange.send_speed import UploadSpeedMeter

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from p2p.api.access import load_listener_security
+from p2p.api.listener_security import load_listener_security
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings
 from tests.guarded_node import ADMIN_TOKEN, bearer_header, build_credentials, guarded_node

@@ -37,11 +37,10 @@ from managers.state.commands import Command, CommandPayload, FoundCluster, Join,
 from managers.state.machine import StateMachine
 from managers.state.records.members import LEADER
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.api.cluster_watch_api import non_voter_handlers
-from p2p.api.gossip_api import gossip_handlers
-from p2p.api.guard import SENDER
-from p2p.api.heartbeat_api import heartbeat_handlers
-from p2p.api.metrics import NodeMetricsCollector
+from p2p.api.auth_middleware import SENDER
+from p2p.api.node_metrics import NodeMetricsCollector
+from p2p.api.peer.consensus import non_voter_handlers
+from p2p.api.peer.heartbeat_and_gossip import gossip_handlers, heartbeat_handlers
 from p2p.api.request_metrics import NO_REQUESTS
 from p2p.api.routes import find_route
 from p2p.membership.admission import JoinAdmission, JoinRefusedError, sign_join_request

@@ -8,8 +8,8 @@ import random
 from collections.abc import Iterator
 from contextlib import suppress
 
-from p2p.api.forms import LoginRequest
 from p2p.api.routes import find_route, is_allowed
+from p2p.api.schemas.requests import LoginRequest
 from p2p.net.credentials import parse_bearer_token
 from p2p.net.envelope import Recipient, RequestVerifier, SignedRequestParts, parse_envelope_header, sign_request
 from p2p.net.errors import RequestError

@@ -30,9 +30,9 @@ from statistics import median
 
 from aiohttp import web
 
-from p2p.api.node_api import build_node_app
+from p2p.api.peer.file_exchange import download_parent_handlers
 from p2p.api.request_metrics import RequestMetrics
-from p2p.api.spread_api import download_parent_handlers
+from p2p.api.server import build_node_app
 from p2p.exchange.download import DownloadTimeouts
 from p2p.exchange.fetcher import FileFetcher
 from p2p.exchange.send_speed import UploadSpeedMeter

@@ -12,8 +12,8 @@ from managers.report.learning.model_history import GateMatchup, NetAncestor
 from managers.report.learning.model_rows import EloRow
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow
 from managers.runtime.condition import Condition
-from p2p.api.answers import OpenApiResponse
 from p2p.api.routes import ROUTES, Route
+from p2p.api.schemas.responses import OpenApiResponse
 from p2p.net.principals import Principal
 from ringrift_core.play import records as play
 from ringrift_core.registry import RollbackEvent

@@ -17,7 +17,7 @@ from rich.console import Console
 from managers.experiments.records import ExperimentReport, ExperimentRequest
 from managers.machine.node_folder import NodeFolder
 from managers.state.records.experiments import ExperimentStatus
-from p2p.api.settings_records import ConfigChangeResult
+from p2p.api.schemas.settings import ConfigChangeResult
 from p2p.cli.config_view import format_change_result
 from p2p.cli.node_target import NodeTarget, call_node, choose_node
 from p2p.cli.table import TerminalTable

@@ -13,7 +13,14 @@ from managers.report.condition_rows import SlowdownCause
 from managers.report.learning.model_rows import ModelRow
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, encode_status
-from p2p.api.answers import ConfigResponse, DaemonResponse, DaemonsResponse, JobsResponse, ModelsResponse, NodesResponse
+from p2p.api.schemas.responses import (
+    ConfigResponse,
+    DaemonResponse,
+    DaemonsResponse,
+    JobsResponse,
+    ModelsResponse,
+    NodesResponse,
+)
 from p2p.cli.config_view import format_settings
 from p2p.cli.main import app as ringrift
 from p2p.cli.node import app

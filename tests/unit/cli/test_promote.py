@@ -24,9 +24,9 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Enqueue
 from managers.state.machine import StateMachine
 from managers.state.records.tasks import OpponentResult, SelfplayTask
-from p2p.api.node_api import build_route_defs
-from p2p.api.promotion_api import promotion_handlers
-from p2p.api.promotion_forms import RollbackRequest
+from p2p.api.admin.promotions import promotion_handlers
+from p2p.api.schemas.requests import RollbackRequest
+from p2p.api.server import build_route_defs
 from p2p.cli.main import app
 from p2p.client import promotion_client as promotion_orders
 from p2p.client.promotion_client import PromotionClient

@@ -12,9 +12,9 @@ from aiohttp.test_utils import TestClient, TestServer
 
 from managers.state.commands import CommandPayload, FoundCluster, Join, Leave, SetVoters, TakeRole
 from managers.state.records.members import LEADER
-from p2p.api.access import load_listener_security
-from p2p.api.node_api import build_node_app
+from p2p.api.listener_security import load_listener_security
 from p2p.api.request_metrics import RequestMetrics
+from p2p.api.server import build_node_app
 from p2p.net.envelope import ENVELOPE_HEADER, NONCE_BYTES, Recipient, SignedRequestParts, sign_request
 from p2p.net.member_keys import MemberKeys
 from p2p.net.node_key import NodeKey

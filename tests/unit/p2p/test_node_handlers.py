@@ -15,7 +15,7 @@ from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.state.commands import Assign, Drain, Enqueue, Join
 from managers.state.machine import StateMachine
 from managers.state.proposer import Proposer
-from p2p.api.access import load_listener_security
+from p2p.api.listener_security import load_listener_security
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.routes import ROUTES
 from p2p.node.node_server import NodeServer

@@ -15,7 +15,7 @@ from managers.runtime.health import Health
 from managers.state.commands import ChangeSettings, Join
 from managers.state.records.members import Halt
 from managers.state.records.settings import ChangeSource
-from p2p.api.advice_api import merge_advice
+from p2p.api.public.status import merge_advice
 from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, StateBuilder, single_node
 from tests.prepared_status import HOUR_S, NOW, game_status, status

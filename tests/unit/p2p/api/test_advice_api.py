@@ -10,8 +10,8 @@ from managers.deciders.scheduling.training_groups import group_conditions
 from managers.report.diagnostics.advice import build_advice
 from managers.report.diagnostics.advice_records import Advice
 from managers.report.status_records import DaemonRow, NodeRow, NodeStatus
-from p2p.api import advice_api
-from p2p.api.advice_api import advice_handlers, merge_advice
+from p2p.api.public import status as advice_api
+from p2p.api.public.status import advice_handlers, merge_advice
 from p2p.net.errors import Handler, RequestError
 from p2p.net.json_answer import raw_json_response
 from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client

@@ -21,8 +21,8 @@ from managers.pipeline import EVALUATION, Pipeline
 from managers.promotion.result import PromotionResult
 from managers.promotion.tickets import PromotionRequest
 from managers.state.machine import StateMachine
-from p2p.api.node_api import build_route_defs
-from p2p.api.promotion_api import promotion_handlers
+from p2p.api.admin.promotions import promotion_handlers
+from p2p.api.server import build_route_defs
 from p2p.client.promotion_client import PromotionClient
 from p2p.net.errors import RequestError, error_middleware
 from ringrift_core.config.schema import Settings

@@ -8,7 +8,7 @@ import pytest
 from managers.events.event_journal import EventJournal
 from managers.events.transition_events import derive_events
 from managers.state.commands import Drain, Fail, HaltAll, Join
-from p2p.api.cluster_api import ResultCache
+from p2p.api.public.elo_and_config import ResultCache
 from ringrift_core.config.catalog import all_settings
 from ringrift_core.registry.admission import admit_net
 from tests.commanded import GAME, KEY, NODE, digest, rollback, single_node

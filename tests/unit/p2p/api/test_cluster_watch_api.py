@@ -14,7 +14,7 @@ from managers.runtime.steady_clock import SteadyClock
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Command, CommandPayload, HaltAll, Join, Leave, encode
 from managers.state.machine import StateMachine
-from p2p.api.cluster_watch_api import non_voter_handlers
+from p2p.api.peer.consensus import non_voter_handlers
 from p2p.consensus.following import NonVoterConsensus, NonVoterTiming
 from p2p.consensus.watch import WatchFeed
 from p2p.consensus.watch_form import COMPRESSED, SNAPSHOT, decode_response
@@ -100,7 +100,7 @@ def test_numbers_that_are_none_are_refused(query: str):
 
 
 def test_a_voter_that_does_not_know_what_the_node_knew_says_so(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("p2p.api.cluster_watch_api.CATCH_UP_S", 0.01)
+    monkeypatch.setattr("p2p.api.peer.consensus.CATCH_UP_S", 0.01)
 
     async def run() -> None:
         async with voter() as (consensus, calls):

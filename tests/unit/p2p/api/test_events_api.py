@@ -9,7 +9,7 @@ from aiohttp import ClientResponse, web
 
 from managers.events.event_journal import LAST, EventJournal
 from managers.state.commands import HaltAll, ResumeAll
-from p2p.api.node_api import build_node_app
+from p2p.api.server import build_node_app
 from p2p.net.cluster_tokens import ClusterTokenVerifier
 from p2p.net.connection_limits import create_limited_runner
 from p2p.net.connection_places import ConnectionLimits

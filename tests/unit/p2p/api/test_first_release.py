@@ -7,7 +7,7 @@ import urllib.request
 import aiohttp
 import pytest
 
-from p2p.api.first_release import drop_unknown_fields
+from p2p.api.release_0_1_compat import drop_unknown_fields
 from p2p.client.node_http import NodeHttp
 from p2p.net.node_client import request_json
 from p2p.net.node_socket import read_socket_record

@@ -14,13 +14,13 @@ from aiohttp import ClientResponse, web
 from aiohttp.test_utils import TestClient, TestServer
 
 from managers.runtime import cancellation as patience
-from p2p.api import forwarding
-from p2p.api.access import ListenerSecurity
-from p2p.api.forwarding import FORWARDED_BY, LeaderForwarder, add_leader_forwarding
-from p2p.api.guard import PRINCIPAL
-from p2p.api.node_api import build_node_app
+from p2p.api import leader_forwarder
+from p2p.api.auth_middleware import PRINCIPAL
+from p2p.api.leader_forwarder import FORWARDED_BY, LeaderForwarder, add_leader_forwarding
+from p2p.api.listener_security import ListenerSecurity
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.routes import ROUTES
+from p2p.api.server import build_node_app
 from p2p.net.credentials import Credentials, SecretToken
 from p2p.net.errors import RequestError
 from p2p.net.json_answer import Handlers
@@ -276,7 +276,7 @@ def test_nobody_is_sent_to_a_leader_that_cannot_be_there():
 @pytest.mark.parametrize("why", ["missing: b, c", "n is now the leader"])
 def test_a_leader_that_answers_nothing_is_given_up_when_it_is_known_to_lead_no_more(why: str, monkeypatch):
     monkeypatch.setattr(patience, "PATIENCE_S", 0.05)
-    monkeypatch.setattr(forwarding, "SUSPECT_LEADER_S", 0.01)
+    monkeypatch.setattr(leader_forwarder, "SUSPECT_LEADER_S", 0.01)
 
     async def run() -> None:
         async with pair(tokens()) as (first, second, client):

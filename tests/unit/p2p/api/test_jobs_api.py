@@ -11,7 +11,7 @@ from managers.jobs.job_log import RotatingJobLog
 from managers.report.status import JobActivity
 from managers.state.commands import Assign, Complete, Fail, Join, Start
 from managers.state.records.tasks import TrainingOutcome
-from p2p.api import logs_api
+from p2p.api.public import logs
 from p2p.net.node_calls import CallRefusedError
 from tests.commanded import NODE, StateBuilder, digest, single_node
 from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client
@@ -113,7 +113,7 @@ def test_a_job_that_went_back_to_the_queue_has_its_log_where_it_ran_last():
 
 
 def test_a_log_is_followed_until_the_job_ends_also_when_it_moves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(logs_api, "FOLLOW_S", 0.01)
+    monkeypatch.setattr(logs, "FOLLOW_S", 0.01)
     loop = single_node()
     job = loop.enqueue_training()
     fence = loop.start_job(job)

@@ -9,8 +9,8 @@ from typing import get_args
 import pytest
 from pydantic import BaseModel, ValidationError
 
-from p2p.api.promotion_forms import PromoteRequest
 from p2p.api.routes import ROUTES
+from p2p.api.schemas.requests import PromoteRequest
 from p2p.net.errors import NODE_PATHS, RequestError, parse_json_body, parse_request_body
 from p2p.net.principals import NODES
 from ringrift_core.config.catalog import all_settings, get_setting

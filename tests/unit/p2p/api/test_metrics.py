@@ -9,7 +9,7 @@ from managers.report.status_records import NodeStatus
 from managers.runtime.duty import DutyStatus
 from managers.runtime.service import ServiceState, ServiceStatus
 from managers.state.commands import Drain, Join, Promote
-from p2p.api.metrics import GAMES, PROBLEM_KINDS, ROLLBACK_TRIGGERS, RUN_OUTCOMES, render_metrics
+from p2p.api.node_metrics import GAMES, PROBLEM_KINDS, ROLLBACK_TRIGGERS, RUN_OUTCOMES, render_metrics
 from p2p.api.request_metrics import RequestCounts
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings

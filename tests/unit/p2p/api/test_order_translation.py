@@ -14,9 +14,9 @@ from managers.promotion.manual_rollback import RollbackResult
 from managers.promotion.net_importer import version_path
 from managers.promotion.result import PromotionResult
 from managers.promotion.tickets import PromotionRequest, PromotionTicket, ticket_number
-from p2p.api import order_translation
-from p2p.api.forwarding import FORWARDED_BY, BodyTranslation
-from p2p.api.order_translation import NOT_HERE_YET, OLD_LEADER_MESSAGE, NetPathTranslator
+from p2p.api.admin import net_path_translator
+from p2p.api.admin.net_path_translator import NOT_HERE_YET, OLD_LEADER_MESSAGE, NetPathTranslator
+from p2p.api.leader_forwarder import FORWARDED_BY, BodyTranslation
 from p2p.exchange.catalogue import FileCatalogue
 from p2p.net.errors import RequestError
 from ringrift_core.commands.net import export_net_file
@@ -38,7 +38,7 @@ def nets(tmp_path_factory: pytest.TempPathFactory) -> list[SavedNet]:
 
 @pytest.fixture(autouse=True)
 def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(order_translation, "INSTALL_S", 0.0)
+    monkeypatch.setattr(net_path_translator, "INSTALL_S", 0.0)
 
 
 def follower(pipeline: Pipeline) -> tuple[FileCatalogue, Mapping[str, BodyTranslation]]:

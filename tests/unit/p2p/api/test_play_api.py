@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 from aiohttp.test_utils import make_mocked_request
 
-from p2p.api.play_api import PlayApi
+from p2p.api.public.play import PlayApi
 from ringrift_core.players.names import BUILT_IN_PLAYERS
 from tests.commanded import GAME, digest, single_node
 
@@ -18,7 +18,7 @@ def test_a_measured_rating_does_not_put_random_above_the_other_built_in_players(
     random = {"sha256": BUILT_IN_PLAYERS["random"].sha256, "sims": None, "elo": 1065.0}
     learner = learner.model_copy(update={"ratings": (learner.ratings[0].model_copy(update=random),)})
     monkeypatch.setattr(type(loop.state), "learner", lambda *_: learner)
-    monkeypatch.setattr("p2p.api.play_api.list_model_rows", lambda *_: ())
+    monkeypatch.setattr("p2p.api.public.play.list_model_rows", lambda *_: ())
     node = SimpleNamespace(state=loop.state, registry=None)
     handler = PlayApi(node, None, None).handlers["GET /play/players"]
     found = json.loads(asyncio.run(handler(make_mocked_request("GET", f"/play/players?game={GAME}"))).body.decode())

@@ -21,9 +21,8 @@ from managers.promotion.tickets import ticket_number
 from managers.state.commands import Promote
 from managers.state.machine import StateMachine
 from managers.state.proposer import Proposer
-from p2p.api.distribution_api import distribution_handlers
-from p2p.api.node_api import build_route_defs
-from p2p.api.promotion_api import promotion_handlers
+from p2p.api.admin.promotions import distribution_handlers, promotion_handlers
+from p2p.api.server import build_route_defs
 from p2p.net.errors import error_middleware
 from ringrift_core.config.schema import Settings
 from ringrift_core.players.names import expert_net_path

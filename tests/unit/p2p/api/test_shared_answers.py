@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from p2p.api.shared_answers import SingleFlightCache
+from p2p.api.single_flight import SingleFlightCache
 from tests.virtual_time import run_virtual
 
 

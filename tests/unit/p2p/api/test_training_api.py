@@ -9,8 +9,8 @@ from aiohttp.web import Application
 from managers.state.commands import Join, ReportDataCount
 from managers.state.records.learners import DataCount
 from managers.state.records.tasks import TrainingTask
-from p2p.api.node_api import build_route_defs
-from p2p.api.training_api import training_handlers
+from p2p.api.admin.manual_steps import training_handlers
+from p2p.api.server import build_route_defs
 from p2p.net.errors import error_middleware
 from ringrift_core.config.schema import Settings
 from tests.lone_node import build_facade

@@ -11,7 +11,7 @@ from managers.cluster.usage_history import (
     pack_heartbeat_usage,
     unpack_sample,
 )
-from p2p.api.usage_api import build_cluster_usage
+from p2p.api.public.nodes import build_cluster_usage
 from tests.commanded import selfplay, single_node
 
 DAY_S = 86_400

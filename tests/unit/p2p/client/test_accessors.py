@@ -16,7 +16,7 @@ from managers.report.status_sections import build_node_rows
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Join
 from managers.state.ports import BusyError
-from p2p.api.answers import NodesResponse
+from p2p.api.schemas.responses import NodesResponse
 from p2p.client import (
     NodeRefusal,
     PromotionController,

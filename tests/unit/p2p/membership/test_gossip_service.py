@@ -10,7 +10,7 @@ from managers.events.event import Event
 from managers.events.event_router import EventRouter
 from managers.jobs.job_manager import NodeIdentity
 from managers.state.commands import Leave
-from p2p.api.gossip_api import gossip_handlers
+from p2p.api.peer.heartbeat_and_gossip import gossip_handlers
 from p2p.gossip.member import MemberHealth, NodeMetadata
 from p2p.gossip.profile import LAN
 from p2p.membership.event_seal import EventSigner

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from p2p.api.cluster_reach_api import reachability_handlers
+from p2p.api.peer.join import reachability_handlers
 from p2p.membership import twin
 from p2p.membership.peer_calls import KeyProofClient
 from p2p.membership.reach import DialBackService

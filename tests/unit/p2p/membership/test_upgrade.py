@@ -10,7 +10,7 @@ from aiohttp.test_utils import make_mocked_request
 from managers.cluster.last_contact import ContactTracker
 from managers.cluster.schema_support import SchemaSupport
 from managers.state.commands import FinalizeUpgrade, Join
-from p2p.api import guard
+from p2p.api import auth_middleware
 from p2p.membership import upgrade
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import CallRefusedError, UnreachableError
@@ -95,10 +95,12 @@ def test_a_long_poll_of_an_old_node_does_not_deliver_the_finalization():
 
     async def run():
         request = make_mocked_request("GET", "/cluster/watch")
-        request[guard.SENDER] = "b"
-        await guard._handle_with_schema_check(SchemaFence(lambda: cluster.state.schema_version), request, watch)
+        request[auth_middleware.SENDER] = "b"
+        await auth_middleware._handle_with_schema_check(
+            SchemaFence(lambda: cluster.state.schema_version), request, watch
+        )
 
-    with pytest.raises(guard.RequestRefusedError, match="upgrade RingRift on b"):
+    with pytest.raises(auth_middleware.RequestRefusedError, match="upgrade RingRift on b"):
         asyncio.run(run())
 
 

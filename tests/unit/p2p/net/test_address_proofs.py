@@ -11,7 +11,7 @@ from aiohttp.test_utils import TestServer
 
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.records.members import CLOCK_SESSION_MIN, Member
-from p2p.api.cluster_reach_api import reachability_handlers
+from p2p.api.peer.join import reachability_handlers
 from p2p.membership.peer_calls import KeyProofClient
 from p2p.membership.reach import DialBackService, is_member_at_address
 from p2p.net.address_proofs import PAUSE_MAX_S, TRIES_MAX, AddressVerifier

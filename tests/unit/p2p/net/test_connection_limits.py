@@ -12,7 +12,7 @@ from unittest.mock import patch
 import pytest
 from aiohttp import ClientSession, ClientTimeout, TCPConnector, UnixConnector, web
 
-from p2p.api.guard import auth_middleware
+from p2p.api.auth_middleware import auth_middleware
 from p2p.net.connection_limits import (
     RECEIVED_BYTES_MAX,
     ConnectionAcceptor,

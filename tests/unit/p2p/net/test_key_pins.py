@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from p2p.api.access import load_listener_security
+from p2p.api.listener_security import load_listener_security
 from p2p.membership.bootstrap import NodeContact
 from p2p.membership.invitation import JOIN_TOKEN_PREFIX, create_join_token, redeem_join_token
 from p2p.net import key_pins

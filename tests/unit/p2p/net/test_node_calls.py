@@ -8,7 +8,7 @@ from aiohttp import web
 
 from managers.runtime.circuit_breaker import CircuitBreaker, CircuitState
 from managers.state.commands import Join
-from p2p.api.guard import SENDER
+from p2p.api.auth_middleware import SENDER
 from p2p.net.envelope import ENVELOPE_HEADER
 from p2p.net.errors import Handler
 from p2p.net.node_calls import (

@@ -14,10 +14,10 @@ from aiohttp import web
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.commands import Join, Leave
 from managers.state.ports import BusyError
-from p2p.api.guard import PEER, PRINCIPAL, SENDER
-from p2p.api.node_api import build_node_app
-from p2p.api.relay_api import relay_handlers
+from p2p.api.auth_middleware import PEER, PRINCIPAL, SENDER
+from p2p.api.peer.relay import relay_handlers
 from p2p.api.request_metrics import RequestMetrics
+from p2p.api.server import build_node_app
 from p2p.net import node_calls, relay
 from p2p.net.connection_limits import ConnectionAcceptor, create_limited_runner
 from p2p.net.connection_places import ConnectionLimits

@@ -10,8 +10,8 @@ import pytest
 
 from managers.runtime.condition import Severity
 from managers.state.commands import FoundCluster
-from p2p.api.access import load_listener_security
-from p2p.api.guard import authenticate_token
+from p2p.api.auth_middleware import authenticate_token
+from p2p.api.listener_security import load_listener_security
 from p2p.doctor.node_checks import check_tls
 from p2p.doctor.node_probe import probe_host_and_tls
 from p2p.membership.invitation import create_join_token

@@ -11,7 +11,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
-from p2p.api.access import list_allowed_hosts
+from p2p.api.listener_security import list_allowed_hosts
 from p2p.net import resolver
 from p2p.net.http_client import HttpClient
 from p2p.net.node_calls import UnreachableError

@@ -1,0 +1,4 @@
+"""Handlers of the routes under /admin, which change the cluster: promotions, settings, members, nets and jobs.
+
+Open first: promotions.py.
+"""

@@ -1,0 +1,139 @@
+"""Handlers that start, show, cancel and adopt experiments (docs/guide/training.md)."""
+
+import asyncio
+from collections.abc import Iterable
+from functools import partial
+
+from aiohttp import web
+
+from managers.deciders.settings_changes import plan_undo
+from managers.experiments.arms import TESTABLE
+from managers.experiments.planner import plan_experiment
+from managers.experiments.records import (
+    AdoptRequest,
+    ExperimentList,
+    ExperimentReport,
+    ExperimentRequest,
+    VariantReport,
+)
+from managers.state.cluster_state import ClusterState
+from managers.state.commands import AdoptVariant, CommandPayload, EndExperiment, StartExperiment
+from managers.state.records.experiments import Experiment, ExperimentStatus
+from managers.state.records.settings import ChangeSource
+from managers.state.schema import require_schema
+from p2p.api.admin.settings import SettingsApi
+from p2p.api.node_facade import NodeFacade
+from p2p.api.schemas.requests import EmptyBody
+from p2p.api.schemas.settings import SettingsWriteRequest
+from p2p.net.errors import RequestError, parse_request_body
+from p2p.net.json_answer import Handlers, json_response
+from ringrift_core.config.cluster_patch import SettingsPatch
+from ringrift_core.config.environment import ConfigError
+from ringrift_core.errors import RulesError
+
+
+class ExperimentsApi:
+    """The handlers of one node."""
+
+    def __init__(self, node: NodeFacade, settings: SettingsApi) -> None:
+        self._node, self._settings = node, settings
+        self._start_lock = asyncio.Lock()  # so the newest experiment is that of the request
+
+    @property
+    def handlers(self) -> Handlers:
+        """The handlers, by route."""
+        return {
+            "GET /experiments": self._list,
+            "GET /experiments/{id}": self._show,
+            "POST /admin/experiments": self._start,
+            "POST /admin/experiments/{id}/cancel": self._cancel,
+            "POST /admin/experiments/{id}/adopt": self._adopt_variant,
+            "POST /admin/experiments/{id}/undo": self._undo_adoption,
+        }
+
+    async def _list(self, _request: web.Request) -> web.Response:
+        state = self._node.state
+        newest_first = list(reversed(state.experiments.values()))
+        reports = await asyncio.to_thread(_build_reports, state, newest_first) if newest_first else ()
+        return json_response(ExperimentList(experiments=reports, testable=TESTABLE))
+
+    async def _show(self, request: web.Request) -> web.Response:
+        return json_response(await self._build_report(self._require_experiment(request)))
+
+    async def _start(self, request: web.Request) -> web.Response:
+        body, node = await parse_request_body(request, ExperimentRequest), self._node
+        require_schema(node.state.schema_version, Experiment.SINCE, "an experiment")
+        async with self._start_lock:
+            try:
+                plan = await asyncio.to_thread(plan_experiment, body, node.state, node.settings, node.local.unfit_nodes)
+            except (RulesError, ConfigError) as error:
+                raise RequestError(str(error)) from None
+            # The first report is slow. If the client gives up meanwhile, nothing has started.
+            report = await self._build_report(Experiment(id=0, plan=plan, created_at=node.clock()))
+            if not body.dry_run:
+                await self._write_command(StartExperiment(plan=plan))
+                report = await self._build_report(node.state.experiments[max(node.state.experiments)])
+        return json_response(report)
+
+    async def _cancel(self, request: web.Request) -> web.Response:
+        await parse_request_body(request, EmptyBody)
+        await self._write_command(
+            EndExperiment(experiment=self._require_experiment(request).id, status=ExperimentStatus.CANCELLED)
+        )
+        return await self._show(request)
+
+    async def _adopt_variant(self, request: web.Request) -> web.Response:
+        body, experiment = await parse_request_body(request, AdoptRequest), self._require_experiment(request)
+        variant = _choose_variant(await self._build_report(experiment), body)
+        return await self._settings.apply_change(
+            request,
+            SettingsWriteRequest(reason=f"adopted from experiment {experiment.id}"),
+            lambda _: SettingsPatch(variant.settings),
+            wrap=lambda change: AdoptVariant(experiment=experiment.id, variant=variant.number, change=change),
+        )
+
+    async def _undo_adoption(self, request: web.Request) -> web.Response:
+        await parse_request_body(request, EmptyBody)
+        experiment = self._require_experiment(request)
+        if experiment.adopted is None or (await self._build_report(experiment)).adopted is None:
+            raise RequestError(f"nothing to undo: no adopted settings of experiment {experiment.id} are in force", 409)
+        body = SettingsWriteRequest(reason=f"reverts the adoption of experiment {experiment.id}")
+        plan = partial(plan_undo, number=experiment.adopted.revision)
+        return await self._settings.apply_change(request, body, plan, ChangeSource.UNDO)
+
+    def _require_experiment(self, request: web.Request) -> Experiment:
+        typed = request.match_info["id"]
+        if not typed.isdecimal() or (experiment := self._node.state.experiments.get(int(typed))) is None:
+            raise RequestError(f"unknown experiment {typed}; `ringrift experiment list` shows their numbers", 404)
+        return experiment
+
+    async def _build_report(self, experiment: Experiment) -> ExperimentReport:
+        return (await asyncio.to_thread(_build_reports, self._node.state, [experiment]))[0]
+
+    async def _write_command(self, command: CommandPayload) -> None:
+        result = await self._node.local.write(command)
+        if not result.accepted:
+            raise RequestError(result.reason, 409)
+
+
+def _build_reports(state: ClusterState, experiments: Iterable[Experiment]) -> tuple[ExperimentReport, ...]:
+    from managers.experiments.report import build_report  # noqa: PLC0415 - statistics take a second to import
+
+    return tuple(build_report(state, experiment) for experiment in experiments)
+
+
+def _choose_variant(report: ExperimentReport, request: AdoptRequest) -> VariantReport:
+    if report.kind == "match":
+        raise RequestError("a match has no settings to adopt; to use its winning net, run `ringrift promote`", 409)
+    default = report.winner or (1 if len(report.variants) == 1 else None)
+    number = default if request.variant is None else request.variant
+    if number is None:
+        raise RequestError(f"experiment {report.id} has no winner; use --variant and --force to adopt one anyway", 409)
+    if not 1 <= number <= len(report.variants):
+        raise RequestError(f"experiment {report.id} has no variant {number}")
+    if report.adopted not in {None, number}:
+        raise RequestError(f"variant {report.adopted} is adopted; undo that first", 409)
+    variant = report.variants[number - 1]
+    if variant.verdict != "better" and not request.force:
+        raise RequestError(f"{variant.label} was not shown to be better; use --force to adopt it anyway", 409)
+    return variant

@@ -1,0 +1,128 @@
+"""Handlers that drain, pause, resume and remove nodes, and that create and list join tokens and view tokens.
+
+POST /admin/nodes/NODE/drain
+POST /admin/nodes/NODE/pause         {"for_s": 7200}
+POST /admin/nodes/NODE/resume
+POST /admin/nodes/NODE/remove        {"with_results": true}
+POST /cluster/pause                  the leader's order to the node that it concerns
+
+The leader handles orders about other nodes. A node pauses and resumes itself, so that its owner gets the machine back
+even if the cluster has no leader.
+
+POST /admin/tokens         {"for_s": 86400, "uses": 1, "look": false}
+GET  /admin/tokens
+
+To revoke a token, remove its node (members.py).
+"""
+
+from typing import Protocol
+
+from aiohttp import web
+
+from managers.state.commands import AddViewToken
+from p2p.api.node_facade import NodeFacade
+from p2p.api.schemas.requests import EmptyBody
+from p2p.membership.bootstrap import list_voter_contacts
+from p2p.membership.invitation import CreateTokensRequest, TokenRow, TokensResponse, create_join_token, list_tokens
+from p2p.membership.member_orders import (
+    MemberAdmin,
+    MemberResponse,
+    PauseRequest,
+    RemoveMemberRequest,
+    SetPausedRequest,
+)
+from p2p.net.errors import Handler, RequestError, parse_request_body
+from p2p.net.json_answer import Handlers, json_response
+from p2p.net.view_token import make_view_token
+
+PAUSE, RESUME = "POST /admin/nodes/{node}/pause", "POST /admin/nodes/{node}/resume"
+CONTACTS_MAX = 3  # that a token names
+
+
+class PausableNode(Protocol):
+    """What these handlers need of the node that they run on."""
+
+    @property
+    def node(self) -> str:
+        """Its name."""
+
+    @property
+    def draining(self) -> bool:
+        """Whether it is draining."""
+
+    async def apply_pause_request(self, request: SetPausedRequest) -> MemberResponse:
+        """Pause it, or end its pause."""
+
+
+def member_handlers(admin: MemberAdmin, own: PausableNode) -> Handlers:
+    """The handlers, by route."""
+
+    async def drain(request: web.Request) -> web.Response:
+        await parse_request_body(request, EmptyBody)
+        return json_response(await admin.drain(request.match_info["node"]))
+
+    async def pause(request: web.Request) -> web.Response:
+        body = await parse_request_body(request, PauseRequest)
+        return json_response(await admin.pause(request.match_info["node"], body.for_s))
+
+    async def resume(request: web.Request) -> web.Response:
+        await parse_request_body(request, EmptyBody)
+        return json_response(await admin.resume(request.match_info["node"]))
+
+    async def remove(request: web.Request) -> web.Response:
+        body = await parse_request_body(request, RemoveMemberRequest)
+        return json_response(await admin.remove(request.match_info["node"], with_results=body.with_results))
+
+    async def apply_pause(request: web.Request) -> web.Response:
+        return json_response(await own.apply_pause_request(await parse_request_body(request, SetPausedRequest)))
+
+    return {
+        "POST /admin/nodes/{node}/drain": drain,
+        PAUSE: pause,
+        RESUME: resume,
+        "POST /admin/nodes/{node}/remove": remove,
+        "POST /cluster/pause": apply_pause,
+    }
+
+
+def handle_own_pause_locally(handlers: Handlers, own: PausableNode) -> Handlers:
+    """The handlers, where this node pauses and resumes itself without the leader, who ends only a drain."""
+
+    async def pause(request: web.Request) -> web.StreamResponse:
+        if request.match_info["node"] != own.node:
+            return await handlers[PAUSE](request)
+        body = await parse_request_body(request, PauseRequest)
+        return json_response(await own.apply_pause_request(SetPausedRequest(paused=True, for_s=body.for_s)))
+
+    async def resume(request: web.Request) -> web.StreamResponse:
+        if request.match_info["node"] != own.node:
+            return await handlers[RESUME](request)
+        await parse_request_body(request, EmptyBody)
+        response = await own.apply_pause_request(SetPausedRequest(paused=False))
+        return await handlers[RESUME](request) if own.draining else json_response(response)
+
+    replaced: dict[str, Handler] = {PAUSE: pause, RESUME: resume}
+    return {**handlers, **replaced}
+
+
+def token_handlers(leader: NodeFacade) -> Handlers:
+    """The handlers, by route."""
+
+    async def create(request: web.Request) -> web.Response:
+        body, rows = await parse_request_body(request, CreateTokensRequest), []
+        contacts, until = list_voter_contacts(leader.state)[:CONTACTS_MAX], leader.clock() + body.for_s
+        if not (contacts or body.look):
+            raise RequestError("no other machine can reach this cluster: start its nodes with --host", 409)
+        for _ in range(body.uses):
+            record, token = make_view_token(until) if body.look else create_join_token(leader.state, contacts, until)
+            result = await leader.local.write(record)
+            if not result.accepted:
+                raise RequestError(f"no token was created: {result.reason}", 409)
+            name = record.name if isinstance(record, AddViewToken) else record.node
+            rows.append(TokenRow(node=name, until=float(record.expires_at), token=token, look=body.look))
+        return json_response(TokensResponse(tokens=tuple(rows)))
+
+    async def show(_request: web.Request) -> web.Response:
+        return json_response(list_tokens(leader.state))
+
+    return {"POST /admin/tokens": create, "GET /admin/tokens": show}

@@ -1,0 +1,123 @@
+"""Sends events to clients as streams of server-sent events (WHATWG HTML 9.2).
+
+Each message has a cursor as its `id:`, from which a client can resume. A stream has no queue: it reads the journal. If
+a client is so slow that the journal no longer has its next events, the stream ends with a comment. The number of
+streams is limited, and a client that stops reading is disconnected.
+"""
+
+import asyncio
+import json
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+
+from aiohttp import web
+
+from managers.events.event_journal import Cursor, EventFilter, EventJournal, JournalPage, format_cursor
+from p2p.api.auth_middleware import GRANT, PRINCIPAL
+from p2p.net.errors import RequestError
+from p2p.net.principals import OUTSIDERS
+
+STREAMS_MAX = 32
+HEARTBEAT_S = 15.0
+WRITE_S = 30.0  # for a client to accept what is written
+PAGE = 200  # events in one write
+DISCONNECT_POLL_S = 1.0  # between checks whether the client has gone or its credential has ended
+RETRY_MS = 2000  # before a browser reconnects
+HEADERS = {"Content-Type": "text/event-stream; charset=utf-8", "Cache-Control": "no-store", "X-Accel-Buffering": "no"}
+
+
+class EventStreams:
+    """The open streams of a node."""
+
+    def __init__(self, journal: EventJournal, *, heartbeat_s: float = HEARTBEAT_S, limit: int = STREAMS_MAX) -> None:
+        self._journal = journal
+        self._heartbeat_s = heartbeat_s
+        self._streams_max = limit
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._viewer_tasks: set[asyncio.Task[None]] = set()  # those of people who may only look
+
+    @property
+    def count(self) -> int:
+        """The number of open streams."""
+        return len(self._tasks)
+
+    async def stream_journal(self, request: web.Request, cursor: Cursor, wanted: EventFilter) -> web.StreamResponse:
+        """Stream events; as `serve`."""
+        return await self.serve_stream(request, partial(self._write_journal_events, cursor, wanted))
+
+    async def serve_stream(
+        self, request: web.Request, write_all: Callable[[web.StreamResponse], Awaitable[None]]
+    ) -> web.StreamResponse:
+        """Let `write_all` write server-sent events until it returns, the client disconnects, its credential ends or
+        the node stops; RequestError above the limit of streams.
+        Viewers get half of the streams.
+        """
+        is_viewer = request[PRINCIPAL] in OUTSIDERS
+        if len(self._tasks) >= self._streams_max or (is_viewer and len(self._viewer_tasks) >= self._streams_max // 2):
+            raise RequestError(
+                f"{self._streams_max} streams are already open; close one, or request the events page by page", 503
+            )
+        response = web.StreamResponse(headers=HEADERS)
+        if request.method == "HEAD":
+            return response
+        grant = request.get(GRANT)
+        task = asyncio.create_task(_write_until_disconnect(request, response, write_all), name="event stream")
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        if is_viewer:
+            self._viewer_tasks.add(task)
+            task.add_done_callback(self._viewer_tasks.discard)
+        try:
+            while request.transport is not None and not task.done() and (grant is None or grant.is_valid()):
+                await asyncio.wait([task], timeout=DISCONNECT_POLL_S)
+        finally:
+            task.cancel()
+        return response
+
+    async def close(self) -> None:
+        """End all streams, when the node stops."""
+        for task in self._tasks:
+            task.cancel()
+        if self._tasks:
+            await asyncio.wait(self._tasks)
+
+    async def _write_journal_events(self, cursor: Cursor, wanted: EventFilter, response: web.StreamResponse) -> None:
+        """Write events as they come. A gap at the start is reported to the client; a later one ends the stream."""
+        await write_chunk(response, f"retry: {RETRY_MS}\nid: {format_cursor(cursor)}\n\n")
+        page = self._journal.after(cursor, PAGE, wanted)
+        if page.gap:
+            await write_chunk(response, "event: gap\ndata: {}\n\n")
+        while True:
+            if page.entries:
+                await write_chunk(response, await asyncio.to_thread(encode_sse_page, page))
+            else:
+                await self._journal.wait(page.next, self._heartbeat_s)
+                if self._journal.end <= page.next:
+                    await write_chunk(response, f": heartbeat\nid: {format_cursor(page.next)}\n\n")
+            page = self._journal.after(page.next, PAGE, wanted)
+            if page.gap:
+                await write_chunk(response, ": cut off: this client is too slow; reconnect for the rest\n\n")
+                return
+
+
+async def write_chunk(response: web.StreamResponse, text: str) -> None:
+    """Write to a stream; TimeoutError if the client does not read."""
+    async with asyncio.timeout(WRITE_S):
+        await response.write(text.encode())
+
+
+async def _write_until_disconnect(
+    request: web.Request, response: web.StreamResponse, write_all: Callable[[web.StreamResponse], Awaitable[None]]
+) -> None:
+    with suppress(ConnectionError, TimeoutError):  # the client has gone, or does not read
+        await response.prepare(request)
+        await write_all(response)
+
+
+def encode_sse_page(page: JournalPage) -> str:
+    """The events of a page as server-sent events."""
+    return "".join(
+        f"id: {format_cursor(entry.cursor)}\ndata: {json.dumps(entry.row.model_dump(mode='json'))}\n\n"
+        for entry in page.entries
+    )

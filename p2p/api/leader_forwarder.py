@@ -1,0 +1,244 @@
+"""Forwards commands that only the leader can carry out, with the credential of the user.
+
+    handlers = forwarded(handlers, forwarder, translations)
+
+The guard has admitted the request here, and the leader's guard checks it again. The user's token is sent to the leader.
+If the user came through the Unix socket or with a session, this node sends its own token with the same permissions: the
+session was opened with that token, and whoever may open the socket may also read the token. Forwarded requests are not
+signed with the node's key, so a worker without an admin token cannot forward commands. Without any token, only a leader
+on this machine is called.
+
+The leader accepts orders only with the cluster's admin token, if one is set. Its own token may be different or unset;
+its local users must then present the cluster's token too.
+
+Names that only this node knows (files, versions) are translated before a request is sent. A request is forwarded only
+once. This node stops waiting for the response when it learns that another node is the leader, or that no node can write
+to the replicated state. After SUSPECT_LEADER_S it asks other voters for news about that.
+"""
+
+import asyncio
+import ssl
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from types import MappingProxyType
+from typing import NamedTuple, Self
+
+import aiohttp
+from aiohttp import web
+
+from managers.local_node import LocalNode
+from managers.runtime.cancellation import wait_while_possible
+from managers.state.printable_line import one_line
+from managers.state.records.members import Member
+from p2p.api.auth_middleware import GRANT, NO_CREDENTIAL, PEER, PRINCIPAL, SAFE_METHODS
+from p2p.api.routes import ROUTES
+from p2p.membership.voter_view import VoterMonitor
+from p2p.net.cluster_tokens import ClusterTokenVerifier
+from p2p.net.credentials import Credentials, parse_bearer_token
+from p2p.net.errors import Handler, RequestError
+from p2p.net.http_client import HttpClient, HttpResponse
+from p2p.net.json_answer import Handlers
+from p2p.net.peer import ConnectionKind
+from p2p.net.tls import is_loopback_host
+
+FORWARDED_BY = "X-RingRift-Forwarded"  # header with the node that has forwarded the request
+RESPONSE_S = 60.0  # for the leader's answer
+CONNECT_S = 4.0
+SUSPECT_LEADER_S = 0.5  # without an answer, until the leader may have vanished
+RESPONSE_BYTES_MAX = 4 << 20
+CONCURRENT_MAX = 64  # requests that are forwarded at the same time
+ADVICE = "set RINGRIFT_ADMIN_TOKEN to the cluster's admin token (over HTTP: Authorization: Bearer TOKEN)"
+NO_TOKENS = Credentials()
+Translate = Callable[[bytes], Awaitable[bytes]]
+
+
+async def pass_through(content: bytes) -> bytes:
+    """Return the content unchanged."""
+    return content
+
+
+@dataclass(frozen=True, slots=True)
+class BodyTranslation:
+    """Converts bodies between names that only this node knows and names that all nodes know."""
+
+    request: Translate = pass_through  # the body of the request
+    response: Translate = pass_through  # the body of the leader's response
+    error: Translate = pass_through  # the same if the leader refuses
+
+
+NO_TRANSLATION = BodyTranslation()
+
+
+class LeaderForwarder:
+    """Forwards requests to the leader; `async with` opens and closes its client session."""
+
+    def __init__(
+        self,
+        local: LocalNode,
+        voters: VoterMonitor,
+        tls: ssl.SSLContext | None = None,
+        credentials: Credentials = NO_TOKENS,
+        cluster: ClusterTokenVerifier | None = None,
+    ) -> None:
+        """With `tls`, the leader is called over https. `credentials` are the tokens of this node."""
+        self._cluster = cluster or ClusterTokenVerifier()
+        self._local, self._node = local, local.name
+        self._voters = voters
+        self._http = HttpClient(tls)
+        self._credentials = credentials
+        self._slots = asyncio.Semaphore(CONCURRENT_MAX)
+
+    async def __aenter__(self) -> Self:
+        await self._http.__aenter__()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._http.__aexit__()
+
+    def wrap_handler(self, handler: Handler, translation: BodyTranslation = NO_TRANSLATION) -> Handler:
+        """A handler that runs here if this node leads, and otherwise forwards the request to the leader."""
+
+        async def handle(request: web.Request) -> web.StreamResponse:
+            if not self._local.is_leader:
+                return await self._forward(request, translation)
+            if request.method not in SAFE_METHODS:
+                await self._require_admin_token(request)
+            return await handler(request)
+
+        return handle
+
+    async def _require_admin_token(self, request: web.Request) -> None:
+        """RequestError if the cluster takes no orders from the sender of a request that this node has admitted."""
+        shown = self._build_auth_header(request).get("Authorization", "")
+        if not await self._cluster.accepts_admin_token(parse_bearer_token(shown)):
+            text = (
+                f"the cluster accepts changes only with its admin token, and {self._node} has a different token or none"
+            )
+            raise RequestError(f"{text}: {ADVICE}", 401, code=NO_CREDENTIAL)
+
+    async def _forward(self, request: web.Request, translation: BodyTranslation) -> web.Response:
+        leader, problem = self._voters.leader, self._local.consensus.write_problem
+        if leader is None or leader.node == self._node or not leader.addresses:
+            raise RequestError(
+                f"the cluster has no known leader right now{_format_problem_suffix(problem)}; try again",
+                503,
+                code="no_leader",
+            )
+        if FORWARDED_BY in request.headers:
+            raise _not_leader_error(
+                leader, f"{self._node} is no longer the leader, and this request was already forwarded once"
+            )
+        auth = self._build_auth_header(request)
+        address = leader.addresses[0] if auth else _find_loopback_address(request, leader)
+        if address is None and problem:
+            raise RequestError(
+                f"the leader cannot be reached right now{_format_problem_suffix(problem)}; try again",
+                503,
+                code="no_leader",
+            )
+        if address is None:
+            raise _not_leader_error(leader, _no_token_message(self._node))
+        if self._slots.locked():
+            raise RequestError(
+                f"too many requests ({CONCURRENT_MAX}) are waiting for the leader; try again", 503, code="busy"
+            )
+        async with self._slots:
+            content = await translation.request(await request.read())
+            status, kind, body = await self._call_leader(_ForwardedRequest(request, content, auth), leader, address)
+        if status == 401 and "Authorization" not in request.headers:  # the user has shown no token that could be wrong
+            raise _not_leader_error(
+                leader, f"it does not accept the token of {self._node}" if auth else _no_token_message(self._node)
+            )
+        translate = translation.response if status < 400 else translation.error
+        return web.Response(body=await translate(body), status=status, content_type=kind)
+
+    def _build_auth_header(self, request: web.Request) -> Mapping[str, str]:
+        """The `Authorization` header for the leader: the user's own, else this node's token for the same principal."""
+        if (shown := request.headers.get("Authorization")) is not None:
+            return {"Authorization": shown}
+        grant = request.get(GRANT)
+        token = (grant and grant.token) or self._credentials.get_token(request[PRINCIPAL])
+        return {} if token is None else {"Authorization": f"Bearer {token.reveal()}"}
+
+    async def _call_leader(self, call: "_ForwardedRequest", leader: Member, address: str) -> HttpResponse:
+        suspect_timer = asyncio.get_running_loop().call_later(
+            SUSPECT_LEADER_S, self._voters.on_leader_unresponsive, leader.node
+        )
+        try:
+            return await wait_while_possible(
+                self._send_request(call, address), lambda: self._give_up_reason(leader), RESPONSE_S
+            )
+        except aiohttp.ClientConnectorError as error:
+            reason = f"{one_line(str(error))}{_format_problem_suffix(self._local.consensus.write_problem)}"
+            text = f"the leader {leader.node} at {address} cannot be reached: {reason}"
+            raise RequestError(text, 503, code="leader_unreachable") from error
+        except (TimeoutError, aiohttp.ClientError, OSError) as error:
+            reason = one_line(str(error)) or f"no answer in {RESPONSE_S:g} s"
+            text = (
+                f"the leader {leader.node} did not respond ({reason}); the request may or may not have been carried out"
+            )
+            raise RequestError(text, 503, code="leader_unreachable") from error
+        finally:
+            suspect_timer.cancel()
+
+    def _give_up_reason(self, leader: Member) -> str:
+        """Why it is useless to wait longer for this leader's response; "" if it may still come."""
+        present = self._voters.leader
+        if present is not None and present.node != leader.node:
+            return f"{present.node} is now the leader"
+        return self._voters.cluster_write_problem
+
+    async def _send_request(self, call: "_ForwardedRequest", address: str) -> HttpResponse:
+        return await self._http.request(
+            call.request.method,
+            address,
+            call.request.raw_path,
+            call.content,
+            limits=aiohttp.ClientTimeout(total=RESPONSE_S, sock_connect=CONNECT_S),
+            bytes_max=RESPONSE_BYTES_MAX,
+            headers={**call.credential, FORWARDED_BY: self._node},
+        )
+
+
+class _ForwardedRequest(NamedTuple):
+    """A request that is forwarded."""
+
+    request: web.Request
+    content: bytes
+    credential: Mapping[str, str]
+
+
+def add_leader_forwarding(
+    handlers: Handlers, forwarder: LeaderForwarder, translations: Mapping[str, BodyTranslation] = MappingProxyType({})
+) -> Handlers:
+    """The handlers, where those of routes marked `forwarded` forward to the leader; `translations` are by route."""
+    marked = {f"{route.method} {route.pattern}" for route in ROUTES if route.forwarded}
+    return {
+        name: forwarder.wrap_handler(it, translations.get(name, NO_TRANSLATION)) if name in marked else it
+        for name, it in handlers.items()
+    }
+
+
+def _find_loopback_address(request: web.Request, leader: Member) -> str | None:
+    """The loopback address of the leader, where local users need no token.
+
+    None if the leader has none, or if the request comes from another machine or has cookies.
+    """
+    if request[PEER].kind is ConnectionKind.OUTSIDE or request.cookies:
+        return None
+    addresses = (it for it in leader.addresses if is_loopback_host(it.rpartition(":")[0]))
+    return next(addresses, None)
+
+
+def _format_problem_suffix(problem: str) -> str:
+    return f": {problem}" if problem else ""
+
+
+def _no_token_message(node: str) -> str:
+    return f"{node} has no token for the leader"
+
+
+def _not_leader_error(leader: Member, reason: str) -> RequestError:
+    where = leader.addresses[0] if leader.addresses else ""
+    text = f"{leader.node} is the leader, at {where}; {reason}: {ADVICE}"
+    return RequestError(text, 409, {"leader": leader.node, "address": where}, code="not_leader")

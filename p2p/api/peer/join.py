@@ -1,0 +1,58 @@
+"""Handlers by which a member admits new nodes, and by which nodes learn at which address others reach them.
+
+GET  /cluster/who      this node's card: who it is, and its cluster
+POST /cluster/adopt    is for nodes without a cluster; this node only answers with its card
+POST /cluster/join     takes a record signed by the new node; gives what it needs to start, or why it is refused
+
+POST /cluster/proof    takes a nonce; gives its signature by the key of this node
+POST /cluster/reach    takes a node's public key and port; gives the addresses at which this node has reached that node
+"""
+
+from aiohttp import web
+
+from p2p.api.auth_middleware import PEER, RequestRefusedError
+from p2p.membership.admission import JoinAdmission, JoinRefusedError, JoinRequest
+from p2p.membership.bootstrap import AdoptedClusterId
+from p2p.membership.reach import OWN_NONCE_PREFIX, DialBackRequest, DialBackService, KeyProofRequest, sign_key_proof
+from p2p.net.errors import RequestError, parse_request_body
+from p2p.net.json_answer import Handlers, json_response
+from p2p.net.node_key import NodeKey
+from p2p.net.schema_fence import parse_schema_header
+
+
+def join_handlers(admission: JoinAdmission) -> Handlers:
+    """The handlers, by route."""
+
+    async def get_node_info(_request: web.Request) -> web.Response:
+        return json_response(admission.node_info())
+
+    async def adopt(request: web.Request) -> web.Response:
+        await parse_request_body(request, AdoptedClusterId)
+        return json_response(admission.node_info())
+
+    async def join(request: web.Request) -> web.Response:
+        body = await parse_request_body(request, JoinRequest)
+        try:
+            return json_response(
+                await admission.admit(body, request[PEER].address, parse_schema_header(request.headers))
+            )
+        except JoinRefusedError as error:
+            raise RequestRefusedError(error.refusal) from None
+
+    return {"GET /cluster/who": get_node_info, "POST /cluster/adopt": adopt, "POST /cluster/join": join}
+
+
+def reachability_handlers(key: NodeKey, trials: DialBackService) -> Handlers:
+    """The handlers, by route."""
+
+    async def proof(request: web.Request) -> web.Response:
+        body = await parse_request_body(request, KeyProofRequest)
+        if body.nonce.startswith(OWN_NONCE_PREFIX):
+            raise RequestError("this node received its own request: the address points back to it", 409, code="itself")
+        return json_response(sign_key_proof(key, body))
+
+    async def reach(request: web.Request) -> web.Response:
+        body = await parse_request_body(request, DialBackRequest)
+        return json_response(await trials.dial_back(body, request[PEER].address))
+
+    return {"POST /cluster/proof": proof, "POST /cluster/reach": reach}

@@ -1,0 +1,80 @@
+"""Handlers through which nodes share a training run: copies to resume it from, and rounds made by helpers.
+
+Nodes of 0.3.0 recruit helpers by calls instead of jobs. They are declined, and continue without this node.
+"""
+
+from aiohttp import web
+
+from p2p.api.auth_middleware import SENDER
+from p2p.exchange.download import FetchError
+from p2p.exchange.refs import RunCopyRef
+from p2p.exchange.round_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
+from p2p.exchange.run_copies import RunReplicator
+from p2p.exchange.run_helper import DilocoHelper
+from p2p.exchange.shared_runs import SharedRunCoordinator
+from p2p.net.errors import RequestError, parse_request_body
+from p2p.net.json_answer import Handlers, raw_json_response
+from ringrift_core.errors import RingriftError, StorageError
+
+
+def run_replica_handlers(runs: RunReplicator) -> Handlers:
+    """The handlers, by route."""
+
+    async def store_copy(request: web.Request) -> web.Response:
+        ref = await parse_request_body(request, RunCopyRef)
+        try:
+            await runs.accept_copy(request[SENDER], request.match_info["job"], ref)
+        except (FetchError, StorageError) as error:
+            raise RequestError(f"the training run was not copied: {error}", 409, code="not_copied") from error
+        return web.Response(status=204)
+
+    async def get_newest_copy(request: web.Request) -> web.Response:
+        ref = await runs.serve_newest_copy(request.match_info["job"])
+        if ref is None:
+            raise RequestError("this node has no copy of that training run", 404)
+        return raw_json_response(ref.model_dump_json())
+
+    return {"POST /cluster/runs/{job}": store_copy, "GET /cluster/runs/{job}": get_newest_copy}
+
+
+def run_helper_handlers(helper: DilocoHelper) -> Handlers:
+    """The handlers, by route."""
+
+    async def join(request: web.Request) -> web.Response:
+        await parse_request_body(request, HelpRequest)
+        raise _cannot_help_error("its release only runs helper jobs that the leader assigns")
+
+    async def train(request: web.Request) -> web.Response:
+        start = await parse_request_body(request, WeightsRef)
+        try:
+            change = await helper.train_round(request[SENDER], request.match_info["job"], start)
+        except RingriftError as error:
+            raise _cannot_help_error(error) from error
+        return raw_json_response(change.model_dump_json())
+
+    async def plan(request: web.Request) -> web.Response:
+        await parse_request_body(request, RunPace)
+        return raw_json_response(TeamPlan().model_dump_json())
+
+    return {
+        "POST /cluster/runs/{job}/helpers": join,
+        "POST /cluster/runs/{job}/rounds": train,
+        "POST /cluster/runs/{job}/team": plan,
+    }
+
+
+def ddp_group_handlers(runs: SharedRunCoordinator) -> Handlers:
+    """The handler through which DDP helpers find their run."""
+
+    async def invite(request: web.Request) -> web.Response:
+        try:
+            invitation = await runs.invite_ddp_helper(request[SENDER], request.match_info["job"])
+        except RingriftError as error:
+            raise RequestError(str(error), 409, code="not_helping") from error
+        return raw_json_response(invitation.model_dump_json())
+
+    return {"GET /cluster/runs/{job}/group": invite}
+
+
+def _cannot_help_error(error: RingriftError | str) -> RequestError:
+    return RequestError(f"this node cannot help with the training run: {error}", 409, code="not_helping")

@@ -1,0 +1,55 @@
+"""PeerQueries: forwards a query to the node that has the information, when this one does not.
+
+A request that another node has signed is answered locally, so that queries cannot loop.
+"""
+
+from typing import TypeVar
+
+from aiohttp import web
+from pydantic import BaseModel, ValidationError
+
+from p2p.api.auth_middleware import SENDER
+from p2p.consensus.following import NodeRequester
+from p2p.net.errors import RequestError
+from p2p.net.node_calls import CallError, CallRefusedError
+from p2p.net.node_errors import NO_PATH
+
+QUERY_TIMEOUT_S = 5.0
+RESPONSE_BYTES_MAX = 16 << 20
+
+ResponseT = TypeVar("ResponseT", bound=BaseModel)
+
+
+class PeerQueries:
+    """The other nodes, for the handlers of one node."""
+
+    def __init__(self, node: str, calls: NodeRequester) -> None:
+        self._node = node
+        self._calls = calls
+
+    def should_query(self, request: web.Request, node: str) -> bool:
+        """Whether what `node` knows has to be asked there."""
+        return node != self._node and SENDER not in request
+
+    async def fetch_bytes(self, node: str, path: str, timeout_s: float = QUERY_TIMEOUT_S) -> bytes:
+        """The answer to a GET request; RequestError with the reason of the node, or why it cannot be asked."""
+        try:
+            return await self._calls.request(node, "GET", path, timeout_s=timeout_s, bytes_max=RESPONSE_BYTES_MAX)
+        except CallRefusedError as error:
+            if error.message == NO_PATH:
+                raise RequestError(
+                    f"{node} has this information, but is running an older version: update it", 503
+                ) from None
+            raise RequestError(error.message, error.status, code=error.code) from None
+        except CallError as error:
+            raise RequestError(f"{node} has this information, but cannot be reached: {error}", 503) from None
+
+    async def fetch_record(
+        self, node: str, path: str, schema: type[ResponseT], timeout_s: float = QUERY_TIMEOUT_S
+    ) -> ResponseT:
+        """The same as a record; fields that only newer nodes send are ignored."""
+        content = await self.fetch_bytes(node, path, timeout_s)
+        try:
+            return schema.model_validate_json(content, extra="ignore")
+        except ValidationError:
+            raise RequestError(f"{node} sent a response that this version does not understand", 503) from None

@@ -1,0 +1,223 @@
+"""Handlers for recorded and live games, wherever in the cluster they are.
+
+GET /games, /games/live             lists: this node asks some others and joins their answers
+GET /games/ID, /games/live/ID       one game: from this node, else from one that has it
+GET /models/NEW/against/OLD         positions that decided their gauntlet
+
+A node that is queried by another node reports only its own games.
+"""
+
+import asyncio
+import json
+from collections.abc import Iterable, Iterator
+from functools import partial
+from typing import TypeVar, cast, get_args
+from urllib.parse import urlencode
+
+from aiohttp import web
+from pydantic import ValidationError
+
+from managers.serving.play_process import PlayProcessClient, PlayResponse
+from managers.state.records.tasks import GauntletTask
+from p2p.api.auth_middleware import SENDER
+from p2p.api.node_facade import NodeFacade
+from p2p.api.public.elo_and_config import parse_choice, parse_digest_prefix, parse_game_param
+from p2p.api.single_flight import SingleFlightCache
+from p2p.exchange.exchange import PeerFileExchange
+from p2p.net.errors import RequestError
+from p2p.net.json_answer import (
+    Handlers,
+    get_query_param,
+    json_response,
+    parse_int_param,
+    parse_limit_param,
+    raw_json_response,
+)
+from p2p.net.node_calls import CallError
+from ringrift_core.play.games_query import GamesQuery, matches_query
+from ringrift_core.play.records import (
+    GameKind,
+    GameRow,
+    GamesResponse,
+    LiveGamesResponse,
+    ResultFilter,
+    newest_first_key,
+    paginate_games,
+    parse_cursor,
+)
+
+KINDS = ("selfplay", "gauntlet", "person")
+QUERIED_NODES_MAX = 16  # other nodes that are asked for a list
+QUERY_S = 5.0
+LIST_BYTES_MAX = 4 << 20
+GAME_BYTES_MAX = 64 << 20
+PLIES_MAX = 1 << 20
+LIVE_FRESH_S = 1.0  # pages poll a live game this often
+
+GameListT = TypeVar("GameListT", GamesResponse, LiveGamesResponse)
+
+
+class GamesApi:
+    """Finds games in the cluster."""
+
+    def __init__(self, play: PlayProcessClient, exchange: PeerFileExchange, node: NodeFacade) -> None:
+        self._play = play
+        self._exchange = exchange
+        self._node = node
+        self._live_cache = SingleFlightCache[bytes](LIVE_FRESH_S)
+
+    @property
+    def handlers(self) -> Handlers:
+        """The handlers, by route."""
+        return {
+            "GET /games": self._list_recorded_games,
+            "GET /games/live": self._list_live_games,
+            "GET /games/{id}": self._get_game,
+            "GET /games/live/{id}": self._get_live_game,
+            "GET /models/{sha256}/against/{other}": self._get_decisive_positions,
+        }
+
+    async def _list_recorded_games(self, request: web.Request) -> web.Response:
+        query = parse_games_query(request)
+        own = unwrap_response(await self._play.request("games", **query._asdict()))
+        if SENDER in request:
+            return raw_json_response(own)
+        others = self._rank_game_holders()
+        pages = [GamesResponse.model_validate_json(own), *await self._query_nodes(others, request, GamesResponse)]
+        ends = (response.next for response in pages if response.next is not None)
+        end = max(ends, key=lambda it: parse_cursor(it)[0], default="")  # older games of that node are still missing
+        rows = (
+            row for response in pages for row in response.games if matches_query(row, query)
+        )  # older nodes filter less
+        return json_response(paginate_games(deduplicate_games(rows), end, query.limit))
+
+    async def _list_live_games(self, request: web.Request) -> web.Response:
+        make = self._list_local_live_games if SENDER in request else partial(self._list_cluster_live_games, request)
+        return raw_json_response(await self._live_cache.get(("list", SENDER in request), make))
+
+    async def _list_local_live_games(self) -> bytes:
+        return unwrap_response(await self._play.request("live"))
+
+    async def _list_cluster_live_games(self, request: web.Request) -> bytes:
+        own = await self._list_local_live_games()
+        busy = (job.node for job in self._node.state.jobs.active.values() if job.kind in KINDS)
+        nodes = [node for node in dict.fromkeys(busy) if node in self._exchange.live_peers()]
+        pages = [
+            LiveGamesResponse.model_validate_json(own),
+            *await self._query_nodes(nodes, request, LiveGamesResponse),
+        ]
+        rows = sorted(deduplicate_games(row for response in pages for row in response.games), key=newest_first_key)
+        return LiveGamesResponse(games=tuple(rows)).model_dump_json().encode()
+
+    async def _get_live_game(self, request: web.Request) -> web.Response:
+        key = request.match_info["id"], parse_first_ply(request), SENDER in request
+        make = partial(self.fetch_recording, key[0], key[1], own_only=key[2])
+        return raw_json_response(await self._live_cache.get(key, make))
+
+    async def _get_game(self, request: web.Request) -> web.Response:
+        own_only, first = SENDER in request, parse_first_ply(request)
+        return raw_json_response(await self.fetch_recording(request.match_info["id"], first, own_only=own_only))
+
+    async def fetch_recording(self, game_id: str, first: int = 0, *, own_only: bool = False) -> bytes:
+        """A game as JSON (`GameRecording`), with its plies from `first` on; RequestError if no node has it."""
+        response = await self._play.request("game", game=game_id, first=first)
+        return await self._fall_back_to_holders(response, f"/games/{game_id}?from={first}", (), own_only=own_only)
+
+    async def _get_decisive_positions(self, request: web.Request) -> web.Response:
+        new, old = (parse_digest_prefix(request.match_info[name]) for name in ("sha256", "other"))
+        response = await self._play.request("against", new=new, old=old)
+        gauntlet_nodes = self._find_gauntlet_nodes(new)
+        path = f"/models/{new}/against/{old}"
+        return raw_json_response(
+            await self._fall_back_to_holders(response, path, gauntlet_nodes, own_only=SENDER in request)
+        )
+
+    async def _fall_back_to_holders(
+        self, response: PlayResponse, path: str, holders: Iterable[str], *, own_only: bool
+    ) -> bytes:
+        """The answer of this node or, if the game is not here, of one that has it."""
+        if response.status != 404 or own_only:
+            return unwrap_response(response)
+        missing = json.loads(response.content)
+        named = (missing["node"], *self._exchange.peers.holders_by_stem(missing["stem"])) if missing["stem"] else ()
+        others = self._exchange.live_peers()
+        for node in dict.fromkeys((missing["node"], *named, *holders)):
+            if node in others:
+                try:
+                    return await self._exchange.calls.request(
+                        node, "GET", path, timeout_s=4 * QUERY_S, bytes_max=GAME_BYTES_MAX
+                    )
+                except CallError:
+                    continue
+        return unwrap_response(response)
+
+    async def _query_nodes(self, nodes: Iterable[str], request: web.Request, kind: type[GameListT]) -> list[GameListT]:
+        """The answers of other nodes to the same question; those that do not answer are left out."""
+        path = request.path + (f"?{urlencode(request.query)}" if request.query else "")
+
+        async def query_node(node: str) -> GameListT | None:
+            try:
+                content = await self._exchange.calls.request(
+                    node, "GET", path, timeout_s=QUERY_S, bytes_max=LIST_BYTES_MAX
+                )
+                return await asyncio.to_thread(kind.model_validate_json, content)
+            except (CallError, ValidationError):
+                return None
+
+        found = await asyncio.gather(*(query_node(node) for node in list(nodes)[:QUERIED_NODES_MAX]))
+        return [response for response in found if response is not None]
+
+    def _rank_game_holders(self) -> list[str]:
+        """The other nodes, those with the latest matches first."""
+        latest = dict.fromkeys(sorted(self._exchange.live_peers()), 0)
+        for holders in self._exchange.peers.holders_by_digest("match").values():
+            for node, ref in holders:
+                if node in latest:
+                    latest[node] = max(latest[node], ref.at)
+        return sorted(latest, key=lambda node: -latest[node])
+
+    def _find_gauntlet_nodes(self, candidate: str) -> Iterator[str]:
+        """The nodes that have played a gauntlet of a net, the latest first."""
+        for job in reversed(self._node.state.jobs.finished.values()):
+            if isinstance(job.task, GauntletTask) and job.task.candidate.startswith(candidate) and job.node:
+                yield job.node
+
+
+def parse_games_query(request: web.Request) -> GamesQuery:
+    """The games that a request asks for; RequestError if a parameter is not valid."""
+    cursor, model = get_query_param(request, "cursor"), get_query_param(request, "model")
+    try:
+        after = None if cursor is None else parse_cursor(cursor)
+    except ValueError:
+        raise RequestError(f"invalid cursor {str(cursor)[:20]!r}; use `next` from an earlier response") from None
+    result = parse_choice(request, "result", get_args(ResultFilter))
+    if result in {"won", "lost"} and model is None:
+        raise RequestError(f"the filter result={result} needs a net; add model=DIGEST")
+    return GamesQuery(
+        game=parse_game_param(request),
+        kind=cast("GameKind | None", parse_choice(request, "kind", KINDS)),
+        model=None if model is None else parse_digest_prefix(model),
+        after=after,
+        limit=parse_limit_param(request),
+        result=cast("ResultFilter | None", result),
+        plies_min=parse_int_param(request, "plies_min", 0, PLIES_MAX),
+        plies_max=parse_int_param(request, "plies_max", 0, PLIES_MAX, PLIES_MAX),
+        surprise_min=parse_int_param(request, "surprise_min", 0, 100),
+    )
+
+
+def unwrap_response(response: PlayResponse) -> bytes:
+    """The JSON of an answer; RequestError if it is an error."""
+    if response.status != 200:
+        raise RequestError(json.loads(response.content)["message"], response.status)
+    return response.content
+
+
+def parse_first_ply(request: web.Request) -> int:
+    """The query parameter `from`: the number of the first ply that is asked for."""
+    return parse_int_param(request, "from", 0, 999_999)
+
+
+def deduplicate_games(rows: Iterable[GameRow]) -> Iterable[GameRow]:
+    """The rows without those whose game is already listed."""
+    return {row.id: row for row in rows}.values()

@@ -1,0 +1,176 @@
+"""Handlers of jobs: lists, details, curves of training runs, and cancellation.
+
+A curve is on the node that has run the job; this node asks it (peer_queries.py). When that fails, the coarser curve in
+the replicated state is used.
+"""
+
+from collections.abc import Callable, Iterator
+from functools import partial
+
+from aiohttp import web
+
+from managers.events.event_journal import EVENTS_KEPT_MAX
+from managers.machine.node_folder import NodeFolder
+from managers.report.job_details import (
+    DispatchContext,
+    JobFilter,
+    build_job_detail,
+    describe_cancel_effect,
+    find_job_node,
+    list_job_rows,
+)
+from managers.report.status import JobActivity, build_eta_estimator
+from managers.state.commands import Cancel
+from managers.state.records.jobs import Job, JobStatus
+from managers.state.records.run_history import LOSSES
+from managers.state.records.tasks import TrainingOutcome, TrainingTask
+from p2p.api.node_facade import NodeFacade
+from p2p.api.peer_queries import PeerQueries
+from p2p.api.public.elo_and_config import (
+    parse_choice,
+    parse_digest_prefix,
+    parse_game_param,
+    respond_in_thread,
+    run_in_thread,
+)
+from p2p.api.schemas.requests import NO_REASON, CancelJobRequest
+from p2p.api.schemas.responses import JobResponse, JobsResponse, LossCurvePoint, LossCurveResponse
+from p2p.net.errors import RequestError, parse_request_body
+from p2p.net.json_answer import Handlers, get_query_param, json_response, parse_limit_param
+from ringrift_core.errors import StorageError
+from ringrift_core.training.loss_curve import read_loss_curve
+
+STATUSES = ("active", "ended", *(status.value for status in JobStatus))
+KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival", "trial")
+POINTS_MAX = 500  # of a curve
+
+
+def job_handlers(source: NodeFacade, peers: PeerQueries) -> Handlers:
+    """The handlers, by route."""
+
+    async def jobs(request: web.Request) -> web.Response:
+        state, work, limit = source.state, source.job_activity, parse_limit_param(request)
+        rows = partial(
+            list_job_rows,
+            build_eta_estimator(state, source.settings, source.clock(), work),
+            work,
+            _parse_job_filter(request),
+            limit,
+        )
+
+        def make() -> JobsResponse:
+            found, total = rows()
+            return JobsResponse(jobs=found, total=total)
+
+        return await respond_in_thread(make)
+
+    async def job(request: web.Request) -> web.Response:
+        return await respond_in_thread(_job_detail_builder(source, require_job(source, request)))
+
+    async def curve(request: web.Request) -> web.Response:
+        found = require_job(source, request)
+        if not isinstance(found.task, TrainingTask):
+            raise RequestError(f"{found.id} is not a training job, so it has no loss curve", 404)
+        node = require_job_node(source, found)
+        try:
+            if peers.should_query(request, node):
+                return json_response(await peers.fetch_record(node, f"/jobs/{found.id}/curve", LossCurveResponse))
+            return await respond_in_thread(
+                partial(_read_loss_curve, source.folder, found, source.job_activity.get(found.id))
+            )
+        except RequestError:
+            if (replicated := _read_curve_from_state(source, found)) is None:
+                raise
+            return json_response(replicated)
+
+    async def cancel(request: web.Request) -> web.Response:
+        found, body = require_job(source, request), await parse_request_body(request, CancelJobRequest)
+        result = await source.local.write(Cancel(job=found.id, reason=body.reason.strip() or NO_REASON))
+        if not result.accepted:
+            raise RequestError(result.reason, 409)
+        ended = source.state.jobs.get(found.id) or found
+        response = await run_in_thread(_job_detail_builder(source, ended))
+        return json_response(response.model_copy(update={"why": f"{response.why}; {describe_cancel_effect(ended)}"}))
+
+    return {
+        "GET /jobs": jobs,
+        "GET /jobs/{id}": job,
+        "GET /jobs/{id}/curve": curve,
+        "POST /admin/jobs/{id}/cancel": cancel,
+    }
+
+
+def _parse_job_filter(request: web.Request) -> JobFilter:
+    """The jobs that a query asks for; RequestError if it cannot be understood."""
+    status, kind, net = (
+        parse_choice(request, "status", STATUSES),
+        parse_choice(request, "kind", KINDS),
+        get_query_param(request, "model"),
+    )
+    return JobFilter(
+        status,
+        parse_game_param(request),
+        kind,
+        get_query_param(request, "node"),
+        None if net is None else parse_digest_prefix(net),
+    )
+
+
+def require_job(source: NodeFacade, request: web.Request) -> Job:
+    """The job that the path names; RequestError if the state does not know it."""
+    name = request.match_info["id"]
+    found = source.state.jobs.get(name)
+    if found is None:
+        raise RequestError(f"unknown job {name}; only the most recently finished jobs are kept", 404)
+    return found
+
+
+def require_job_node(source: NodeFacade, job: Job) -> str:
+    """The node that has a job, or had it last; RequestError if none had."""
+    node = find_job_node(job, source.journal.latest(EVENTS_KEPT_MAX))
+    if node is None:
+        raise RequestError(f"{job.id} has not started yet; GET /jobs/{job.id} shows what it is waiting for", 404)
+    return node
+
+
+def _job_detail_builder(source: NodeFacade, job: Job) -> Callable[[], JobResponse]:
+    """A function for a thread that makes the answer from what is known now."""
+    local, doubted = source.local, source.local.membership.reliability.quarantined
+    around = DispatchContext(source.state, source.clock(), local.unfit_nodes, local.machines, source.settings, doubted)
+    work, entries = source.job_activity.get(job.id), source.journal.latest(EVENTS_KEPT_MAX)
+    return lambda: JobResponse(**dict(build_job_detail(job, work, around, entries)))
+
+
+def _read_loss_curve(folder: NodeFolder, job: Job, work: JobActivity | None) -> LossCurveResponse:
+    """The curve of a training run on this node; RequestError if its files are gone, or it has no points yet."""
+    try:
+        points = read_loss_curve(folder.run(job.id), POINTS_MAX)
+    except StorageError:
+        if work is None:
+            raise RequestError(
+                f"the files of {job.id} have been deleted, or the job has not run any training steps yet", 404
+            ) from None
+        points = ()
+    rows = (LossCurvePoint(step=it.step, at=it.at, loss=dict(it.loss), rows_per_s=it.rows_per_s) for it in points)
+    return LossCurveResponse(points=tuple(rows), steps=next(_total_step_estimates(job, work)))
+
+
+def _read_curve_from_state(source: NodeFacade, job: Job) -> LossCurveResponse | None:
+    run = next((run for run in source.state.learner(job.game).history if run.job == job.id and run.curve), None)
+    if run is None:
+        return None
+    losses = [(sample.step, sample.model_dump(include=set(LOSSES))) for sample in run.curve]
+    losses.append((run.steps, {f"validation_{name}": loss for name, loss in run.validation.items()}))
+    rows = (LossCurvePoint(step=step, at=None, loss=loss, rows_per_s=None) for step, loss in losses if loss)
+    return LossCurveResponse(points=tuple(rows), steps=run.steps)
+
+
+def _total_step_estimates(job: Job, work: JobActivity | None) -> Iterator[int]:
+    """How many steps a run makes, the surest figure first: it may make fewer than its task allows."""
+    if isinstance(job.outcome, TrainingOutcome):
+        yield job.outcome.steps
+    steps = None if work is None else work.report.get("steps")
+    if type(steps) is int:
+        yield steps
+    assert isinstance(job.task, TrainingTask), "the handler has checked it"
+    yield job.task.steps

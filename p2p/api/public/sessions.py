@@ -1,0 +1,67 @@
+"""Handlers that open and end browser sessions, and say what a caller may do.
+
+GET    /session   200 {"principal", "may"}, also without a credential
+POST   /session   {"token": "..."}: 200 {"principal"} and a cookie that only pages of this node can use
+DELETE /session   200; the cookie is no longer valid
+"""
+
+from collections.abc import Callable
+
+from aiohttp import web
+
+from p2p.api.auth_middleware import (
+    PEER,
+    AuthContext,
+    authenticate_token,
+    cookie_path,
+    identify_caller,
+    session_cookie_name,
+)
+from p2p.api.schemas.requests import LoginRequest
+from p2p.api.schemas.responses import LoginResponse, LogoutResponse, WhoAmIResponse
+from p2p.net.errors import parse_request_body
+from p2p.net.json_answer import Handlers, json_response
+from p2p.net.principals import ADMINS, READERS, VIEWERS, Principal
+from p2p.net.sessions import NAME_BYTES, TTL_S
+
+NOBODY = "nobody"
+PERMISSIONS = {"look": VIEWERS, "play": READERS, "change": ADMINS}  # who may use the routes for it
+
+
+def session_handlers(gate: AuthContext, chance: Callable[[int], bytes]) -> Handlers:
+    """The handlers, by route; `chance` returns a given number of random bytes, like `secrets.token_bytes`."""
+
+    async def login(request: web.Request) -> web.Response:
+        body = await parse_request_body(request, LoginRequest)
+        grant = await authenticate_token(gate, body.token)
+        name = gate.sessions.create(grant, chance(NAME_BYTES), gate.monotonic())
+        response = json_response(LoginResponse(principal=grant.principal.value))
+        response.set_cookie(
+            session_cookie_name(request),
+            name,
+            max_age=int(TTL_S),
+            path=cookie_path(request[PEER]),
+            secure=request.headers.get("Origin", f"{request.scheme}:").startswith("https:"),
+            httponly=True,
+            samesite="Strict",
+        )
+        response.headers["Cache-Control"] = "no-store"
+        return response
+
+    async def describe(request: web.Request) -> web.Response:
+        caller = identify_caller(gate, request)
+        name = NOBODY if caller is Principal.ANYBODY else caller.value
+        response = json_response(
+            WhoAmIResponse(principal=name, may=tuple(it for it, who in PERMISSIONS.items() if caller in who))
+        )
+        response.headers["Cache-Control"] = "no-store"
+        return response
+
+    async def logout(request: web.Request) -> web.Response:
+        name = session_cookie_name(request)
+        ended = gate.sessions.revoke(request.cookies.get(name, ""))
+        response = json_response(LogoutResponse(ended=ended))
+        response.del_cookie(name, path=cookie_path(request[PEER]))
+        return response
+
+    return {"GET /session": describe, "POST /session": login, "DELETE /session": logout}
