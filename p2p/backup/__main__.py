@@ -10,8 +10,7 @@ from pathlib import Path
 
 from managers.machine.node_folder import NodeFolder
 from managers.state.machine import StateMachine
-from p2p.backup.backup import MissingChampionError, write_backup
-from p2p.backup.lock import BackupInProgressError
+from p2p.backup.writer import BackupInProgressError, MissingChampionError, write_backup
 from p2p.net.node_client import NodeNotRunningError, fetch_blocking
 from ringrift_core.errors import RingriftError, StorageError
 

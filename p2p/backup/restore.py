@@ -19,9 +19,9 @@ from managers.state.machine import StateMachine
 from managers.state.records.learners import Learner
 from managers.state.reducers.apply import apply
 from managers.state.schema_detection import read_snapshot_schema
-from p2p.backup.contents import PREVIOUS, read_verified_contents
-from p2p.backup.files import DataFile, list_subfolders
-from p2p.backup.head import read_backup_header
+from p2p.backup.data_files import DataFile, list_subfolders
+from p2p.backup.header import read_backup_header
+from p2p.backup.verify import PREVIOUS, read_verified_contents
 from p2p.membership.lineage import read_predecessors, write_lineage
 from p2p.membership.recovery import ID_BYTES, SEQ_LEAP
 from ringrift_core.errors import RingriftError, StorageError

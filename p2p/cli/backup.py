@@ -12,8 +12,8 @@ from p2p.cli.options import JsonOption, now_s
 
 if TYPE_CHECKING:
     from managers.state.cluster_state import ClusterState
-    from p2p.backup.backup import BackupReport
-    from p2p.backup.contents import BackupVerification
+    from p2p.backup.verify import BackupVerification
+    from p2p.backup.writer import BackupReport
 
 GB = 1_000_000_000
 STATE_S = 60.0  # for the node to send its state
@@ -44,7 +44,7 @@ def backup(
     import json
     from dataclasses import asdict
 
-    from p2p.backup.contents import verify_backup
+    from p2p.backup.verify import verify_backup
 
     source, result = context.get_parameter_source("data_dir"), dict[str, object]()
     if not verify or games_gb is not None or (source is not None and source.name != "DEFAULT"):
@@ -86,7 +86,7 @@ def restore(
 
 def _run_backup(root: Path, target: Path, games_gb: float | None, *, is_quiet: bool) -> "BackupReport":
     from managers.machine.node_folder import NodeFolder
-    from p2p.backup.backup import write_backup
+    from p2p.backup.writer import write_backup
 
     games_bytes = int(games_gb * GB) if games_gb is not None and math.isfinite(games_gb * GB) else None
     report = write_backup(NodeFolder(root), _read_cluster_state(root), target, now_s(), games_bytes)

@@ -34,7 +34,7 @@ from managers.state.ports import Launcher
 from managers.state.proposer import Proposer
 from managers.state.records.members import EXTERNAL_SYNC_LEADER, next_session
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.backup.external_sync import BackupScheduler
+from p2p.backup.scheduler import BackupScheduler
 from p2p.exchange.exchange import PeerFileExchange
 from p2p.membership.addresses import exclude_own_addresses, own_addresses
 from p2p.membership.admission import JoinAdmission

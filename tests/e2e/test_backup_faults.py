@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from p2p.backup.contents import read_verified_contents, verify_backup
 from p2p.backup.restore import build_new_cluster_state
+from p2p.backup.verify import read_verified_contents, verify_backup
 from ringrift_core.errors import StorageError
 from tests.container import _unshare_command, require_mount_namespace
 from tests.exchange_files import write_fake_shard

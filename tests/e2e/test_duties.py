@@ -24,7 +24,7 @@ from managers.rental.provider import ListedMachine, MachineStatus, ProviderError
 from managers.runtime.duty import DutySpec
 from managers.state.commands import Cancel, ChangeSettings, QueueGauntlet
 from p2p.api.listener_security import load_listener_security
-from p2p.backup import external_sync
+from p2p.backup import scheduler
 from p2p.exchange import shard_merger
 from p2p.exchange.download import FetchError
 from p2p.exchange.shard_reader import ShardReaderProcess
@@ -64,7 +64,7 @@ SHORT_DELAYS = {
     "managers.report.diagnostics.incidents.DEBOUNCE_S": 0.01, "managers.report.diagnostics.incidents.QUIET_START_S": 0,
     "managers.report.diagnostics.incidents.STALE_S": 0, "managers.report.diagnostics.notifications.THROTTLED_S": 0,
     "p2p.node.cluster_sender.NOTIFY_AFTER_S": 0, "p2p.notify.notifier.GROUP_WAIT_S": 0,
-    "p2p.backup.external_sync.RETRY_S": 0, "managers.rental.pending_actions.DESTROY_S": -10,
+    "p2p.backup.scheduler.RETRY_S": 0, "managers.rental.pending_actions.DESTROY_S": -10,
 }  # fmt: skip
 
 
@@ -362,7 +362,7 @@ def test_each_broken_duty_is_reported_and_cleared(tmp_path, monkeypatch, fault):
         for name in ("selfplay", "training", "gauntlet", "backup"):
             harness.plant(name)
         monkeypatch.setattr("p2p.node.orchestrator.job_command", lambda _: harness.wrap_command("", JOB_COMMAND))
-        monkeypatch.setattr(external_sync, "COMMAND", harness.wrap_command("backup", external_sync.COMMAND))
+        monkeypatch.setattr(scheduler, "COMMAND", harness.wrap_command("backup", scheduler.COMMAND))
         (tmp_path / "drive").mkdir()
         overrides = {
             "node.port": port, "node.metrics_port": 0, "node.health_port": 0, "notify.url": receiver.url,

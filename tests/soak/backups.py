@@ -15,9 +15,9 @@ from pathlib import Path
 from unittest.mock import patch
 
 from managers.machine.node_folder import NodeFolder
-from p2p.backup.backup import write_backup
-from p2p.backup.contents import verify_backup
 from p2p.backup.restore import restore
+from p2p.backup.verify import verify_backup
+from p2p.backup.writer import write_backup
 from p2p.exchange import retention
 from ringrift_core.selfplay.manifest import PARTS_MAX
 from ringrift_core.selfplay.shard import read_shard

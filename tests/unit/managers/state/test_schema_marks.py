@@ -15,8 +15,8 @@ from managers.state.codec import encode_command, encode_state
 from managers.state.commands import Command, FinalizeUpgrade, HaltAll
 from managers.state.machine import StateMachine
 from managers.state.schema_detection import SCHEMA_NEWEST, SchemaTooNewError, read_finalized_schema
-from p2p.backup.backup import write_backup
 from p2p.backup.restore import restore
+from p2p.backup.writer import write_backup
 from p2p.consensus.channel import VERSION_BY_SCHEMA, VERSIONS
 from p2p.consensus.codec import TAG_BYTES, encode_payloads
 from p2p.consensus.store import RaftStore

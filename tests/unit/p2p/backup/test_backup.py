@@ -11,10 +11,10 @@ import pytest
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import FoundCluster
-from p2p.backup import lock
-from p2p.backup.backup import MissingChampionError, write_backup
-from p2p.backup.contents import read_verified_contents, verify_backup
+from p2p.backup import writer
 from p2p.backup.restore import build_new_cluster_state, restore
+from p2p.backup.verify import read_verified_contents, verify_backup
+from p2p.backup.writer import MissingChampionError, write_backup
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.selfplay.manifest import PARTS_MAX
 from ringrift_core.selfplay.merge import merge_folder
@@ -137,7 +137,7 @@ def test_an_outdated_member_does_not_turn_the_state_back(source, caplog):
 
 
 def test_two_backups_cannot_write_to_one_folder_at_once(source):
-    with pytest.raises(lock.BackupInProgressError):
+    with pytest.raises(writer.BackupInProgressError):
         source.back_up(progress=source.back_up)
 
 
@@ -145,7 +145,7 @@ def test_a_share_without_locks_can_be_used(source, monkeypatch, caplog):
     def refuse(*_):
         raise OSError(errno.ENOLCK, "No locks available")
 
-    monkeypatch.setattr(lock.fcntl, "flock", refuse)
+    monkeypatch.setattr(writer.fcntl, "flock", refuse)
     assert source.back_up().copied == 4
     assert "cannot be locked" in caplog.text
 

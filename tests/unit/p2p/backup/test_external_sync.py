@@ -13,8 +13,8 @@ from managers.runtime.duty import DutyRegistry
 from managers.state.commands import TakeRole
 from managers.state.exclusive_role import ExclusiveRole
 from managers.state.records.members import EXTERNAL_SYNC_LEADER
-from p2p.backup import external_sync
-from p2p.backup.external_sync import HOUR_S, MISSED_MAX, POSTPONED_MAX, RETRY_S, BackupScheduler
+from p2p.backup import scheduler
+from p2p.backup.scheduler import HOUR_S, MISSED_MAX, POSTPONED_MAX, RETRY_S, BackupScheduler
 from tests.commanded import StateBuilder
 from tests.io_errors import unreadable
 
@@ -40,7 +40,7 @@ class Node:
         self.conditions.add_source(lambda: self.sync.list_conditions("a"))
 
     def poll(self, script: str = WRITER, beat=lambda: None) -> set[str]:
-        self.monkeypatch.setattr(external_sync, "COMMAND", ("sh", "-c", script, "child"))
+        self.monkeypatch.setattr(scheduler, "COMMAND", ("sh", "-c", script, "child"))
         asyncio.run(self.sync.back_up_if_due(beat))
         return self.wait(10)
 
@@ -100,7 +100,7 @@ def test_a_drive_with_read_errors_is_not_taken_for_a_disconnected_one(node):
 
 
 def test_a_child_that_hangs_is_stopped(node, monkeypatch):
-    monkeypatch.setattr(external_sync, "BEAT_S", 0.001)
+    monkeypatch.setattr(scheduler, "BEAT_S", 0.001)
     assert node.poll("exec sleep 600") == {"Failing"}
     assert "no progress" in node.conditions.active[0].message
 
@@ -113,8 +113,8 @@ def test_a_drive_that_hangs_makes_the_backup_overdue(node, monkeypatch):
             reasons.update(node.wait(2.1 * HOUR_S))
             released.set()
 
-    monkeypatch.setattr(external_sync, "BEAT_S", 0.1)
-    monkeypatch.setattr(external_sync, "exists", lambda _path: released.wait(60))
+    monkeypatch.setattr(scheduler, "BEAT_S", 0.1)
+    monkeypatch.setattr(scheduler, "exists", lambda _path: released.wait(60))
     assert (node.poll(beat=beat), reasons) == (set(), {"Overdue"})
 
 

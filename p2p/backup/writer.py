@@ -1,12 +1,14 @@
-"""Writes a backup: the replicated state, and the nets, results and games of one node.
+"""Writes a backup, one process at a time: the replicated state, and the nets, results and games of one node.
 
 A backup is a folder laid out like a data folder (docs/formats/backup.md). The next backup into the same folder only
 adds files and replaces the state last, so the folder can be restored from wherever the writer stops.
 """
 
+import fcntl
 import hashlib
 import logging
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -14,17 +16,18 @@ from managers.machine.node_folder import NodeFolder
 from managers.rental.spending_history import copy_spending
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
-from p2p.backup.contents import FILE_BYTES_MAX, INVENTORY, PREVIOUS, BackupInventory, read_inventory
-from p2p.backup.drive import describe_unmounted_drive, record_mount_point
-from p2p.backup.files import LAYOUT, DataFile, list_files, list_subfolders, select_newest_shards
-from p2p.backup.head import HEADER, STATE, BackupHeader, read_backup_header
-from p2p.backup.lock import LOCK, lock_backup
+from p2p.backup.data_files import LAYOUT, DataFile, list_files, list_subfolders, select_newest_shards
+from p2p.backup.header import HEADER, STATE, BackupHeader, read_backup_header
+from p2p.backup.mount_check import describe_unmounted_drive, record_mount_point
 from p2p.backup.restore import is_successor_cluster
+from p2p.backup.verify import FILE_BYTES_MAX, INVENTORY, PREVIOUS, BackupInventory, read_inventory
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import (
+    TEMP_PREFIX,
     copy_atomic,
     exists,
     fsync_folder,
+    list_folder,
     make_folder,
     make_writable_folder,
     read_bounded,
@@ -33,11 +36,35 @@ from ringrift_core.storage import (
     write_atomic,
 )
 
+LOCK = "backup.lock"
 # A merged shard is written before its parts are deleted, and is never merged again. So if the first pass misses a
 # part, even without noticing, the merged shard exists before the second pass begins.
 PASSES = 2
 
 logger = logging.getLogger(__name__)
+
+
+class BackupInProgressError(StorageError):
+    """Another process is writing to the backup folder."""
+
+
+@contextmanager
+def lock_backup(target: Path) -> Iterator[None]:
+    """Keep other writers out until the block ends, and delete the temporary files of killed ones."""
+    with (target / LOCK).open("ab") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise BackupInProgressError(f"another backup is writing to {target}: wait until it has finished") from None
+        except OSError as error:  # some network shares have no locks
+            logger.warning("%s cannot be locked (%s): run only one backup at a time", target, error.strerror)
+        else:
+            for subfolder in list_subfolders(target):
+                remove_temporary_files(subfolder)
+            for path in list_folder(target):  # the user's own files may be here, too
+                if path.name.startswith(tuple(TEMP_PREFIX + name for name in (HEADER, STATE, INVENTORY))):
+                    path.unlink()
+        yield
 
 
 class MissingChampionError(StorageError):

@@ -12,7 +12,7 @@ from typing import Literal
 from pydantic import BaseModel, ValidationError
 
 from managers.machine.node_folder import NodeFolder
-from p2p.backup.head import HEADER
+from p2p.backup.header import HEADER
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, read_bounded, write_atomic
 

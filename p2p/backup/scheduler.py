@@ -19,8 +19,8 @@ from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.exclusive_role import ExclusiveRole
 from managers.state.proposer import Clock
-from p2p.backup.drive import describe_unmounted_drive
-from p2p.backup.head import HEADER
+from p2p.backup.header import HEADER
+from p2p.backup.mount_check import describe_unmounted_drive
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, stat_if_exists
 
