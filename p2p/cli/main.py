@@ -6,14 +6,19 @@ from typing import Annotated, NoReturn
 
 import typer
 
-from p2p.cli.backup import backup, restore
-from p2p.cli.bench import bench
-from p2p.cli.daemons import daemons
+from p2p.cli.command_groups import RootCommandGroup
+from p2p.cli.commands.backup import backup, restore
+from p2p.cli.commands.bench import bench
+from p2p.cli.commands.daemons import daemons
+from p2p.cli.commands.loop import loop
+from p2p.cli.commands.old_names import old_names
+from p2p.cli.commands.promote import promote
+from p2p.cli.commands.serve import serve
+from p2p.cli.commands.sync import sync
+from p2p.cli.commands.tournament import tournament
+from p2p.cli.commands.training import curve, shards, train
 from p2p.cli.exit_codes import run_and_exit
 from p2p.cli.experiment.commands import experiment
-from p2p.cli.help_layout import RootCommandGroup
-from p2p.cli.loop import loop
-from p2p.cli.old_names import old_names
 from p2p.cli.options import (
     SEED_MAX,
     BoardOption,
@@ -25,12 +30,7 @@ from p2p.cli.options import (
     compile_kernels,
     resolve_game,
 )
-from p2p.cli.promote import promote
-from p2p.cli.report import report
-from p2p.cli.serve import serve
-from p2p.cli.sync import sync
-from p2p.cli.tournament import tournament
-from p2p.cli.training_data import curve, shards, train
+from p2p.cli.report.command import report
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.nn.arch import ARCHS
 

@@ -1,30 +1,31 @@
-"""`ringrift-p2p`: runs a node, or a cluster of them on this machine, and asks running nodes."""
+"""`ringrift-p2p`: runs a node, or a cluster of them on this machine, and queries running nodes."""
 
+import gc
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, NoReturn
 
 import typer
 
-from p2p.cli.config import config as config_commands
-from p2p.cli.curves import curves
-from p2p.cli.doctor import doctor
-from p2p.cli.events import events, incidents
+from p2p.cli.command_groups import RootCommandGroup
 from p2p.cli.exit_codes import run_and_exit
-from p2p.cli.guard import PASS_THROUGH_ARGS, guard
-from p2p.cli.help_layout import RootCommandGroup
-from p2p.cli.imports import pause_gc_for_imports
-from p2p.cli.jobs import jobs
-from p2p.cli.models import models
-from p2p.cli.node_questions import status
-from p2p.cli.nodes import nodes
-from p2p.cli.notify import notify
+from p2p.cli.node_commands.config import config as config_commands
+from p2p.cli.node_commands.doctor import doctor
+from p2p.cli.node_commands.events import events, incidents
+from p2p.cli.node_commands.jobs import jobs
+from p2p.cli.node_commands.learning_curves import curves
+from p2p.cli.node_commands.local_cluster import up
+from p2p.cli.node_commands.models import models
+from p2p.cli.node_commands.nodes import nodes
+from p2p.cli.node_commands.notify import notify
+from p2p.cli.node_commands.rent import rent
+from p2p.cli.node_commands.restart_guard import PASS_THROUGH_ARGS, guard
+from p2p.cli.node_commands.status import probe, status
+from p2p.cli.node_commands.tokens import tokens
+from p2p.cli.node_commands.upgrade import upgrade
+from p2p.cli.node_commands.voters import voters
 from p2p.cli.options import NodeConfOption, ProfileOption, SetOption, VersionOption
-from p2p.cli.probe import probe
-from p2p.cli.rent import rent
-from p2p.cli.tokens import tokens
-from p2p.cli.up import up
-from p2p.cli.upgrade import upgrade
-from p2p.cli.voters import voters
 
 if TYPE_CHECKING:
     from ringrift_core.config.readers.yaml_file import Plain
@@ -34,6 +35,19 @@ app = typer.Typer(
     cls=RootCommandGroup,
     pretty_exceptions_enable=False,
 )
+
+
+@contextmanager
+def pause_gc_for_imports() -> Iterator[None]:
+    """Collect no garbage among what the block creates: modules stay, and looking at them takes a sixth of the time."""
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
 for command in (up, status, probe, events, incidents, curves, doctor, rent):
     app.command()(command)
 app.command(context_settings=PASS_THROUGH_ARGS)(guard)
@@ -100,7 +114,7 @@ def ringrift_p2p(
         _reject_leading_options(context)
         return
     with pause_gc_for_imports():
-        from p2p.cli.loop import load_cli_settings, parse_game_options, run_in_foreground
+        from p2p.cli.commands.loop import load_cli_settings, parse_game_options, run_in_foreground
         from p2p.node.running import NodeRunOptions
 
     flags = {

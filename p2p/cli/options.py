@@ -1,9 +1,21 @@
-"""Options that several commands share, and their common setup."""
+"""Options that several commands share, and the code that parses and applies them."""
 
+import re
+from collections.abc import Callable
 from pathlib import Path
+from time import monotonic, sleep
 from typing import Annotated
 
 import typer
+
+from ringrift_core.errors import RingriftError
+
+DURATION_PATTERN = re.compile(r"(?:(\d{1,5})d)?(?:(\d{1,5})h)?(?:(\d{1,5})m)?(?:(\d{1,6})s)?", re.ASCII)
+UNITS_S = (86_400, 3600, 60, 1)
+EveryOption = Annotated[
+    float | None,
+    typer.Option(min=1, help="Repeat every N seconds until stopped, even after errors."),
+]
 
 
 def complete_game_names() -> list[str]:
@@ -87,3 +99,30 @@ def parse_peers_option(text: str) -> tuple[str, ...]:
         return parse_peers((text,))
     except ValueError as error:
         raise ConfigError(f"--peers: {error}") from None
+
+
+def parse_duration(text: str) -> float:
+    """The seconds of a duration; BadParameter if it is none, or 0."""
+    found = DURATION_PATTERN.fullmatch(text)
+    seconds = (
+        0
+        if found is None
+        else sum(int(count or 0) * unit_s for count, unit_s in zip(found.groups(), UNITS_S, strict=True))
+    )
+    if not seconds:
+        raise typer.BadParameter(f"{text[:40]!r} is not a duration; use a value such as 90m, 2h or 1h30m")
+    return float(seconds)
+
+
+def run_repeatedly(every_s: float | None, work: Callable[[], None]) -> None:
+    """Work once; with an interval again and again, where errors become lines on standard error."""
+    if every_s is None:
+        work()
+        return
+    while True:
+        started = monotonic()
+        try:
+            work()
+        except (RingriftError, OSError) as error:
+            typer.echo(f"error: {error}", err=True)
+        sleep(max(0.0, started + every_s - monotonic()))

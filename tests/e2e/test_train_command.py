@@ -264,8 +264,8 @@ def test_nothing_is_left_of_a_job_on_several_gpus_that_is_killed(tmp_path: Path,
 
 
 def test_what_rank_0_refuses_ends_all_ranks_with_its_one_line(tmp_path: Path, data: Path):
-    """The others wait at a barrier then. In a folder with a foreign `config.py`, which no rank imports."""
-    (tmp_path / "config.py").write_text("raise ImportError('the foreign config.py was imported')\n")
+    """The others wait at a barrier then. In a folder with a foreign `node_commands/config.py`, which no rank imports."""
+    (tmp_path / "config.py").write_text("raise ImportError('the foreign node_commands/config.py was imported')\n")
     done = ringrift(
         *("train", str(data), "--size", "nano", "--batch", "16", "--out", "run", "--processes", "2"), cwd=tmp_path
     )

@@ -10,7 +10,7 @@ from pydantic import ValidationError
 
 from managers.experiments.records import ExperimentRequest
 from managers.state.records.tasks import VARIANTS_MAX
-from p2p.cli.duration import parse_duration
+from p2p.cli.options import parse_duration
 from ringrift_core.config.cluster_patch import reject_per_node_key
 
 GROUPED_NUMBER = re.compile(r"(^|,)\d+,0\d")  # 0,003 or 1,000: one number to its writer, but two values here

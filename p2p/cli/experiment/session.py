@@ -18,9 +18,9 @@ from managers.experiments.records import ExperimentReport, ExperimentRequest
 from managers.machine.node_folder import NodeFolder
 from managers.state.records.experiments import ExperimentStatus
 from p2p.api.schemas.settings import ConfigChangeResult
-from p2p.cli.config_view import format_change_result
 from p2p.cli.node_target import NodeTarget, call_node, choose_node
-from p2p.cli.table import TerminalTable
+from p2p.cli.views.settings import format_change_result
+from p2p.cli.views.table import TerminalTable
 from p2p.client.experiments import ExperimentClient
 from p2p.client.nets import NetClient
 from p2p.net.node_client import NodeNotRunningError, fetch_blocking

@@ -5,8 +5,8 @@ import json
 import pytest
 from typer.testing import CliRunner
 
-from p2p.cli import jobs as module
 from p2p.cli.node import app
+from p2p.cli.node_commands import jobs as module
 from tests.recorded_node import RecordedNode
 
 JOB = {"id": "training-1", "why": "it succeeded"}

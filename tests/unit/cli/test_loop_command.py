@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from p2p.cli.loop import halt_or_resume, parse_game_options
+from p2p.cli.commands.loop import halt_or_resume, parse_game_options
 from p2p.cli.main import app
 from p2p.node.data_folder import apply_stored_node_id, open_stopped_state
 from ringrift_core.config.environment import ConfigError

@@ -14,8 +14,8 @@ from managers.report.status import JobActivity, StatusInputs, build_node_status
 from managers.report.status_records import NodeStatus
 from managers.state.commands import HaltAll
 from managers.state.ports import JobUsage
-from p2p.cli.loop_screen import WAITING_MAX, BackgroundWriter, JsonLinesDisplay, LiveDisplay, PlainTextDisplay
-from p2p.cli.loop_view import LOOP_RENDERER, render_status
+from p2p.cli.views.displays import WAITING_MAX, BackgroundWriter, JsonLinesDisplay, LiveDisplay, PlainTextDisplay
+from p2p.cli.views.status import LOOP_RENDERER, render_status
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, StateBuilder, digest, single_node
@@ -173,7 +173,7 @@ class Gone(io.StringIO):
 
 
 def test_the_loop_goes_on_when_its_reader_has_gone(monkeypatch):
-    monkeypatch.setattr("p2p.cli.loop_screen.redirect_to_devnull", lambda _out: None)
+    monkeypatch.setattr("p2p.cli.views.displays.redirect_to_devnull", lambda _out: None)
     with BackgroundWriter() as writer:
         screen = PlainTextDisplay(writer, Gone(), LOOP_RENDERER)
         screen.show_message("one")

@@ -3,7 +3,7 @@
 from rich.console import Console
 
 from managers.report.status_records import NodeRow
-from p2p.cli.node_view import render_members
+from p2p.cli.views.cluster_tables import render_members
 
 
 def test_nodes_that_stand_out_come_first_and_the_others_in_groups():

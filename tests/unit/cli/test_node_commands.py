@@ -21,12 +21,12 @@ from p2p.api.schemas.responses import (
     ModelsResponse,
     NodesResponse,
 )
-from p2p.cli.config_view import format_settings
 from p2p.cli.main import app as ringrift
 from p2p.cli.node import app
 from p2p.cli.node import main as node_main
-from p2p.cli.node_questions import watch_status
+from p2p.cli.node_commands.status import watch_status
 from p2p.cli.options import parse_peers_option
+from p2p.cli.views.settings import format_settings
 from p2p.membership.addresses import exclude_own_addresses, own_addresses
 from p2p.membership.voter_report import VoterRow, VotersResponse
 from p2p.net.node_errors import NodeUnreachable
@@ -351,6 +351,6 @@ def test_watching_into_a_pipe_prints_each_status_as_it_comes(monkeypatch, capsys
             raise KeyboardInterrupt
         return str(len(printed)).encode()
 
-    monkeypatch.setattr("p2p.cli.node_questions.call_node", answer)
+    monkeypatch.setattr("p2p.cli.node_commands.status.call_node", answer)
     watch_status(None, bytes.decode, 0.0, as_json=False)
     assert printed == ["", "1", "2"]

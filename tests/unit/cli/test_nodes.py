@@ -6,9 +6,9 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from p2p.cli import nodes
-from p2p.cli.duration import parse_duration
 from p2p.cli.node import app
+from p2p.cli.node_commands import nodes
+from p2p.cli.options import parse_duration
 from tests.recorded_node import RecordedNode
 
 ORDER = "/admin/nodes/gpu-1"

@@ -5,8 +5,8 @@ import json
 import pytest
 from typer.testing import CliRunner
 
+from p2p.cli.commands.old_names import matches_name
 from p2p.cli.main import app
-from p2p.cli.old_names import matches_name
 from p2p.client.documented import DEPRECATED
 from ringrift_core.errors import RulesError
 

@@ -65,7 +65,7 @@ def nets(tmp_path_factory: pytest.TempPathFactory) -> list[SavedNet]:
 
 @pytest.fixture(autouse=True)
 def _compiled(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("p2p.cli.promote.compile_kernels", lambda: None)
+    monkeypatch.setattr("p2p.cli.commands.promote.compile_kernels", lambda: None)
 
 
 def settings(root: Path) -> Settings:

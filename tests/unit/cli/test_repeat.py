@@ -4,8 +4,8 @@ from typing import NoReturn
 
 import pytest
 
-from p2p.cli import repeat as repeating
-from p2p.cli.repeat import run_repeatedly
+from p2p.cli import options as repeating
+from p2p.cli.options import run_repeatedly
 from ringrift_core.errors import RingriftError
 
 

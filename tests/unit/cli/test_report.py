@@ -8,10 +8,10 @@ from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 
-from p2p.cli import report as command
-from p2p.cli.report import report, validate_output_file
-from p2p.cli.report_answers import ResponseRecorder, record_dashboard_data
-from p2p.cli.report_page import build_report_page
+from p2p.cli.report import command
+from p2p.cli.report.command import report, validate_output_file
+from p2p.cli.report.html_page import build_report_page
+from p2p.cli.report.response_recorder import ResponseRecorder, record_dashboard_data
 from p2p.net.node_errors import NodeUnreachable
 from p2p.node.data_folder import open_stopped_state
 from ringrift_core.config.node_section import NodeSettings

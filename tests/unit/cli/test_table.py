@@ -5,7 +5,7 @@ import io
 import pytest
 from rich.console import Console
 
-from p2p.cli.table import TerminalTable
+from p2p.cli.views.table import TerminalTable
 
 ROWS = (
     ("selfplay-square8_2p-120", "cancelled", 12, "stopped to make room for canary-square8_2p-129"),

@@ -5,7 +5,7 @@ import typer
 from typer.testing import CliRunner
 
 from p2p.cli.node import app
-from p2p.cli.tokens import create, use
+from p2p.cli.node_commands.tokens import create, use
 from p2p.membership.invitation import create_join_token
 from ringrift_core.errors import RingriftError
 from tests.commanded import StateBuilder

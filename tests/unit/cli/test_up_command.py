@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from p2p.cli.up import (
+from p2p.cli.node_commands.local_cluster import (
     ensure_certificate,
     ensure_cluster_token,
     find_leftover_folders,

@@ -13,9 +13,8 @@ from managers.events.transition_text import ActivityLine, describe_transitions
 from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import CandidateStage, JobStatusRow, NetDistribution, NodeStatus
 from managers.state.commands import Join
-from p2p.cli.loop_screen import BackgroundWriter, PlainTextDisplay
-from p2p.cli.up_screen import JsonClusterDisplay
-from p2p.cli.up_view import CLUSTER_RENDERER, render_cluster
+from p2p.cli.views.displays import BackgroundWriter, PlainTextDisplay
+from p2p.cli.views.local_cluster import CLUSTER_RENDERER, JsonClusterDisplay, render_cluster
 from p2p.local_cluster.cluster_view import LocalClusterView, NodeView, OutcomeDeduplicator, describe_missing_champions
 from p2p.local_cluster.plan import plan_nodes
 from ringrift_core.config.node_section import NodeSettings

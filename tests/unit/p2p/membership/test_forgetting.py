@@ -43,7 +43,7 @@ def known(root: Path) -> AdoptedClusterId | None:
 
 @pytest.mark.parametrize("text", [None, "\n", "y\n"])
 def test_an_adopted_id_is_kept_unless_a_person_confirms_it(tmp_path: Path, monkeypatch, text: str | None):
-    monkeypatch.setattr("p2p.cli.voters._has_terminal", lambda: True)
+    monkeypatch.setattr("p2p.cli.node_commands.voters._has_terminal", lambda: True)
     with_id(tmp_path)
     done = typed(tmp_path, text=text)
     assert done.exit_code != 0
@@ -56,7 +56,7 @@ def test_an_adopted_id_is_kept_unless_a_person_confirms_it(tmp_path: Path, monke
 )
 def test_an_id_that_never_started_is_forgotten(tmp_path: Path, monkeypatch, options, text: str | None, terminal: bool):
     if terminal:
-        monkeypatch.setattr("p2p.cli.voters._has_terminal", lambda: True)
+        monkeypatch.setattr("p2p.cli.node_commands.voters._has_terminal", lambda: True)
     with_id(tmp_path)
     done = typed(tmp_path, *options, text=text)
     assert (done.exit_code, "proposed by p" in done.output) == (0, True)

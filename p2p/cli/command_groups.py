@@ -1,0 +1,69 @@
+"""Typer groups: the top level, whose `--help` is laid out by purpose, and a group with an optional argument."""
+
+from typing import Any
+
+from typer.core import TyperGroup
+
+HELP_PANELS = {
+    "ringrift": {
+        "Commands to play": ("learn", "play", "show", "serve"),
+        "Commands to train continuously": ("loop", "experiment", "promote", "report"),
+        "Commands to train by hand": ("selfplay", "train", "net", "shards"),
+        "Commands to compare players": ("match", "gauntlet", "tournament", "curve", "gate", "results"),
+        "Commands to maintain a node": ("backup", "restore", "sync", "daemons", "old-names"),
+        "Commands to check the engine": ("warmup", "bench", "verify-traces", "verify-vectors"),
+    },
+    "ringrift-p2p": {
+        "Commands to start nodes": ("up", "rent", "guard"),
+        "Commands to monitor the cluster": (
+            "status",
+            "jobs",
+            "models",
+            "curves",
+            "events",
+            "incidents",
+            "doctor",
+            "probe",
+            "notify",
+        ),
+        "Commands to manage the cluster": ("config", "nodes", "tokens", "voters", "upgrade"),
+    },
+}
+
+
+class OptionalArgumentGroup(TyperGroup):
+    """A group that also takes an argument in place of a command, as in `jobs ID` and `config PATH`."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:  # noqa: ANN401 - typer has a Context of its own inside
+        """Give the group an empty argument if a command follows, and otherwise all arguments."""
+        with_value = {name for param in self.params if not getattr(param, "is_flag", False) for name in param.opts}
+        first = 0
+        while first < len(args) and args[first].startswith("--"):
+            first += 2 if args[first] in with_value else 1
+        if first < len(args) and args[first] in self.commands:  # options before a command belong to it
+            return super().parse_args(ctx, ["", args[first], *args[:first], *args[first + 1 :]])
+        if ctx.resilient_parsing and not args:  # or the shell would complete the argument, not the commands
+            self.params = [param for param in self.params if param.param_type_name != "argument"]
+        ctx.allow_interspersed_args = True
+        return super().parse_args(ctx, args)
+
+
+class RootCommandGroup(TyperGroup):
+    """The top level of a command line."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:  # noqa: ANN401 - typer's Context class is private
+        """Lay out the help first, because `--help` prints it during parsing."""
+        for title, names in HELP_PANELS[str(self.name)].items():
+            for name in filter(self.commands.__contains__, names):
+                command: Any = self.commands.pop(name)
+                command.rich_help_panel = title
+                self.commands[name] = command
+        # typer shows `--json <bool>`, although it refuses `--json true`
+        pending: list[Any] = [self]
+        while pending:
+            command = pending.pop()
+            pending += getattr(command, "commands", {}).values()
+            for parameter in command.get_params(ctx):
+                if getattr(parameter, "is_flag", False):
+                    parameter.metavar = ""
+        return super().parse_args(ctx, args)

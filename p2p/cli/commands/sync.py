@@ -1,0 +1,43 @@
+"""`ringrift sync`: makes a node fetch its missing files from other nodes immediately."""
+
+from typing import Annotated
+
+import typer
+
+from p2p.cli.node_target import FolderOption, NodeTarget, RawJsonOption, UrlOption, call_node, choose_node, parse_json
+from p2p.cli.options import EveryOption, run_repeatedly
+
+SYNC_TARGETS = ("games", "models", "all")
+
+
+def sync(
+    what: Annotated[str, typer.Argument(help="games, models or all.")] = "all",
+    url: UrlOption = None,
+    data_dir: FolderOption = None,
+    every: EveryOption = None,
+    as_json: RawJsonOption = False,
+) -> None:
+    """Make a node fetch its missing shards, champions and gauntlets from other nodes now."""
+    if what not in SYNC_TARGETS:
+        raise typer.BadParameter(f"cannot sync {what!r}; choose from {', '.join(SYNC_TARGETS)}")
+    run_repeatedly(every, lambda: sync_once(choose_node(url, data_dir), what, as_json=as_json))
+
+
+def sync_once(node: NodeTarget, what: str, *, as_json: bool) -> None:
+    """Ask a node once, and print what came."""
+    content = call_node(node, "/admin/sync", "POST", {"what": what})
+    if as_json:
+        typer.echo(content)
+        return
+    from managers.state.printable_line import one_line
+    from p2p.api.schemas.responses import SyncResponse
+
+    found = parse_json(SyncResponse, content)
+    more = "" if found.done else "; the node is still fetching more"
+    typer.echo(
+        f"asked {len(found.nodes)} other nodes and received {found.files} files{more}"
+        if found.nodes
+        else "this cluster has no other nodes"
+    )
+    for problem in found.problems:
+        typer.echo(one_line(problem))

@@ -1,0 +1,82 @@
+"""`ringrift tournament`: plays every pairing of some players, once or as new nets appear, and rates them."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from p2p.cli.options import (
+    SEED_MAX,
+    BoardOption,
+    EveryOption,
+    GameOption,
+    JsonOption,
+    PlayersOption,
+    compile_kernels,
+    resolve_game,
+    run_repeatedly,
+)
+
+RESULTS = Path("results")
+
+
+def tournament(
+    game: GameOption = None,
+    board_type: BoardOption = None,
+    num_players: PlayersOption = None,
+    agents: Annotated[
+        str,
+        typer.Option(
+            help="Players, separated by commas: names or paths of nets, with :SIMS if they search (see play)."
+        ),
+    ] = "",
+    games: Annotated[
+        int, typer.Option(min=1, max=100_000, help="Games per pairing, rounded up to full seat rotations.")
+    ] = 20,
+    seed: Annotated[int, typer.Option(min=0, max=SEED_MAX, help="Seed for the openings and players.")] = 1,
+    out: Annotated[Path, typer.Option(help="Folder of the matches.")] = RESULTS,
+    data_dir: Annotated[
+        Path | None,
+        typer.Option(
+            help="Data folder of a node: its champions and newest nets play, and the games count toward its ratings."
+        ),
+    ] = None,
+    baselines: Annotated[
+        bool, typer.Option("--include-baselines/--no-baselines", help="Include the random and heuristic players.")
+    ] = True,
+    leaderboard_only: Annotated[
+        bool, typer.Option("--leaderboard-only", help="Rate the stored games without playing new ones.")
+    ] = False,
+    every: EveryOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Play every pairing of some players, store the matches, and rate the players of all stored matches."""
+    from ringrift_core.commands.tournament import TournamentArguments, format_standings, newest_nets
+    from ringrift_core.commands.tournament import run_tournament_command as run
+
+    if data_dir is not None and out != RESULTS:
+        raise typer.BadParameter("use either --data-dir or --out")
+    named = (game, board_type, num_players) != (None, None, None)
+    key = resolve_game(game, board_type, num_players)
+    if not leaderboard_only:
+        compile_kernels()
+
+    def play(key: str, results: Path, nets: tuple[str, ...]) -> None:
+        if not leaderboard_only:
+            arguments = TournamentArguments(key, agents, games, seed, baselines, nets)
+            run(arguments, results, lambda line: typer.echo(line, err=True))
+        typer.echo(format_standings(key, results, as_json=as_json))
+
+    def play_round() -> None:
+        if data_dir is None:
+            play(key, out, ())
+            return
+        from managers.machine.node_folder import NodeFolder
+        from ringrift_core.game.config_key import CONFIG_KEYS
+
+        folder = NodeFolder(data_dir.absolute())
+        for each in (key,) if named else map(str, CONFIG_KEYS):
+            if nets := newest_nets(folder.models, each):
+                play(each, folder.results(each), nets)
+
+    run_repeatedly(every, play_round)

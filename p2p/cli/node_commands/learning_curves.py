@@ -1,0 +1,76 @@
+"""`ringrift-p2p curves`: shows and exports the learning curves that a cluster keeps."""
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2p.cli.node_commands.status import make_console
+from p2p.cli.node_target import FolderOption, RawJsonOption, UrlOption, call_node, choose_node, parse_json
+
+if TYPE_CHECKING:
+    from managers.report.learning.learning_curves import LearningCurves
+
+
+def curves(
+    game: Annotated[str | None, typer.Option(help="Config key (default: the cluster's first game).")] = None,
+    csv: Annotated[Path | None, typer.Option(metavar="FILE", help="Write CSV (- for standard output).")] = None,
+    tensorboard: Annotated[
+        Path | None, typer.Option(metavar="FOLDER", help="Write events for `tensorboard --logdir FOLDER`.")
+    ] = None,
+    url: UrlOption = None,
+    data_dir: FolderOption = None,
+    as_json: RawJsonOption = False,
+) -> None:
+    """Show or export the losses, Elo, cost and hyperparameters of all training runs."""
+    from managers.report.learning.learning_curves import (
+        LearningCurves,
+        encode_csv,
+        encode_tensorboard,
+        tensorboard_filename,
+    )
+    from managers.report.learning.live_curves import LiveCurves
+    from ringrift_core.game.config_key import ConfigKey
+
+    if as_json and csv == Path("-"):
+        raise typer.BadParameter("--json and --csv - both use standard output; choose one")
+    node = choose_node(url, data_dir)
+    game = str(ConfigKey.parse_typed(game or parse_json(LiveCurves, call_node(node, "/curves")).game))
+    content = call_node(node, f"/curves/{game}")
+    history = parse_json(LearningCurves, content)
+    if not history.runs:
+        typer.echo(f"no training run of {game} has finished yet", err=True)
+    if csv == Path("-"):
+        typer.echo(encode_csv(history), nl=False)
+    elif csv is not None:
+        _write_export_file(csv, encode_csv(history))
+    if tensorboard is not None:
+        _write_export_file(tensorboard / game / tensorboard_filename(game), encode_tensorboard(history))
+    if as_json:
+        typer.echo(content)
+    elif history.runs and csv is None and tensorboard is None:
+        _print_runs_table(history)
+
+
+def _write_export_file(path: Path, content: bytes) -> None:
+    from ringrift_core.errors import StorageError
+
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(content)  # not by renaming: it may be a pipe
+    except OSError as error:
+        raise StorageError(f"{path}: cannot be written: {error.strerror}") from error
+    typer.echo(f"wrote {path}", err=True)
+
+
+def _print_runs_table(history: "LearningCurves") -> None:
+    from p2p.cli.views.table import TerminalTable
+
+    table = TerminalTable(
+        "run", "net", "size", "samples", "dollars", "policy (validation)", "value (validation)", "Elo"
+    )
+    for run in history.runs:
+        figures = ((run.dollars, 2), (run.validation.get("policy"), 3), (run.validation.get("value"), 3), (run.elo, 0))
+        cells = (None if value is None else f"{value:.{digits}f}" for value, digits in figures)
+        table.add_row(run.number, f"v{run.version}", run.arch, f"{run.samples:,}", *cells)
+    make_console().print(table)

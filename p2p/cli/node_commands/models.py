@@ -1,0 +1,139 @@
+"""The commands `ringrift-p2p models`: list, upload, download and label the nets of a cluster."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2p.cli.node_commands.status import make_console
+from p2p.cli.node_target import FolderOption, RawJsonOption, UrlOption, call_node, choose_node, parse_json
+from p2p.cli.options import GameOption
+
+if TYPE_CHECKING:
+    from managers.report.learning.model_rows import ModelRow
+    from p2p.client.nets import NetClient
+
+models = typer.Typer()
+
+GrowOption = Annotated[
+    str | None, typer.Option(metavar="SIZE", help="Grow the net for --game to this size, such as micro, and train it.")
+]
+NetArgument = Annotated[
+    str, typer.Argument(metavar="NET", help="A name, 8 or more digits of a digest, a version such as v3, or champion.")
+]
+NameOption = Annotated[str | None, typer.Option(help="A unique name. Nets with a name are never deleted.")]
+NoteOption = Annotated[str | None, typer.Option(help="A note of up to 1,000 characters.")]
+
+
+@models.callback(invoke_without_command=True)
+def list_models(
+    context: typer.Context,
+    game: GameOption = None,
+    grow: GrowOption = None,
+    url: UrlOption = None,
+    data_dir: FolderOption = None,
+    as_json: RawJsonOption = False,
+) -> None:
+    """List the nets of all games: versions, roles, Elo; or grow the current net of a game."""
+    if context.invoked_subcommand is not None:
+        if as_json or any(option is not None for option in (game, grow, url, data_dir)):
+            raise typer.BadParameter(f"put the options after `{context.invoked_subcommand}`")
+        return
+    from p2p.api.schemas.responses import ModelsResponse, QueuedJobResponse
+    from p2p.cli.views.cluster_tables import models_table
+    from ringrift_core.game.config_key import ConfigKey
+
+    node = choose_node(url, data_dir)
+    if grow is not None:
+        if game is None:
+            raise typer.BadParameter("--grow requires --game, such as --game hex8_2p")
+        key = ConfigKey.parse(game)
+        body = {"board_type": key.board_type, "num_players": key.players, "size": grow}
+        content = call_node(node, "/admin/train", "POST", body)
+        typer.echo(
+            content
+            if as_json
+            else f"{parse_json(QueuedJobResponse, content).job} will train the net of {key} as a {grow} net"
+        )
+        return
+    content = call_node(node, "/models")
+    if as_json:
+        typer.echo(content)
+    else:
+        rows = parse_json(ModelsResponse, content).models
+        make_console().print(models_table(row for row in rows if game in {None, row.game}))
+
+
+@models.command()
+def upload(
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="A .pth or .safetensors net of at most 1 GiB.")],
+    name: NameOption = None,
+    note: NoteOption = None,
+    url: UrlOption = None,
+    data_dir: FolderOption = None,
+    as_json: RawJsonOption = False,
+) -> None:
+    """Add a net to the cluster without promoting it; by default it is named after its file."""
+    with _open_net_client(url, data_dir) as client:
+        net = client.upload(file, name=name, note=note)
+    _print_net_label(net, as_json=as_json)
+
+
+@models.command()
+def download(
+    net: NetArgument,
+    out: Annotated[Path, typer.Option("--out", "-o", help="The file to write, or a folder for it.")] = Path(),
+    game: GameOption = None,
+    url: UrlOption = None,
+    data_dir: FolderOption = None,
+) -> None:
+    """Save a net of the cluster, and print the path of the file."""
+    from ringrift_core.registry.model_files import file_sha256
+    from ringrift_core.storage import make_folder
+
+    with _open_net_client(url, data_dir) as client:
+        model = client.find(net, game)
+        path = out / model.filename if out.is_dir() or not (out.suffix or out.exists()) else out
+        if file_sha256(path) not in {None, model.sha256}:
+            raise typer.BadParameter(f"{path} already exists; delete it, or choose another --out")
+        make_folder(path.parent)
+        client.download(model.sha256, path)
+    typer.echo(path)
+
+
+@models.command()
+def label(
+    net: NetArgument,
+    name: NameOption = None,
+    note: NoteOption = None,
+    game: GameOption = None,
+    url: UrlOption = None,
+    data_dir: FolderOption = None,
+    as_json: RawJsonOption = False,
+) -> None:
+    """Set or show the name and the note of a net; an empty value removes one."""
+    with _open_net_client(url, data_dir) as client:
+        model = client.find(net, game)
+        if name is not None or note is not None:
+            model = client.label(model.sha256, name, note)
+    _print_net_label(model, as_json=as_json)
+
+
+@contextmanager
+def _open_net_client(url: str | None, data_dir: Path | None) -> Iterator["NetClient"]:
+    from p2p.client.nets import NetClient
+    from ringrift_core.commands.progress import progress_display
+
+    node = choose_node(url, data_dir)
+    with progress_display() as line:
+        yield NetClient(node.http, node.data_dir, line.show)
+
+
+def _print_net_label(net: "ModelRow", *, as_json: bool) -> None:
+    from managers.state.printable_line import one_line
+    from managers.state.records.net_labels import NOTE_CHARS_MAX
+
+    lines = [f"{net.game} {net.sha256[:16]}: {net.name or 'no name'}", *net.note.splitlines()]
+    typer.echo(net.model_dump_json() if as_json else "\n".join(one_line(line, NOTE_CHARS_MAX) for line in lines))

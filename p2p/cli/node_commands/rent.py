@@ -1,0 +1,229 @@
+"""`ringrift-p2p rent`: a cluster on rented machines with one command; shows their costs and destroys them."""
+
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2p.cli.node_target import FolderOption, NodeTarget, RawJsonOption, UrlOption, call_node, choose_node, parse_json
+
+if TYPE_CHECKING:
+    from managers.rental.cost_report import CostReport
+    from managers.rental.ledger import Ledger
+    from p2p.rental.ledger_file import LedgerFile
+    from ringrift_core.config.loading import LoadedSettings
+
+POLL_S = 5.0
+ALL_INTERFACES = "0.0.0.0"  # noqa: S104 - rented machines join from outside
+TOKEN_BYTES = 32
+
+FileArgument = Annotated[
+    Path | None,
+    typer.Argument(metavar="[FILE]", help="Settings file whose rental section sets the machines and the budget."),
+]
+EndOption = Annotated[
+    bool,
+    typer.Option(
+        "--end-all", help="Destroy all rented machines, and wait until the providers confirm that none is left."
+    ),
+]
+DryRunOption = Annotated[
+    bool, typer.Option("--dry-run", help="Only show the expected cost, duration and load of the plan in FILE.")
+]
+
+
+def rent(
+    file: FileArgument = None,
+    end_all: EndOption = False,
+    url: UrlOption = None,
+    data_dir: FolderOption = None,
+    as_json: RawJsonOption = False,
+    dry_run: DryRunOption = False,
+) -> None:
+    """Rent machines for the cluster as set in a file, or show what is rented.
+
+    The command first shows the expected cost, duration and load. If no node is running here, it starts one with the
+    settings in the file and keeps this machine awake, until Ctrl-C. Rented machines keep running until the work or the
+    budget runs out, or for half an hour after losing contact with your nodes.
+    """
+    from p2p.net.node_errors import NodeUnreachable
+
+    if dry_run and (file is None or end_all):
+        raise typer.BadParameter("--dry-run needs a FILE, and cannot be combined with --end-all")
+    loaded, target = load_rental_settings(file, data_dir), choose_node(url, data_dir)
+    if file is not None and not end_all:
+        current = read_current_costs(loaded, target, is_remote=url is not None)
+        show_forecast(loaded, current, as_json=as_json and dry_run, to_stderr=not dry_run)
+    if dry_run:
+        return
+    try:
+        if end_all:
+            costs = destroy_all_via_node(target)
+        elif file is None:
+            costs = fetch_costs(target)
+        else:
+            plan = loaded.settings.rental.plan.model_dump(mode="json")
+            costs = fetch_costs(target, "/admin/budget", "POST", plan)
+            warn_keep_awake(loaded, "the node was already running, so this command does not prevent sleep")
+    except NodeUnreachable:
+        if url is not None or (file is None and not end_all):
+            raise
+        raise typer.Exit(
+            destroy_all_without_node(loaded) if end_all else run_renting_node(loaded, as_json=as_json)
+        ) from None
+    if as_json:
+        typer.echo(costs.model_dump_json())
+    else:
+        from p2p.cli.node_commands.status import make_console
+        from p2p.cli.views.rental_costs import render_costs
+
+        make_console().print(render_costs(costs))
+
+
+def load_rental_settings(file: Path | None, data_dir: Path | None) -> "LoadedSettings":
+    """The settings in the file, for a node that rented machines reach and that only people with its token change."""
+    from p2p.net.credentials import ADMIN_VARIABLE
+    from ringrift_core.config.environment import process_environment, read_secret
+    from ringrift_core.config.loading import DEFAULT, load_settings
+    from ringrift_core.config.readers.node_conf import NODE_CONF
+
+    folder = {} if data_dir is None else {"node.data_dir": str(data_dir)}
+    loaded = load_settings(file, overrides=folder, node_conf=NODE_CONF)
+    node = loaded.settings.node
+    more = {"node.host": ALL_INTERFACES} if loaded.provenance["node.host"] == DEFAULT else {}
+    if node.admin_token_file is None and read_secret(ADMIN_VARIABLE, process_environment()) is None:
+        more["node.admin_token_file"] = str(node.data_dir / "identity" / "admin.token")
+    return load_settings(file, overrides={**folder, **more}, node_conf=NODE_CONF)
+
+
+def fetch_costs(
+    target: NodeTarget, path: str = "/costs", method: str = "GET", body: dict[str, object] | None = None
+) -> "CostReport":
+    """The costs, as a node answers."""
+    from managers.rental.cost_report import CostReport
+
+    return parse_json(CostReport, call_node(target, path, method, body))
+
+
+def read_current_costs(loaded: "LoadedSettings", target: NodeTarget, *, is_remote: bool) -> "CostReport":
+    """What the cluster has rented and spent, from its running node or else from the ledger on this disk."""
+    import asyncio
+
+    from managers.rental.cost_report import CostReport, build_cost_report
+    from p2p.net.node_errors import NodeUnreachable
+    from ringrift_core.errors import StorageError
+
+    try:
+        return fetch_costs(target)
+    except NodeUnreachable:
+        if is_remote:
+            raise
+    try:
+        ledger = asyncio.run(open_ledger_file(loaded).read())
+    except StorageError as error:  # the node must still start, to end the machines
+        typer.echo(f"warning: the forecast leaves out earlier spending: {error}", err=True)
+        return CostReport()
+    return CostReport() if ledger is None else build_cost_report(ledger, "", (), ledger.charged_at, nothing_left=False)
+
+
+def open_ledger_file(loaded: "LoadedSettings") -> "LedgerFile":
+    """The ledger of the node with these settings."""
+    from managers.machine.node_folder import NodeFolder
+    from p2p.rental.ledger_file import LedgerFile
+
+    return LedgerFile(NodeFolder(loaded.settings.node.data_dir.absolute()).rental)
+
+
+def show_forecast(loaded: "LoadedSettings", costs: "CostReport", *, as_json: bool, to_stderr: bool) -> None:
+    """Print what the plan in the settings is expected to cost."""
+    import asyncio
+
+    from p2p.cli.views.rental_costs import format_forecast
+    from p2p.rental.forecast import fetch_forecast
+    from p2p.rental.keys import read_api_keys
+    from ringrift_core.config.environment import process_environment
+
+    settings = loaded.settings
+    forecast = asyncio.run(
+        fetch_forecast(settings.rental, len(settings.games), read_api_keys(process_environment()), costs)
+    )
+    typer.echo(forecast.model_dump_json() if as_json else "\n".join(format_forecast(forecast)), err=to_stderr)
+
+
+def warn_keep_awake(loaded: "LoadedSettings", reason: str) -> None:
+    """Tell the user to keep the node's machine awake."""
+    typer.echo(
+        f"warning: {reason}. Keep the node's machine awake: while it sleeps, rented machines are still billed, and they "
+        f"shut down after {loaded.settings.rental.lost_minutes} minutes.",
+        err=True,
+    )
+
+
+def run_renting_node(loaded: "LoadedSettings", *, as_json: bool) -> int:
+    """Run a node that rents, in the foreground; returns the exit code."""
+    import asyncio
+
+    from p2p.cli.commands.loop import run_in_foreground
+    from p2p.node.running import NodeRunOptions
+    from p2p.rental.sleep_inhibitor import inhibit_sleep, inhibitor_command
+    from p2p.rental.without_node import store_plan
+
+    asyncio.run(store_plan(open_ledger_file(loaded), loaded.settings.rental.plan))
+    token = loaded.settings.node.admin_token_file
+    if token is not None and not token.exists():
+        create_admin_token(token)
+    with inhibit_sleep(inhibitor_command()) as problem:
+        if problem:
+            warn_keep_awake(loaded, f"cannot prevent sleep ({problem})")
+        else:
+            typer.echo("keeping this machine awake; leave a laptop plugged in with its lid open", err=True)
+        return run_in_foreground(loaded, NodeRunOptions(must_listen=True), plain=True, as_json=as_json)
+
+
+def create_admin_token(path: Path) -> None:
+    """Make an admin token that only this user can read."""
+    import secrets
+
+    from p2p.net.private_file import create_private_file, make_private_folder
+    from ringrift_core.storage import make_folder
+
+    make_folder(path.parent.parent)
+    make_private_folder(path.parent)
+    create_private_file(path, f"{secrets.token_urlsafe(TOKEN_BYTES)}\n".encode())
+
+
+# ---- the end ----
+
+
+def destroy_all_via_node(target: NodeTarget) -> "CostReport":
+    """Have the node that rents destroy all machines; returns when it has proven that none is left."""
+    costs, shown = fetch_costs(target, "/admin/budget", "POST", {"end_all": True}), ""
+    while not costs.nothing_left:
+        text = f"{len(costs.machines)} machines are not yet confirmed destroyed"
+        if text != shown:
+            typer.echo(text, err=True)
+            shown = text
+        time.sleep(POLL_S)
+        costs = fetch_costs(target)
+    return costs
+
+
+def destroy_all_without_node(loaded: "LoadedSettings") -> int:
+    """Destroy all machines that the node in this folder has rented, without running it; returns the exit code."""
+    import asyncio
+
+    from p2p.rental.keys import read_api_keys
+    from p2p.rental.without_node import destroy_all_machines
+    from ringrift_core.config.environment import process_environment
+
+    settings = loaded.settings
+
+    def show(ledger: "Ledger") -> None:
+        typer.echo(f"{len(ledger.rentals)} machines are not yet confirmed destroyed", err=True)
+
+    asyncio.run(
+        destroy_all_machines(open_ledger_file(loaded), settings.rental, read_api_keys(process_environment()), show)
+    )
+    typer.echo("no rented machines are left")
+    return 0

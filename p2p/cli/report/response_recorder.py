@@ -1,0 +1,162 @@
+"""Asks a node for what the views of its dashboard show, and keeps the answers for a report.
+
+The most important data is requested first, so that a large cluster leaves out old games and logs rather than a view.
+"""
+
+import json
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from typing import TypeVar
+from urllib.parse import quote
+
+from pydantic import BaseModel
+
+from managers.rental.cost_report import CostReport
+from managers.report.diagnostics.advice_records import Advice
+from managers.report.learning.learning_curves import LearningCurves
+from managers.report.learning.live_curves import LiveCurves
+from managers.report.learning.model_rows import ModelRow
+from managers.report.status_records import JobStatusRow, NodeStatus
+from p2p.api.schemas.responses import (
+    ClusterUsageResponse,
+    EventsResponse,
+    GateResponse,
+    JobLogResponse,
+    JobResponse,
+    JobsResponse,
+    LineageResponse,
+    LossCurveResponse,
+    ModelsResponse,
+    NodesResponse,
+)
+from p2p.cli.node_target import parse_json
+from p2p.cli.report.html_page import encode_response
+from p2p.net.node_errors import NodeUnreachable
+from ringrift_core.errors import RingriftError
+from ringrift_core.play.records import DecisivePositionsResponse, GameRecording, GamesResponse, LiveGamesResponse
+
+ROWS_MAX = 1000  # of a list, as the views ask for
+EVENTS_MAX = 8000  # that are looked through; nodes keep some thousand
+STEPS_MAX = 200  # events that are neither an outcome nor trouble
+NETS_MAX = 6  # of a board, with gate and ancestors
+GAMES_MAX = 24
+LIVE_MAX = 3
+JOBS_MAX = 24  # with history and log
+KINDS = ("training", "gauntlet")  # jobs that are more than one of many
+RECORDING_S = 60.0  # after which nothing more is asked: nodes that do not answer take long
+
+ResponseT = TypeVar("ResponseT", bound=BaseModel)
+
+
+class ResponseRecorder:
+    """Answers by route, without a slash before them; `room_bytes` are left."""
+
+    def __init__(
+        self, ask: Callable[[str], bytes], free_bytes: int, monotonic: Callable[[], float] = time.monotonic
+    ) -> None:
+        """`ask` returns the JSON of a GET request, or raises RingriftError."""
+        self.responses: dict[str, bytes] = {}
+        self.left_out = 0
+        self.fetch = ask
+        self._free_bytes = free_bytes
+        self._monotonic = monotonic
+        self._deadline = monotonic() + RECORDING_S
+
+    def record(self, schema: type[ResponseT], route: str, query: str = "") -> ResponseT | None:
+        """Request and keep a response. None if the node refuses, which is kept too, or if space or time has run out."""
+        if self._monotonic() > self._deadline:
+            self.left_out += 1
+            return None
+        try:
+            content = self.fetch(f"/{route}{query}")
+            found = parse_json(schema, content)
+        except NodeUnreachable:
+            raise
+        except RingriftError as error:
+            self.store_if_fits(route, json.dumps({"error": {"message": str(error)}}).encode())
+            return None
+        return found if self.store_if_fits(route, content) else None
+
+    def store_if_fits(self, route: str, content: bytes) -> bool:
+        """Keep an answer if there is room."""
+        size = len(encode_response(route, content))
+        if size > self._free_bytes:
+            self.left_out += 1
+            return False
+        self._free_bytes -= size
+        self.responses[route] = content
+        return True
+
+
+def record_dashboard_data(recorder: ResponseRecorder, status: NodeStatus) -> None:
+    """Ask for all that the views show besides the status."""
+    games = [game.game for game in status.games]
+    recorder.record(Advice, "advice")
+    models = recorder.record(ModelsResponse, "models")
+    jobs = recorder.record(JobsResponse, "jobs", f"?limit={ROWS_MAX}")
+    recorder.record(NodesResponse, "nodes", f"?limit={ROWS_MAX}")
+    recorder.record(ClusterUsageResponse, "usage")
+    record_events(recorder)
+    recorder.record(CostReport, "costs")
+    for game in games:
+        recorder.record(LiveCurves, f"curves?game={game}")
+    decisive = [] if models is None else list(record_nets(recorder, models.models, games))
+    for game in games:
+        recorder.record(LearningCurves, f"curves/{game}")
+    record_games(recorder, decisive, games)
+    if jobs is not None:
+        record_jobs(recorder, jobs.jobs)
+
+
+def record_events(recorder: ResponseRecorder) -> None:
+    """The latest events, in one answer; steps are many, so few of them."""
+    path = f"/events?limit={ROWS_MAX}"
+    with suppress(RingriftError):  # without them the other views are still worth it
+        page = parse_json(EventsResponse, recorder.fetch(path))
+        events = list(page.events)
+        while len(page.events) == ROWS_MAX and len(events) < EVENTS_MAX:
+            page = parse_json(EventsResponse, recorder.fetch(f"{path}&since={quote(page.next, safe='')}"))
+            events += page.events
+        steps = [event for event in events if event.weight == "step"][-STEPS_MAX:]
+        others = [event for event in events if event.weight != "step"][-(ROWS_MAX - STEPS_MAX) :]
+        latest = tuple(sorted([*steps, *others], key=lambda event: event.seq))
+        recorder.store_if_fits("events", page.model_copy(update={"events": latest}).model_dump_json().encode())
+
+
+def record_nets(recorder: ResponseRecorder, models: Sequence[ModelRow], games: Iterable[str]) -> Iterator[str]:
+    """Why the latest nets of each board are champions or not; yields the games that decided."""
+    digests = {net.sha256 for net in models}
+    for game in games:
+        nets = sorted((net for net in models if net.game == game), key=lambda net: net.role != "champion")
+        for net in nets[:NETS_MAX]:
+            recorder.record(LineageResponse, f"models/{net.sha256}/lineage")
+            gate = recorder.record(GateResponse, f"models/{net.sha256}/gate")
+            for old in () if gate is None else {row.sha256 for row in gate.rows} & digests:
+                found = recorder.record(DecisivePositionsResponse, f"models/{net.sha256}/against/{old}")
+                yield from () if found is None else (position.id for position in found.positions)
+
+
+def record_games(recorder: ResponseRecorder, decisive: Iterable[str], games: Sequence[str]) -> None:
+    """What is played now, the games that decided, and the latest ones of each board; those with search data first."""
+    with suppress(RingriftError):
+        live = parse_json(LiveGamesResponse, recorder.fetch("/games/live")).games[:LIVE_MAX]
+        shown = [game for game in live if recorder.record(GameRecording, f"games/live/{game.id}") is not None]
+        recorder.store_if_fits("games/live", LiveGamesResponse(games=tuple(shown)).model_dump_json().encode())
+    chosen = list(decisive)
+    for game in games:
+        with suppress(RingriftError):
+            found = parse_json(GamesResponse, recorder.fetch(f"/games?game={game}&limit=100")).games
+            rows = sorted(found, key=lambda row: not row.searched)  # stable: the newest first
+            chosen += [row.id for row in rows[: max(1, GAMES_MAX // len(games))]]
+    for game_id in list(dict.fromkeys(chosen))[:GAMES_MAX]:
+        recorder.record(GameRecording, f"games/{game_id}")
+
+
+def record_jobs(recorder: ResponseRecorder, jobs: Iterable[JobStatusRow]) -> None:
+    """History, log and curve of some jobs, training runs and gauntlets first."""
+    for job in sorted(jobs, key=lambda job: job.kind not in KINDS)[:JOBS_MAX]:
+        recorder.record(JobResponse, f"jobs/{job.id}")
+        recorder.record(JobLogResponse, f"jobs/{job.id}/log")
+        if job.kind == "training":
+            recorder.record(LossCurveResponse, f"jobs/{job.id}/curve")

@@ -1,0 +1,237 @@
+"""Renders the answers of a node as tables and lines for a terminal."""
+
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import UTC, datetime
+from statistics import fmean
+
+from managers.cluster.usage_history import RESOURCES
+from managers.events.catalog import INCIDENT_TYPES
+from managers.events.event_journal import EventRow
+from managers.report.learning.milestones import format_short_duration
+from managers.report.learning.model_rows import ModelRow
+from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, NodeStatus
+from managers.state.printable_line import one_line
+from p2p.api.schemas.responses import NodeUsageRow
+from p2p.cli.views.table import TerminalTable
+from p2p.membership.voter_report import VoterRow, VotersResponse
+
+UNKNOWN = "unknown"
+DIGEST_CHARS = 10
+GIB = 1 << 30
+MIB = 1 << 20
+PAYLOAD_CHARS_MAX = 200
+LISTED_MAX = 30  # nodes that get a line each
+CAUSES_MAX = 50  # lines; the dashboard has all
+LINE_CHARS_MAX = 1000  # of a line
+USAGE_HEADINGS = ("CPU", "memory", "disk", "GPU")
+NUMERIC_COLUMNS = ("cores", *USAGE_HEADINGS)
+
+
+def format_node_role(status: NodeStatus) -> str:
+    """Describe the role of a node in its cluster."""
+    parts = [f"role {status.role}"]
+    if status.leader_id is not None and status.role != "leader":
+        parts.append(f"leader {status.leader_id}")
+    if status.term is not None:
+        parts.append(f"term {status.term}")
+    parts += [f"epoch {status.epoch}", f"other nodes online: {status.alive_peer_count}"]
+    if status.cluster_id is not None:
+        parts.append(f"cluster {status.cluster_id}")
+    return one_line(", ".join(parts))
+
+
+def jobs_table(jobs: Iterable[JobStatusRow], total: int) -> TerminalTable:
+    """Jobs, a line each, and how many more there are."""
+    table = TerminalTable("job", "game", "status", "node", "attempts", "left", "details")
+    for job in jobs:
+        left = None if job.left_s is None else format_short_duration(job.left_s)
+        table.add_row(job.id, job.game, job.status, job.node, job.attempts, left, job.progress or job.reason)
+    if total > len(table.rows):
+        table.add_row(f"and {total - len(table.rows)} more")
+    return table
+
+
+def nodes_table(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) -> TerminalTable:
+    """Members, a line each; the leader and the voters come first."""
+    table = TerminalTable(
+        "node", "state", "role", "version", "address", "cores", *USAGE_HEADINGS, "jobs", right=NUMERIC_COLUMNS
+    )
+    roles = {node: row.role for node, row in usage.items()}
+    for node in sorted(nodes, key=lambda node: (roles.get(node.node_id) != "leader", not node.voter, node.node_id)):
+        row = usage.get(node.node_id)
+        table.add_row(
+            f"{node.node_id} (this one)" if node.self else node.node_id,
+            _describe_node_state(node),
+            roles.get(node.node_id, "voter" if node.voter else None),
+            node.versions and node.versions.ringrift,
+            node.addresses[0] if node.addresses else None,
+            node.cores,
+            *_format_usage([node], usage),
+            (row and ", ".join(f"{count} {kind}" for kind, count in sorted(row.jobs.items()))) or None,
+        )
+    return table
+
+
+def _describe_node_state(node: NodeRow) -> str:
+    if not node.alive:
+        return "down" if node.heard_ago_s is None else f"down for {format_short_duration(node.heard_ago_s)}"
+    state = "draining" if node.draining else "up"
+    return f"{state}, no new jobs: {node.unfit}" if node.unfit else state
+
+
+def _format_usage(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) -> Iterator[str | None]:
+    """The mean use of each resource on the machines that are up."""
+    samples = [dict(usage[node.node_id].now) for node in nodes if node.alive and node.node_id in usage]
+    for resource in RESOURCES:
+        values = [sample[resource] for sample in samples if sample[resource] is not None]
+        yield f"{fmean(values):.0f}%" if values else None
+
+
+def hardware_groups_table(nodes: Iterable[NodeRow], usage: Mapping[str, NodeUsageRow]) -> TerminalTable:
+    """Machines that are alike, a line for each group; the largest first."""
+    groups: dict[tuple[str, int, int], list[NodeRow]] = {}
+    for node in nodes:
+        groups.setdefault((node.hardware, node.cores, node.gpus), []).append(node)
+    table = TerminalTable(
+        "machines",
+        "up",
+        "hardware",
+        "cores each",
+        "GPUs each",
+        "games per hour",
+        *USAGE_HEADINGS,
+        right=NUMERIC_COLUMNS,
+    )
+    for (hardware, cores, gpus), group in sorted(groups.items(), key=lambda it: -len(it[1])):
+        games = f"{sum(it.games_per_h or 0.0 for it in group):.0f}"
+        table.add_row(
+            len(group),
+            sum(it.alive for it in group),
+            hardware or UNKNOWN,
+            cores,
+            gpus,
+            games,
+            *_format_usage(group, usage),
+        )
+    return table
+
+
+def render_members(
+    nodes: Sequence[NodeRow], usage: Mapping[str, NodeUsageRow], *, list_all: bool = False
+) -> list[TerminalTable | str]:
+    """What `ringrift-p2p nodes` prints; of many nodes, the voters, those with a problem, and groups by hardware."""
+    if list_all or len(nodes) <= LISTED_MAX:
+        return [
+            it for it in (nodes_table(nodes, usage), gpus_table(nodes), slowdown_causes_table(nodes)) if it is not None
+        ]
+    odd = [it for it in nodes if not it.alive or it.draining or it.unfit or any(gpu.trouble for gpu in it.gpu_devices)]
+    leaders = {name for name, row in usage.items() if row.role == "leader"}
+    names = leaders | {node.node_id for node in odd[:LISTED_MAX]}
+    shown = [node for node in nodes if node.voter or node.node_id in names]
+    tables = (
+        nodes_table(shown, usage) if shown else None,
+        gpus_table(shown),
+        slowdown_causes_table(nodes),
+        hardware_groups_table(nodes, usage),
+    )
+    summary = f"{len(nodes)} nodes; unresponsive, draining or unable to work: {len(odd)}. Use --all to list every node."
+    return [summary, *(it for it in tables if it is not None)]
+
+
+def gpus_table(nodes: Iterable[NodeRow]) -> TerminalTable | None:
+    """The GPUs of the nodes, a line each; None if no node reports any."""
+    table = TerminalTable("node", "GPU", "name", "load", "memory in use", "jobs")
+    for node in nodes:
+        for gpu in node.gpu_devices:
+            load = UNKNOWN if gpu.busy_percent is None else f"{gpu.busy_percent:.0f} %"
+            memory = UNKNOWN
+            if gpu.memory_bytes is not None and gpu.memory_free_bytes is not None:
+                taken = gpu.memory_bytes - gpu.memory_free_bytes
+                memory = f"{taken / GIB:.1f} of {gpu.memory_bytes / GIB:.1f} GiB"
+            jobs = gpu.trouble or ", ".join(gpu.jobs) or None
+            table.add_row(node.node_id, gpu.index, gpu.name, load, memory, jobs)
+    return table if table.rows else None
+
+
+def slowdown_causes_table(nodes: Iterable[NodeRow]) -> TerminalTable | None:
+    """Why machines play less than they should, a line for each cause; None if there is none."""
+    table = TerminalTable("node", "games per hour", "expected", "why")
+    for node in nodes:
+        for cause in node.causes[: CAUSES_MAX - len(table.rows)]:
+            rates = (None if it is None else f"{it:.0f}" for it in (node.games_per_h, node.expected_per_h))
+            table.add_row(node.node_id, *rates, cause.text)
+    return table if table.rows else None
+
+
+def format_voters_summary(response: VotersResponse) -> list[str]:
+    """The lines that are printed above the table of voters."""
+    leader = "no leader" if response.leader_id is None else f"leader {response.leader_id}"
+    term = "" if response.term is None else f"term {response.term}, "
+    numbers = f"{term}epoch {response.epoch}, seq {response.seq}, version {response.version}"
+    first = f"{leader}, {numbers}, cluster {response.cluster_id or 'none'}, as seen by {response.node_id}"
+    lines = [one_line(first, LINE_CHARS_MAX)]
+    if not response.voters:
+        lines.append("single-node cluster: no voting needed")
+    if response.trouble:
+        lines.append(f"this node cannot change the cluster's state: {response.trouble}")
+    if response.waits_for:
+        lines.append(f"waiting {response.waits_for}")
+    return lines
+
+
+def voters_table(voters: Iterable[VoterRow]) -> TerminalTable:
+    """Voters, a line each."""
+    table = TerminalTable("node", "place", "connected", "missing for", "epoch", "seq", "version", "trouble")
+    for it in voters:
+        connected = None if it.connected is None else "yes" if it.connected else "no"
+        missing = None if it.missing_s is None else f"{it.missing_s:.0f} s"
+        table.add_row(it.node, it.place, connected, missing, it.epoch, it.seq, it.version, it.trouble or None)
+    return table
+
+
+def models_table(models: Iterable[ModelRow]) -> TerminalTable:
+    """Versions of nets, a line each."""
+    table = TerminalTable("game", "version", "sha256", "role", "status", "Elo", "made", "MiB", "name")
+    for model in models:
+        elo = None if model.elo is None else f"{model.elo:.0f}"
+        digest, size = model.sha256[:DIGEST_CHARS], f"{model.size_bytes / MIB:.1f}"
+        made = _to_local_datetime(model.at).strftime("%Y-%m-%d %H:%M")
+        table.add_row(model.game, model.version, digest, model.role, model.status, elo, made, size, model.name)
+    return table
+
+
+def daemons_table(daemons: Mapping[str, DaemonRow]) -> TerminalTable:
+    """Services, a line each."""
+    table = TerminalTable("daemon", "state", "critical", "restarts", "last error")
+    for name, daemon in daemons.items():
+        table.add_row(name, daemon.state, "yes" if daemon.critical else "", daemon.restarts, daemon.last_error)
+    return table
+
+
+def format_event(event: EventRow) -> str:
+    """Format an event as a line, with its time in this machine's time zone."""
+    time = format_time(event.timestamp)
+    if event.type in INCIDENT_TYPES:
+        return f"{event.seq} {time} {event.type} {event.text}"
+    payload = format_value(dict(event.payload)) if event.payload else ""
+    text = payload if len(payload) <= PAYLOAD_CHARS_MAX else f"{payload[: PAYLOAD_CHARS_MAX - 1]}…"
+    return one_line(f"{event.seq} {time} {event.type} {event.source} {text}", LINE_CHARS_MAX)
+
+
+def format_value(value: object) -> str:
+    """Format any JSON value in one line."""
+    text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+    return one_line(text)
+
+
+def format_time(seconds: float) -> str:
+    """Unix seconds as date and time in this machine's time zone."""
+    return _to_local_datetime(seconds).strftime("%Y-%m-%d %H:%M:%S")
+
+
+def _to_local_datetime(seconds: float) -> datetime:
+    try:
+        return datetime.fromtimestamp(seconds, UTC).astimezone()
+    except (OverflowError, ValueError, OSError):  # a node may send any number
+        return datetime.fromtimestamp(0, UTC)

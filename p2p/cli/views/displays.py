@@ -1,0 +1,189 @@
+"""Shows a running node or local cluster: as a live display, as plain lines, or as JSON lines.
+
+A separate thread writes to the terminal, so that a slow or stopped reader never blocks the loop; output that it cannot
+write in time is dropped.
+"""
+
+import math
+import os
+import queue
+import sys
+import threading
+from collections.abc import Callable, Hashable
+from contextlib import ExitStack, suppress
+from datetime import UTC, datetime
+from types import TracebackType
+from typing import Generic, Self, TextIO
+
+from rich.console import Console, RenderableType
+from rich.live import Live
+from rich.text import Text
+
+from managers.events.transition_text import ActivityLine
+from managers.state.printable_line import one_line
+from managers.state.records.base import StateRecord
+from p2p.cli.views.status import StatusRenderer, StatusT, format_outcome
+
+WAITING_MAX = 256  # pieces of output in the queue
+CLOSE_S = 2.0  # to write the last of them
+
+
+class BackgroundWriter:
+    """Writes pieces of output in order, in its own thread, which runs within the `with` block."""
+
+    def __init__(self) -> None:
+        self._queue: queue.Queue[Callable[[], None] | None] = queue.Queue(WAITING_MAX)
+        self._thread = threading.Thread(target=self._drain_queue, daemon=True, name="screen")
+        self._broken = False
+
+    def __enter__(self) -> Self:
+        self._thread.start()
+        return self
+
+    def __exit__(
+        self, _kind: type[BaseException] | None, _error: BaseException | None, _trace: TracebackType | None
+    ) -> None:
+        while True:
+            try:
+                self._queue.put_nowait(None)
+                break
+            except queue.Full:
+                self._drop_oldest()
+        self._thread.join(CLOSE_S)
+
+    def enqueue(self, piece: Callable[[], None]) -> None:
+        """Queue a piece of output; dropped if too many wait."""
+        try:
+            self._queue.put_nowait(piece)
+        except queue.Full:
+            return
+
+    def _drop_oldest(self) -> None:
+        """Drop the oldest piece; the queue may be empty by now, since the thread takes pieces too."""
+        with suppress(queue.Empty):
+            self._queue.get_nowait()
+
+    def _drain_queue(self) -> None:
+        while (piece := self._queue.get()) is not None:
+            if self._broken:
+                continue
+            try:
+                piece()
+            except (OSError, ValueError):  # the reader is gone; the loop continues
+                self._broken = True
+                redirect_to_devnull(sys.stdout)
+
+
+class PlainTextDisplay(Generic[StatusT]):
+    """Prints outcomes and messages as lines, and the progress when it has changed."""
+
+    live = False
+
+    def __init__(self, writer: BackgroundWriter, out: TextIO, renderer: StatusRenderer[StatusT]) -> None:
+        self._writer = writer
+        self._out = out
+        self._renderer: StatusRenderer[StatusT] = renderer
+        self._summed_at = -math.inf
+        self._summary: dict[Hashable, str] = {}
+
+    def show_outcome(self, outcome: ActivityLine) -> None:
+        """Print an outcome, unless it is only a step."""
+        if outcome.weight != "step":
+            self.show_message(format_outcome(outcome))
+
+    def show(self, shown: StatusT, /) -> None:
+        """Print the lines of the summary that have changed."""
+        if shown.uptime_s - self._summed_at >= self._renderer.summary_s:
+            self._summed_at = shown.uptime_s
+            previous, self._summary = self._summary, self._renderer.summary(shown)
+            for line in (line for key, line in self._summary.items() if key not in previous):
+                self.show_message(line)
+
+    def show_message(self, text: str) -> None:
+        """Print a message as a line."""
+        self._writer.enqueue(lambda: print(one_line(text), file=self._out, flush=True))
+
+
+class JsonLinesDisplay(Generic[StatusT]):
+    """Prints every outcome as a JSON object on its own line."""
+
+    live = False
+
+    def __init__(self, writer: BackgroundWriter, out: TextIO, wall: Callable[[], float]) -> None:
+        self._writer = writer
+        self._out = out
+        self._wall = wall
+
+    def show_outcome(self, outcome: ActivityLine) -> None:
+        """Print an outcome."""
+        self._print_record(outcome)
+
+    def show(self, _shown: StatusT, /) -> None:
+        """Print nothing: `ringrift loop --status --json` prints the status."""
+
+    def show_message(self, text: str) -> None:
+        """Print a message as an outcome with the event `said`."""
+        self._print_record(ActivityLine(at=self._wall(), event="said", weight="step", text=text))
+
+    def _print_record(self, record: StateRecord) -> None:
+        line = record.model_dump_json()
+        self._writer.enqueue(lambda: print(line, file=self._out, flush=True))
+
+
+class LiveDisplay(Generic[StatusT]):
+    """A live display that is redrawn in place, with messages above it."""
+
+    live = True
+
+    def __init__(self, writer: BackgroundWriter, console: Console, view: Callable[[StatusT], RenderableType]) -> None:
+        self._writer = writer
+        self._view: Callable[[StatusT], RenderableType] = view
+        self._live = Live(Text("starting"), console=console, auto_refresh=False, transient=True)
+        self._last: StatusT | None = None
+
+    def __enter__(self) -> Self:
+        self._writer.enqueue(lambda: self._live.start(refresh=True))
+        return self
+
+    def __exit__(
+        self, _kind: type[BaseException] | None, _error: BaseException | None, _trace: TracebackType | None
+    ) -> None:
+        self._writer.enqueue(self._stop_and_print_last)
+
+    def show_outcome(self, _outcome: ActivityLine) -> None:
+        """Do nothing: the status that is shown next contains the outcome."""
+
+    def show(self, shown: StatusT, /) -> None:
+        """Redraw the display."""
+        self._last = shown
+        self._writer.enqueue(lambda: self._live.update(self._view(shown), refresh=True))
+
+    def show_message(self, text: str) -> None:
+        """Print a message above the display."""
+        self._writer.enqueue(lambda: self._live.console.print(Text(one_line(text))))
+
+    def _stop_and_print_last(self) -> None:
+        """Stop redrawing and leave the last state on the terminal."""
+        self._live.stop()
+        if self._last is not None:
+            self._live.console.print(self._view(self._last))
+
+
+def choose_display(
+    stack: ExitStack, renderer: StatusRenderer[StatusT], json: type[JsonLinesDisplay[StatusT]] | None, *, plain: bool
+) -> LiveDisplay[StatusT] | PlainTextDisplay[StatusT] | JsonLinesDisplay[StatusT]:
+    """Choose the screen: the one for `json` if it is given, a live one in a terminal, else plain lines."""
+    writer, console = stack.enter_context(BackgroundWriter()), Console()
+    if json is not None:
+        return json(writer, sys.stdout, lambda: datetime.now(UTC).timestamp())
+    if plain or not console.is_terminal:
+        return PlainTextDisplay(writer, sys.stdout, renderer)
+    return stack.enter_context(LiveDisplay(writer, console, renderer.view))
+
+
+def redirect_to_devnull(out: TextIO) -> None:
+    """Redirect a stream to /dev/null, so that flushing it at the end of the process raises no error."""
+    try:
+        os.dup2(os.open(os.devnull, os.O_WRONLY), out.fileno())
+    except (OSError, ValueError):
+        return

@@ -1,0 +1,252 @@
+"""Renders a local cluster: as a live display, as plain summary lines, or as JSON lines."""
+
+from collections.abc import Callable, Hashable, Iterator
+from typing import TextIO
+
+from rich.console import Group, RenderableType
+from rich.text import Text
+
+from managers.events.transition_text import short_digest
+from managers.report.learning.milestones import format_short_duration
+from managers.report.status_records import NodeStatus
+from managers.state.printable_line import one_line
+from managers.state.records.base import StateRecord
+from p2p.cli.views.displays import BackgroundWriter, JsonLinesDisplay
+from p2p.cli.views.status import (
+    RECENT_MAX,
+    StatusRenderer,
+    format_forecasts,
+    format_outcome,
+    format_waits,
+    games_table,
+    render_advice,
+    render_section,
+    summarize_games,
+)
+from p2p.cli.views.table import DASH, TerminalTable
+from p2p.local_cluster.cluster_view import (
+    LocalClusterView,
+    NodeView,
+    describe_missing_champions,
+    installed_champion,
+    running_jobs,
+)
+
+COLUMNS = ("node", "role", "address", "alive", "cores", "jobs", "games/h", "installed", "restarts")
+NUMERIC_COLUMNS = frozenset({"cores", "jobs", "games/h", "restarts"})
+STARTING = "starting the nodes"
+BUSY_MAX = 8  # jobs that are shown
+LIVENESS_LABELS = {
+    "starts again": "restarting",
+    "given up": "failed",
+    "ends": "stopping",
+    "does not end": "not stopping",
+}
+REPEAT_S = 5.0  # between two JSON lines on the cluster when nothing changes
+
+
+def render_cluster(view: LocalClusterView) -> RenderableType:
+    """Render the whole cluster."""
+    if view.is_starting:
+        return Group(_render_header(view), Text(STARTING))
+    leading = view.leader_status
+    parts: list[RenderableType] = [_render_header(view)]
+    if leading is not None:
+        parts += [*render_advice(leading), games_table(leading), render_section("expected", format_forecasts(leading))]
+        parts.append(render_section("busy", list(_format_running_jobs(view))))
+    parts += [
+        _render_nodes_table(view),
+        render_section("leader", [describe_leader(view)]),
+        render_section("waiting", _format_cluster_waits(view, leading)),
+    ]
+    if leading is not None:
+        parts.append(render_section("recent", [format_outcome(it) for it in leading.recent[-RECENT_MAX:]]))
+    return Group(*parts)
+
+
+def describe_leader(view: LocalClusterView) -> str:
+    """Describe who leads."""
+    leading = view.leader_status
+    if leading is None:
+        return "none: no node has responded yet"
+    if len(view.cluster_ids) > 1:
+        clusters = f"they are in {len(view.cluster_ids)} clusters"
+        return f"the nodes have not found each other: {clusters}; showing {leading.node_id}"
+    if leading.leader_id is None:
+        return f"none yet; {leading.node_id} is shown"
+    term = "" if leading.term is None else f", term {leading.term}"
+    return f"{leading.leader_id}, epoch {leading.epoch}{term}"
+
+
+def summarize_cluster(view: LocalClusterView) -> dict[Hashable, str]:
+    """Summarise the cluster in plain lines."""
+    lines = [view.kernels] if view.kernels else []
+    if view.is_starting:
+        return {line: line for line in (STARTING, *lines)}
+    leading, responding = view.leader_status, sum(node.status is not None for node in view.nodes)
+    lines.append(f"{responding} of {len(view.nodes)} nodes responding; leader: {describe_leader(view)}")
+    lines += [f"{node.plan.name}: {_liveness_label(node)}" for node in view.nodes if not node.is_healthy]
+    if view.goal and leading is not None and leading.champions:
+        lines += describe_missing_champions(view)
+    summary: dict[Hashable, str] = {line: line for line in lines}
+    return summary if leading is None else summary | summarize_games(leading)
+
+
+def describe_liveness(node: NodeView) -> str:
+    """Whether a node is responding, or why not."""
+    if node.status is None:
+        return node.process if node.process != "running" else node.silence_reason
+    health = node.status.health
+    return "yes" if health.status == "ok" else health.status
+
+
+def _liveness_label(node: NodeView) -> str:
+    """`describe_liveness` for people; the JSON output keeps the values that programs know."""
+    text = describe_liveness(node)
+    return LIVENESS_LABELS.get(text, text)
+
+
+def _render_header(view: LocalClusterView) -> Text:
+    header = Text(f"RingRift local cluster of {len(view.nodes)}", "bold")
+    rate = "" if view.games_per_s is None else f", {view.games_per_s:.2f} games/s"
+    aim = f", until there is {view.goal}" if view.goal else ""
+    header.append(f"  up {format_short_duration(view.uptime_s)}{rate}{aim}", "dim")
+    if view.ready:
+        header.append(f"\n{view.ready}", "bold magenta")
+    leading = view.leader_status
+    if leading is not None and leading.halt is not None:
+        text = one_line(f"halted by {leading.halt.by}: {leading.halt.reason}")
+        header.append(f"\n{text}; resume with `ringrift loop --resume --data-dir {leading.data_dir}`", "bold yellow")
+    return header
+
+
+def _format_running_jobs(view: LocalClusterView) -> Iterator[str]:
+    """Running jobs with their progress, as their own nodes report it; training and gauntlets come first."""
+    found = [(node.plan.name, job) for node in view.nodes for job in running_jobs(node)]
+    found.sort(key=lambda it: it[1].kind == "selfplay")
+    yield from (f"{name}: {job.kind} of {job.game}: {job.progress or 'starting'}" for name, job in found[:BUSY_MAX])
+
+
+def _format_cluster_waits(view: LocalClusterView, leading: NodeStatus | None) -> list[str]:
+    lines = list(describe_missing_champions(view)) if view.goal else []
+    if leading is not None:
+        lines += format_waits(leading)
+    return [*lines, view.kernels] if view.kernels else lines
+
+
+def _render_nodes_table(view: LocalClusterView) -> TerminalTable:
+    table = TerminalTable(*COLUMNS, right=NUMERIC_COLUMNS)
+    for node in view.nodes:
+        table.add_row(*_format_node_cells(view, node))
+    return table
+
+
+def _format_node_cells(view: LocalClusterView, node: NodeView) -> tuple[str, ...]:
+    status, rate = node.status, view.games_per_h(node)
+    nets = [short_digest(sha256) for game in view.games if (sha256 := installed_champion(node, game)) is not None]
+    return (
+        node.plan.name,
+        DASH if status is None else status.role,
+        node.plan.address,
+        _liveness_label(node),
+        f"{node.plan.cores}",
+        f"{len(running_jobs(node))}",
+        DASH if rate is None else f"{rate:.0f}",
+        " ".join(nets) or DASH,
+        f"{node.restarts}",
+    )
+
+
+CLUSTER_RENDERER = StatusRenderer(render_cluster, summarize_cluster, summary_s=5.0)
+
+
+class NodeJsonLine(StateRecord):
+    """A node in a line of JSON."""
+
+    node_id: str
+    address: str
+    data_dir: str
+    process: str  # running, starting, starts again, given up, ended
+    pid: int | None
+    alive: str  # yes, halted, failing, or why it is not responding
+    role: str | None
+    cores: int
+    jobs: int
+    games_per_h: float | None
+    installed: dict[str, str]  # digest of the champion that is installed, by game
+    restarts: int
+
+
+class ClusterJsonLine(StateRecord):
+    """The cluster in a line of JSON."""
+
+    at: float  # unix seconds
+    event: str = "cluster"
+    uptime_s: float
+    leader_id: str | None
+    epoch: int
+    cluster_ids: tuple[str, ...]  # one, once the nodes have found each other
+    games_per_s: float | None
+    champions: dict[str, str]
+    missing: tuple[str, ...]  # what is missing until every node has a champion of every game
+    nodes: tuple[NodeJsonLine, ...]
+
+
+class JsonClusterDisplay(JsonLinesDisplay[LocalClusterView]):
+    """Prints the state of the cluster between the outcomes and messages."""
+
+    def __init__(self, writer: BackgroundWriter, out: TextIO, wall: Callable[[], float]) -> None:
+        super().__init__(writer, out, wall)
+        self._shown: tuple[object, ...] = ()
+        self._shown_at = 0.0
+
+    def show(self, view: LocalClusterView, /) -> None:
+        """Print the cluster if a node's state has changed or REPEAT_S have passed."""
+        line = build_cluster_json_line(view, self._wall())
+        standing = (line.leader_id, line.missing, *((it.pid, it.process, it.alive, it.role) for it in line.nodes))
+        if standing != self._shown or view.uptime_s - self._shown_at >= REPEAT_S:
+            self._shown, self._shown_at = standing, view.uptime_s
+            self._print_record(line)
+
+
+class FinalJsonLine(StateRecord):
+    """The last line of JSON."""
+
+    event: str = "ended"
+    code: int
+    reached: bool  # whether the goal of --until-champion was reached
+    seconds: float
+    cpu_s: float  # of all processes that were started
+    files: dict[str, tuple[str, ...]]  # canonical nets by game
+
+
+def build_cluster_json_line(view: LocalClusterView, at: float) -> ClusterJsonLine:
+    """The state of a cluster as a record."""
+    leading = view.leader_status
+    return ClusterJsonLine(
+        at=at,
+        uptime_s=view.uptime_s,
+        leader_id=None if leading is None else leading.leader_id,
+        epoch=0 if leading is None else leading.epoch,
+        cluster_ids=view.cluster_ids,
+        games_per_s=view.games_per_s,
+        champions={} if leading is None else {game: it.sha256 for game, it in leading.champions.items()},
+        missing=tuple(describe_missing_champions(view)),
+        nodes=tuple(
+            NodeJsonLine(
+                node_id=node.plan.name,
+                address=node.plan.address,
+                data_dir=str(node.plan.folder),
+                process=node.process,
+                pid=node.pid,
+                alive=describe_liveness(node),
+                role=None if node.status is None else node.status.role,
+                cores=node.plan.cores,
+                jobs=len(running_jobs(node)),
+                games_per_h=view.games_per_h(node),
+                installed={game: it for game in view.games if (it := installed_champion(node, game)) is not None},
+                restarts=node.restarts,
+            )
+            for node in view.nodes
+        ),
+    )

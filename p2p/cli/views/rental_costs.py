@@ -1,0 +1,82 @@
+"""Renders the costs of rented machines for a terminal."""
+
+from collections import Counter
+from math import ceil
+from typing import TYPE_CHECKING
+
+from rich.console import Group, RenderableType
+from rich.text import Text
+
+from managers.rental.cost_report import CostReport
+from managers.state.printable_line import one_line
+from p2p.cli.views.table import TerminalTable
+
+if TYPE_CHECKING:
+    from p2p.rental.forecast import CostForecast
+
+
+def render_costs(costs: CostReport) -> RenderableType:
+    """What is spent, a line for each machine and each kind, and why no more machines are rented."""
+    parts: list[RenderableType] = [Text(line) for line in format_cost_summary(costs)]
+    if costs.machines:
+        machines = TerminalTable("machine", "node", "kind", "phase", "$ per hour", "$", "games")
+        for it in costs.machines:
+            phase = f"{it.phase}: {it.why}" if it.why else it.phase
+            texts = (it.name, it.node, f"{it.provider}, {it.kind}", phase)
+            numbers = (f"{it.dollars_per_hour:.3f}", f"{it.dollars:.2f}", str(it.games))
+            machines.add_row(*texts, *numbers)
+        parts += ["", machines]
+    if costs.kinds:
+        kinds = TerminalTable("kind", "hours", "$", "games per $", "Elo per $")
+        for kind in costs.kinds:
+            rates = ("-" if it is None else f"{it:.1f}" for it in (kind.games_per_dollar, kind.elo_per_dollar))
+            kinds.add_row(kind.kind, f"{kind.hours:.1f}", f"{kind.dollars:.2f}", *rates)
+        parts += ["", kinds]
+    return Group(*parts)
+
+
+def format_cost_summary(costs: CostReport) -> list[str]:
+    """The money, and what waits for what."""
+    plan = costs.plan
+    lasts = "" if costs.lasts_h is None else f"; the remaining budget lasts {costs.lasts_h:.1f} h at this rate"
+    lines = [
+        f"{costs.dollars:.2f} of {plan.budget_dollars:.2f} dollars spent{lasts}",
+        f"{costs.dollars_per_hour:.3f} dollars per hour now, {costs.dollars_per_day:.2f} per day; "
+        f"{len(costs.machines)} of at most {plan.max_nodes} machines",
+    ]
+    if costs.traffic_dollars:
+        lines.append(
+            f"traffic: {costs.traffic_dollars:.2f} of the dollars spent; it adds about "
+            f"{costs.traffic_dollars_per_hour:.3f} dollars per hour now"
+        )
+    if costs.nothing_left:
+        lines.append("the providers confirm that no machines are left")
+    if costs.waits:
+        lines.append(f"not renting more machines: {costs.waits}")
+    lines += [f"would rent: {count} x {offer}" for offer, count in Counter(costs.would_rent).items()]
+    lines += [f"trouble: {it}" for it in costs.troubles]
+    return [one_line(it) for it in lines]
+
+
+def format_forecast(forecast: "CostForecast") -> list[str]:
+    """The expected machines, cost, duration and load."""
+    owner, notes = forecast.owner, [f"note:      {one_line(note)}" for note in forecast.notes]
+    if not forecast.machines:
+        return ["machines:  none will be rented now", *notes]
+    duration = "nothing is rented until rental.budget_dollars is set"
+    if forecast.hours is not None:
+        duration = (
+            f"about {forecast.hours:.1f} hours, for {forecast.dollars:.2f} of the {forecast.remaining_dollars:.2f} "
+            "dollars left in the budget"
+        )
+    return [
+        f"machines:  {forecast.machines} of at most {forecast.max_nodes}, ordered in about "
+        f"{ceil(forecast.ordering_minutes)} min",
+        f"cost:      {forecast.dollars_per_hour:.2f} dollars per hour, plus about "
+        f"{forecast.traffic_dollars_per_hour:.2f} for traffic",
+        f"duration:  {duration}",
+        f"your node: up to about {owner.cores:.1f} cores, {owner.download_mbit_per_s:.1f} Mbit/s down "
+        f"({owner.download_gb_per_hour:.1f} GB per hour) and {owner.upload_mbit_per_s:.1f} Mbit/s up, besides its "
+        "own jobs",
+        *notes,
+    ]

@@ -1,0 +1,201 @@
+"""Renders a status for a terminal: headline, champions, forecasts, waits, jobs and events."""
+
+import re
+from collections.abc import Callable, Hashable, Iterator
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Generic, TypeVar
+
+from rich.console import Group, RenderableType
+from rich.table import Table as Grid
+from rich.text import Text
+
+from managers.events.transition_text import ActivityLine, short_digest
+from managers.report.diagnostics.advice import build_advice
+from managers.report.learning.milestones import format_short_duration
+from managers.report.status_records import ChampionStatus, GameStatus, JobStatusRow, NodeStatus
+from managers.state.printable_line import one_line
+from p2p.cli.views.table import DASH, TerminalTable
+from p2p.local_cluster.cluster_view import LocalClusterView
+
+RECENT_MAX = 8  # outcomes that are shown
+JOBS_SHOWN_MAX = 20
+WAITS_SHOWN_MAX = 12
+ADVICE_SHOWN_MAX = 5
+STYLES = {"bad": "bold red", "warn": "yellow", "news": "bold", "quiet": "bold"}
+PROGRESS_LINES = 5  # for each step to the next champion
+MIB = 1 << 20
+StatusT = TypeVar("StatusT", NodeStatus, LocalClusterView)
+
+
+@dataclass(frozen=True, slots=True)
+class StatusRenderer(Generic[StatusT]):
+    """How the state of a node or of a local cluster is shown to people."""
+
+    view: Callable[[StatusT], RenderableType]  # in a terminal
+    summary: Callable[[StatusT], dict[Hashable, str]]  # plain lines; one is printed when its key is new
+    summary_s: float  # between two checks for changes
+
+
+def render_status(status: NodeStatus) -> RenderableType:
+    """Render a whole status."""
+    return Group(render_header(status), *render_advice(status), render_details(status))
+
+
+def render_details(status: NodeStatus) -> RenderableType:
+    """Render the champions, what is expected and what waits, the jobs and the latest outcomes."""
+    parts: list[RenderableType] = [games_table(status)]
+    if (efficiency := status.gpu_efficiency) is not None:
+        parts.append(render_section("rented", [f"{efficiency.text} {efficiency.why}".strip()]))
+    learning = [f"{game.game}: {game.pace}" for game in status.games if game.pace]
+    parts += [render_section("learning", learning), render_section("expected", format_forecasts(status))]
+    parts.append(render_section("waiting", format_waits(status)))
+    if status.jobs:
+        parts.append(_render_jobs_table(status))
+    parts.append(render_section("recent", [format_outcome(it) for it in status.recent[-RECENT_MAX:]]))
+    parts += [Text(f"note: {one_line(note)}", "dim") for note in status.notes]
+    return Group(*parts)
+
+
+def format_outcome(outcome: ActivityLine) -> str:
+    """Format an outcome as a line with its local time."""
+    at = datetime.fromtimestamp(outcome.at, UTC).astimezone().strftime("%H:%M:%S")
+    subject = "" if outcome.game is None else f"{outcome.game}: "
+    return f"{at} {subject}{outcome.text}"
+
+
+def summarize_games(status: NodeStatus) -> dict[Hashable, str]:
+    """Summarise each configuration in one line, keyed by how far it has come."""
+    return {_progress_key(game): _summarize_game(game) for game in status.games}
+
+
+def _progress_key(game: GameStatus) -> Hashable:
+    step, champion = game.step, game.champion
+    progress = game.training if step is None else (step.number, step.job, int(PROGRESS_LINES * (step.share or 0)))
+    return game.game, champion and champion.sha256, game.nets, progress
+
+
+def _summarize_game(game: GameStatus) -> str:
+    parts = (
+        []
+        if game.champion is None
+        else [f"champion {short_digest(game.champion.sha256)} Elo {format_elo(game.champion)}"]
+    )
+    parts.append(game.training if game.step is None else game.step.text)
+    if game.games_per_h:
+        parts.append(f"{game.games_per_h:,.0f} games/h")
+    parts += [milestone.text for milestone in game.milestones[:1]]
+    return f"{game.game}: {'; '.join(parts)}"
+
+
+def format_elo(champion: ChampionStatus) -> str:
+    """Format the Elo of a champion with its 95 % margin."""
+    if champion.elo is None:
+        return "unknown"
+    margin = "" if champion.elo_margin is None else f" ± {champion.elo_margin:.0f}"
+    return f"{champion.elo:.0f}{margin}"
+
+
+def render_header(status: NodeStatus) -> Text:
+    """The node and how long it has run, and who has halted it."""
+    header = Text(f"RingRift loop {one_line(status.node_id)}", "bold")
+    if status.running:
+        header.append(f"  process {status.pid}, up {format_short_duration(status.uptime_s)}, seq {status.seq}", "dim")
+    else:
+        header.append(f"  not running; last state of {one_line(status.data_dir)}, seq {status.seq}", "yellow")
+    if status.halt is not None:
+        text = one_line(f"halted by {status.halt.by}: {status.halt.reason}")
+        header.append(f"\n{text}; resume with `ringrift loop --resume`", "bold yellow")
+    return header
+
+
+def render_advice(status: NodeStatus) -> Iterator[Text]:
+    """How the cluster is doing, then what is wrong and what it costs, as in `/advice`."""
+    found = build_advice(status)
+    headline, others = found.headline, [it for it in found.advice if it.id != found.headline.id]
+    if status.running:
+        yield Text(one_line(f"{headline.text} {headline.second}"), STYLES[headline.level])
+    for it in others[:ADVICE_SHOWN_MAX]:
+        cost = f" It costs {it.cost}." if it.cost else ""
+        yield Text(one_line(f"{it.text} {it.why}{cost}"), STYLES[it.level])
+    more = len(others) - ADVICE_SHOWN_MAX + found.more
+    if more > 0:
+        yield Text(f"More advice ({more} not shown): see the dashboard, or /advice.", "dim")
+
+
+def games_table(status: NodeStatus) -> TerminalTable:
+    """A table with a row per configuration."""
+    table = TerminalTable("game", "champion", "Elo", "won against", "games", "per h", "newest", "reuse")
+    for game in status.games:
+        champion = game.champion
+        table.add_row(
+            f"{game.game} (paused)" if game.paused else game.game,
+            f"none ({game.phase})" if champion is None else _format_champion(champion),
+            DASH if champion is None else format_elo(champion),
+            DASH if champion is None else _format_win_rates(champion),
+            f"{game.games + game.unsaved_games}",
+            DASH if game.games_per_h is None else f"{game.games_per_h:.0f}",
+            DASH if game.freshness_h is None else f"{format_short_duration(3600 * game.freshness_h)} ago",
+            f"{game.rows_per_new_row:.1f}",
+        )
+    return table
+
+
+def _format_champion(champion: ChampionStatus) -> str:
+    """Its name as everywhere else, and how it became champion unless by a gauntlet."""
+    how = "" if champion.kind == "gate" else f", {champion.kind}"
+    return f"v{champion.version} ({short_digest(champion.sha256)}{how})"
+
+
+def _format_win_rates(champion: ChampionStatus) -> list[str]:
+    """Share of games won, with its bounds at 95 %, by opponent."""
+    return [
+        f"{row.opponent} {100 * row.share:.0f} % ({100 * row.low:.0f}-{100 * row.high:.0f})"
+        for row in champion.win_rates
+    ]
+
+
+def format_forecasts(status: NodeStatus) -> list[str]:
+    """What comes next, a line per configuration."""
+    return [f"{game.game}: " + "; ".join(it.text for it in game.milestones) for game in status.games if game.milestones]
+
+
+def format_waits(status: NodeStatus) -> list[str]:
+    """What waits, and why."""
+    counts = {game.game: game.step.text for game in status.games if game.step and game.step.number == 0}
+    lines = []
+    for wait in status.waits:
+        # The leader counts only saved games, while the rest of the screen includes those of running jobs.
+        reason = counts.get(wait.game, wait.why) if re.fullmatch(r"\d+ of \d+ new games", wait.why) else wait.why
+        lines.append(f"{wait.game}: {wait.what}: {reason}")
+    more = len(lines) - WAITS_SHOWN_MAX
+    return lines[:WAITS_SHOWN_MAX] + ([f"and {more} more"] if more > 0 else [])
+
+
+def render_section(title: str, lines: list[str]) -> RenderableType:
+    """Render lines next to a title."""
+    table = Grid.grid(padding=(0, 1, 0, 0))
+    table.add_column(style="dim", width=9)
+    table.add_column(overflow="fold")
+    for number, line in enumerate(lines):
+        table.add_row("" if number else title, Text(one_line(line)))
+    return table
+
+
+def _render_jobs_table(status: NodeStatus) -> TerminalTable:
+    table = TerminalTable("job", "status", "progress", "CPU s", "MiB", right={"CPU s", "MiB"})
+    for job in status.jobs[:JOBS_SHOWN_MAX]:
+        table.add_row(*_format_job_cells(job))
+    more = status.jobs_total - min(len(status.jobs), JOBS_SHOWN_MAX)
+    if more > 0:
+        table.add_row(f"and {more} more")
+    return table
+
+
+def _format_job_cells(job: JobStatusRow) -> tuple[str, ...]:
+    cpu = DASH if job.cpu_s is None else f"{job.cpu_s:.0f}"
+    memory = DASH if job.rss_bytes is None else f"{job.rss_bytes / MIB:.0f}"
+    return job.id, job.status, job.progress or job.reason, cpu, memory
+
+
+LOOP_RENDERER = StatusRenderer(render_status, summarize_games, summary_s=60.0)
