@@ -3,7 +3,7 @@
 import random
 from collections.abc import Mapping
 
-from p2p.consensus.channel import LocalIdentity, SecureChannel
+from p2p.consensus.process.secure_channel import LocalIdentity, SecureChannel
 from p2p.net.node_key import NodeKey
 from tests.guarded_node import CLUSTER, node_key
 

@@ -9,7 +9,7 @@ from aiohttp import web
 from pydantic import BaseModel, ValidationError
 
 from p2p.api.auth_middleware import SENDER
-from p2p.consensus.following import NodeRequester
+from p2p.consensus.nonvoter.replica import NodeRequester
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import CallError, CallRefusedError
 from p2p.net.node_errors import NO_PATH

@@ -32,7 +32,7 @@ from p2p.api.liveness_and_readiness import ProbeResponse
 from p2p.api.schemas import manual_steps, requests, responses, settings
 from p2p.api.schemas import net_transfer as nets
 from p2p.api.schemas.requests import LessonRequest, NewGameRequest, PlyRequest, PromoteRequest, RollbackRequest
-from p2p.consensus.following import ProposeResponse
+from p2p.consensus.nonvoter.replica import ProposeResponse
 from p2p.exchange.audits.guest_shards import ShardListing
 from p2p.exchange.audits.policy import AuditPolicy
 from p2p.exchange.group_invitation import GroupInvitation

@@ -18,18 +18,10 @@ from typing import Self, TypeVar, assert_never
 from managers.log.replica import Listener, Replica, ReplicatedMachine
 from managers.runtime.cancellation import exit_task_group
 from managers.state.ports import Consensus
-from p2p.consensus.base import STATE_BYTES_MAX
-from p2p.consensus.codec import TAG_BYTES
-from p2p.consensus.effects import (
-    PayloadsCommitted,
-    ProposalFailed,
-    RaftRole,
-    SnapshotRequested,
-    VoterDiverged,
-    VoterStatus,
-)
-from p2p.consensus.outdated import DivergedNodes
-from p2p.consensus.pipe import (
+from p2p.consensus.diverged_nodes import DivergedNodes
+from p2p.consensus.process.child_process import RaftChildProcess
+from p2p.consensus.process.pending_requests import TAG_PREFIX_BYTES, PendingRequests
+from p2p.consensus.process.pipe_messages import (
     ControlHeartbeat,
     ForwardedLogLine,
     InitialSnapshotChunk,
@@ -50,8 +42,16 @@ from p2p.consensus.pipe import (
     VoterChangeResponse,
     split_snapshot,
 )
-from p2p.consensus.raft_child import RaftChildProcess
-from p2p.consensus.requests import TAG_PREFIX_BYTES, PendingRequests
+from p2p.consensus.raft.effects import (
+    PayloadsCommitted,
+    ProposalFailed,
+    RaftRole,
+    SnapshotRequested,
+    VoterDiverged,
+    VoterStatus,
+)
+from p2p.consensus.raft.log_codec import TAG_BYTES
+from p2p.consensus.raft.snapshot import STATE_BYTES_MAX
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import PreconditionError, RulesError, StorageError
 
@@ -67,7 +67,7 @@ STARTUP_S = 15.0
 STATUS_LISTENERS_MAX = 16
 
 logger = logging.getLogger(__name__)
-raft_log = logging.getLogger("p2p.consensus.process")  # log lines of the raft process
+raft_log = logging.getLogger("p2p.consensus.process.runner")  # log lines of the raft process
 
 StatusListener = Callable[[VoterStatus | None], None]
 

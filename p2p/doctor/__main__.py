@@ -107,8 +107,8 @@ def read_stored_state(paths: "NodeFolder") -> "tuple[ClusterState, int, tuple[st
     from managers.log.log_files import DiskFolder  # noqa: PLC0415
     from managers.log.log_recovery import read_log_folder  # noqa: PLC0415
     from managers.state.machine import StateMachine  # noqa: PLC0415
-    from p2p.consensus.state_copy import read_state_copy  # noqa: PLC0415
-    from p2p.consensus.store import RaftStore  # noqa: PLC0415
+    from p2p.consensus.nonvoter.state_copy import read_state_copy  # noqa: PLC0415
+    from p2p.consensus.raft.log_store import RaftStore  # noqa: PLC0415
     from p2p.membership.recovery import replay_log  # noqa: PLC0415
 
     machine, store = StateMachine(), RaftStore(DiskFolder(paths.group))

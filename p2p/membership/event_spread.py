@@ -24,7 +24,7 @@ from managers.events.transition_events import SOURCE
 from managers.runtime.service import Beat
 from managers.state.ports import BusyError, StateSource
 from managers.state.records.base import StateRecord
-from p2p.consensus.following import NodeRequester
+from p2p.consensus.nonvoter.replica import NodeRequester
 from p2p.membership.budget import PeerRateLimiter, RateLimit
 from p2p.membership.event_seal import BroadcastEvent, EventSigner
 from p2p.membership.gossip_service import GossipService

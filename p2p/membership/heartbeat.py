@@ -27,7 +27,7 @@ from managers.state.bounds import OUT_OF_BOUNDS, find_violation
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.records.base import Count, StateRecord
 from managers.state.records.members import LEADER, RoleLease
-from p2p.consensus.following import NodeRequester
+from p2p.consensus.nonvoter.replica import NodeRequester
 from p2p.net.node_calls import CallError, CallRefusedError
 
 BEATS_PER_LEASE = 4

@@ -17,7 +17,7 @@ from managers.state.commands import CommandPayload, Drain, Leave, SetVoters
 from managers.state.records.base import Name, StateRecord, Text
 from managers.state.records.members import Member
 from managers.state.records.tokens import PendingGuest
-from p2p.consensus.following import NodeRequester
+from p2p.consensus.nonvoter.replica import NodeRequester
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import CallError, CallRefusedError
 

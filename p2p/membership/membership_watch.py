@@ -15,7 +15,7 @@ from pathlib import Path
 from managers.machine.node_store import Json
 from managers.state.cluster_state import ClusterState
 from managers.state.records.members import LEADER
-from p2p.consensus.following import NodeRequester
+from p2p.consensus.nonvoter.replica import NodeRequester
 from p2p.membership.resting import GUEST_FACT, NAME_FACT, REMOVED_FACT
 from p2p.membership.voter_view import fetch_voter_reports
 from p2p.net.node_calls import CallError

@@ -23,9 +23,9 @@ from managers.log.log_files import DiskFolder
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
-from p2p.consensus.codec import TAG_BYTES, decode_payloads
-from p2p.consensus.state_copy import read_state_copy
-from p2p.consensus.store import RaftStore
+from p2p.consensus.nonvoter.state_copy import read_state_copy
+from p2p.consensus.raft.log_codec import TAG_BYTES, decode_payloads
+from p2p.consensus.raft.log_store import RaftStore
 from p2p.membership.adoption import CLUSTER_ID_FACT
 from p2p.membership.kept import ADOPTED_FACT, CONTACTS_FACT
 from p2p.membership.lineage import write_lineage

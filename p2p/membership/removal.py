@@ -10,7 +10,7 @@ import logging
 from collections.abc import Callable, Iterable, Mapping
 
 from managers.state.cluster_state import ClusterState
-from p2p.consensus.following import NodeRequester
+from p2p.consensus.nonvoter.replica import NodeRequester
 from p2p.membership.bootstrap import CONTACTS_MAX, NodeContact
 from p2p.membership.voter_report import VoterReport
 from p2p.membership.voter_view import QUERIED_MAX, VoterMonitor, fetch_voter_reports

@@ -1,7 +1,7 @@
 """DivergenceChecker: finds out whether this node has the same replicated state as most voters, and adopts theirs if not.
 
 Raft keeps the logs equal, and equal logs give equal states. A state can still differ: if a node
-followed a voter whose latest commands the others had forgotten (p2p/consensus/doubt.py), after a voter of an earlier
+followed a voter whose latest commands the others had forgotten (p2p/consensus/raft/election.py), after a voter of an earlier
 release was restored from an old copy, or through a fault in a machine's memory. So all nodes take digests of their
 states at the same versions.
 """
@@ -17,8 +17,8 @@ from pydantic import Field, ValidationError
 
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.records.base import Count, Digest, Name, StateRecord
-from p2p.consensus.consensus_switch import ConsensusSwitch
-from p2p.consensus.following import NodeRequester, NonVoterConsensus
+from p2p.consensus.engine_switch import ConsensusSwitch
+from p2p.consensus.nonvoter.replica import NodeRequester, NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.net.node_calls import CallError
 

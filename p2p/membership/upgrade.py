@@ -14,7 +14,7 @@ from pydantic import ValidationError
 from managers.local_node import LocalNode
 from managers.state.commands import FinalizeUpgrade
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.consensus.following import NodeRequester
+from p2p.consensus.nonvoter.replica import NodeRequester
 from p2p.membership.upgrade_status import (
     FinalizeResponse,
     SupportedSchema,

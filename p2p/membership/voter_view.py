@@ -12,8 +12,8 @@ from pydantic import ValidationError
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.printable_line import one_line
 from managers.state.records.members import LEADER, Member
-from p2p.consensus.consensus_switch import ConsensusSwitch
-from p2p.consensus.following import NodeRequester, NonVoterConsensus
+from p2p.consensus.engine_switch import ConsensusSwitch
+from p2p.consensus.nonvoter.replica import NodeRequester, NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.membership.bootstrap import list_voter_contacts
 from p2p.membership.voter_report import VOTERS_MAX, VoterReport, VotersResponse, merge_voter_reports

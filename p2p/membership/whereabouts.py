@@ -13,7 +13,7 @@ from pydantic import ValidationError
 
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.ports import StateSource
-from p2p.consensus.following import NodeRequester
+from p2p.consensus.nonvoter.replica import NodeRequester
 from p2p.membership.addresses import candidate_addresses
 from p2p.membership.reach import NAMED_MAX, DialBackRequest, DialBackResponse, gather_reached_addresses
 from p2p.net.node_calls import CallError

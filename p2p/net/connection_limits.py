@@ -37,8 +37,7 @@ from p2p.net.lanes import Lane
 from p2p.net.peer import get_ip_address, rate_limit_key
 from p2p.net.refusal import Refusal
 from p2p.net.refusal_log import RefusalLog
-from p2p.net.sending_socket import RelayedSocket, SendTrackingSocket
-from p2p.net.tcp_options import TcpOption, set_tcp_option
+from p2p.transport.tcp_sockets import RelayedSocket, SendTrackingSocket, TcpOption, set_tcp_option
 
 RECEIVED_BYTES_MAX = 4096  # read from a connection at once; in chunks of one byte they take some 5 ms to parse
 LARGE_BODY_BUFFER_BYTES = 1 << 18  # the same for a large body that is not chunked
@@ -52,7 +51,7 @@ ACCEPT_PAUSE_S = 0.5  # after an error, such as no free file handles
 OPEN_FILES = 8192  # enough for the leader of a few thousand nodes
 REVOCATION_CHECK_S = 1.0  # between two checks whether credentials of open connections were revoked
 TLS_FIRST_BYTE = b"\x16"  # the first byte of a TLS connection (RFC 8446, 5.1)
-VOTER_FIRST_BYTE = b"\0"  # of the length of a voter's first message (p2p/consensus/channel.py)
+VOTER_FIRST_BYTE = b"\0"  # of the length of a voter's first message (p2p/consensus/process/secure_channel.py)
 NO_TARGET = "*"  # logged in place of the method and the path, which a refused connection lacks
 
 logger = logging.getLogger(__name__)

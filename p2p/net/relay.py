@@ -17,7 +17,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.ports import BusyError
 from p2p.net.errors import RequestError
 from p2p.net.lanes import Lane
-from p2p.net.tcp_options import TcpOption, set_tcp_option
+from p2p.transport.tcp_sockets import TcpOption, set_tcp_option
 
 NOT_PARKED = "not_parked"  # error code
 READY = b"\n"  # a node sends it after the answer 101, when it reads the connection itself

@@ -16,8 +16,8 @@ from managers.log.log_files import DiskFolder
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind
 from managers.state.machine import StateMachine
-from p2p.consensus.consensus_switch import ConsensusEngine, ConsensusSwitch
-from p2p.consensus.following import NonVoterConsensus
+from p2p.consensus.engine_switch import ConsensusEngine, ConsensusSwitch
+from p2p.consensus.nonvoter.replica import NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus, VoterConfig
 from p2p.exchange.rate_limiter import MBIT_BYTES, BandwidthLimiter
 from p2p.membership.bootstrap import CONTACTS_MAX, NodeContact

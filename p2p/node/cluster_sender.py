@@ -19,7 +19,7 @@ from managers.report.status_cache import StatusCache
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState
 from managers.state.records.members import LEADER
-from p2p.consensus.following import NodeRequester
+from p2p.consensus.nonvoter.replica import NodeRequester
 from p2p.net.node_calls import CallError, CallRefusedError
 from p2p.notify.notifier import NotificationSender, Notifier
 from p2p.notify.records import LOGS_BYTES_MAX, NotificationLogs

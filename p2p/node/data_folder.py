@@ -17,7 +17,7 @@ from managers.runtime.every import wait_for_tick
 from managers.runtime.steady_clock import SteadyClock
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.machine import StateMachine
-from p2p.consensus.store import RaftStore
+from p2p.consensus.raft.log_store import RaftStore
 from p2p.membership.recovery import RECOVERED
 from p2p.membership.resting import NON_VOTER_FACT
 from p2p.net.node_key import NodeKey

@@ -27,7 +27,7 @@ from p2p.api.liveness_and_readiness import probe_handlers
 from p2p.api.peer.join import reachability_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerDependencies, open_listeners
-from p2p.consensus.following import NoVoterError
+from p2p.consensus.nonvoter.replica import NoVoterError
 from p2p.membership.addresses import (
     advertised_addresses,
     candidate_addresses,

@@ -11,8 +11,8 @@ from collections.abc import Callable, Collection, Sequence, Set
 
 from managers.local_node import LocalNode
 from managers.state.cluster_state import ClusterState, CommandResult
-from p2p.consensus.consensus_switch import ConsensusSwitch
-from p2p.consensus.following import NodeRequester, NonVoterConsensus
+from p2p.consensus.engine_switch import ConsensusSwitch
+from p2p.consensus.nonvoter.replica import NodeRequester, NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.membership.heartbeat import BEATS_PER_LEASE, HeartbeatSender
 from p2p.membership.voter_report import VoterReport

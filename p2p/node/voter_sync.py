@@ -17,8 +17,8 @@ from managers.log.local_consensus import LocalConsensus
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.records.members import LEADER
-from p2p.consensus.effects import VoterStatus
-from p2p.consensus.pipe import RaftPeer
+from p2p.consensus.process.pipe_messages import RaftPeer
+from p2p.consensus.raft.effects import VoterStatus
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.membership.addresses import member_raft_addresses
 from p2p.membership.removal import DemotionDetector

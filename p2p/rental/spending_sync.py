@@ -10,7 +10,7 @@ from pydantic import ValidationError
 from managers.local_node import LocalNode
 from managers.rental.spending_history import BYTES_MAX, SpendingHistory, read_spending, write_spending
 from managers.runtime.every import periodic_service
-from p2p.consensus.following import NodeRequester
+from p2p.consensus.nonvoter.replica import NodeRequester
 from p2p.exchange.node_files import current_leader
 from p2p.net.json_answer import Handlers, json_response
 from p2p.net.node_calls import CallError

@@ -8,7 +8,7 @@ from pydantic import ValidationError
 
 from managers.rental.ledger import Ledger, RentalPhase
 from managers.rental.traffic_costs import FREE, READING_S, TrafficCounters, TrafficReading
-from p2p.consensus.following import NodeRequester
+from p2p.consensus.nonvoter.replica import NodeRequester
 from p2p.net.node_calls import CallError
 from p2p.rental.worker_pool import run_concurrently
 

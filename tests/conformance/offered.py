@@ -39,8 +39,8 @@ MIGRATION_GUIDE = PAGE.parents[1] / "guide" / "migration.md"  # lists the names 
 GENERATED = "<!-- generated"  # before 0.4.0, that list follows this marker in PAGE
 INTERNAL = (  # modules with names that the reference uses for other things
     "managers.promotion.result", "managers.deciders.learning.shadow_tournament", "managers.state.records.jobs",
-    "p2p.cli", "p2p.consensus.codec", "p2p.consensus.pipe", "p2p.consensus.process",
-    "p2p.consensus.substitutes", "p2p.consensus.watch_form", "p2p.consensus.wire", "p2p.exchange",
+    "p2p.cli", "p2p.consensus.raft.log_codec", "p2p.consensus.process.pipe_messages", "p2p.consensus.process.runner",
+    "p2p.consensus.raft.pysyncobj_patch", "p2p.consensus.nonvoter.watch_codec", "p2p.consensus.raft.messages", "p2p.exchange",
     "p2p.local_cluster", "ringrift_core.commands", "ringrift_core.game.rules",
 )  # fmt: skip
 

@@ -15,7 +15,7 @@ from managers.state import machine
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Command, HaltAll
 from p2p.cli.node import main
-from p2p.consensus import raft_child
+from p2p.consensus.process import child_process
 
 
 def miss_a_halt() -> None:
@@ -53,7 +53,7 @@ if __name__ == "__main__":
         command = (sys.executable, "-m", job)
         setattr(LocalLauncher.__init__, "__kwdefaults__", {**defaults, "command": command})  # noqa: B010
     if raft := os.environ.get("ODD_RAFT"):
-        setattr(raft_child, "COMMAND", (sys.executable, "-m", raft))  # noqa: B010
+        setattr(child_process, "COMMAND", (sys.executable, "-m", raft))  # noqa: B010
     if os.environ.get("ODD_STATE"):
         miss_a_halt()
     main()

@@ -20,7 +20,7 @@ import pytest
 
 from managers.log.log_files import DiskFolder
 from managers.machine.node_folder import NodeFolder
-from p2p.consensus.store import RaftStore
+from p2p.consensus.raft.log_store import RaftStore
 from tests.e2e.full_raft import FULL_DISK, HUNG_DISK
 from tests.exchange_files import GAME, random_content, write_fake_shard
 from tests.mesh_cluster import SETTINGS, JsonResponse, ProcessCluster, is_converged

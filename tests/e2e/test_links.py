@@ -9,11 +9,11 @@ from functools import partial
 
 import pytest
 
-from p2p.consensus import channel
-from p2p.consensus import links as module
-from p2p.consensus.channel import LocalIdentity
-from p2p.consensus.links import ConnectionTiming, VoterConnections
-from p2p.consensus.pipe import RaftPeer
+from p2p.consensus.process import secure_channel
+from p2p.consensus.process import voter_connections as module
+from p2p.consensus.process.pipe_messages import RaftPeer
+from p2p.consensus.process.secure_channel import LocalIdentity
+from p2p.consensus.process.voter_connections import ConnectionTiming, VoterConnections
 from tests import waiting
 from tests.accepting import accept_connections
 from tests.guarded_node import CLUSTER, node_key
@@ -38,7 +38,7 @@ class Told:
         self.heard: list[tuple[str, object]] = []
 
     def on_connected(self, peer: str, version: int) -> None:
-        assert version == channel.VERSIONS[1]
+        assert version == secure_channel.VERSIONS[1]
         assert self.last(peer) in {None, "-"}, "connected twice"
         self.heard.append((peer, "+"))
 
@@ -284,7 +284,7 @@ def test_what_is_no_voter_gets_no_answer(content: bytes):
 
 
 def test_a_voter_that_is_too_old_for_the_log_is_disconnected_at_once(monkeypatch):
-    monkeypatch.setattr(channel, "VERSIONS", (1, 2))
+    monkeypatch.setattr(secure_channel, "VERSIONS", (1, 2))
 
     async def run() -> None:
         async with ends(A, B) as (a, b):

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from p2p.consensus import raft_child, raft_consensus
-from p2p.consensus.effects import RaftRole, VoterStatus
+from p2p.consensus import raft_consensus
+from p2p.consensus.process import child_process
+from p2p.consensus.raft.effects import RaftRole, VoterStatus
 from ringrift_core.errors import RulesError, StorageError
 from tests.e2e.blocked_loop import watched_calls
 from tests.ports import free_ports
@@ -214,7 +215,7 @@ def test_a_cluster_of_one_grows_and_changes(tmp_path: Path, monkeypatch, caplog)
 
     async def live(group: RaftGroup) -> None:
         await alone(group)
-        monkeypatch.setattr(raft_child, "END_S", 0.5)  # for a process that does not end by itself
+        monkeypatch.setattr(child_process, "END_S", 0.5)  # for a process that does not end by itself
         await grown(group, caplog)
 
     asyncio.run(live(RaftGroup(tmp_path, "ab")))

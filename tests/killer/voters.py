@@ -24,7 +24,7 @@ from pathlib import Path
 from statistics import median
 from time import monotonic
 
-from p2p.consensus import raft_child
+from p2p.consensus.process import child_process
 from p2p.consensus.raft_consensus import RaftConsensus, VoterConfig
 from ringrift_core.errors import StorageError
 from tests.accepting import StandaloneVoter
@@ -208,6 +208,6 @@ def options(parser: argparse.ArgumentParser) -> None:
 def run(asked: argparse.Namespace) -> Line:
     """All the kills."""
     if asked.planted:
-        setattr(raft_child, "COMMAND", LATE_VOTER)  # noqa: B010 - mypy refuses to assign to a Final
+        setattr(child_process, "COMMAND", LATE_VOTER)  # noqa: B010 - mypy refuses to assign to a Final
     logging.disable(logging.ERROR)  # raft processes that were killed are told of
     return asyncio.run(all_rounds(asked.folder, asked.kills, asked.writes, asked.seed))

@@ -3,9 +3,8 @@
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from p2p.consensus.base import RaftSnapshot, decode_snapshot
-from p2p.consensus.codec import INTEGER_MAX, MEMBERSHIP, NO_OP, encode_payloads, pack_msgpack
-from p2p.consensus.wire import (
+from p2p.consensus.raft.log_codec import INTEGER_MAX, MEMBERSHIP, NO_OP, encode_payloads, pack_msgpack
+from p2p.consensus.raft.messages import (
     AppendEntries,
     AppendResponse,
     ForwardedCommand,
@@ -20,6 +19,7 @@ from p2p.consensus.wire import (
     decode_message,
     encode_message,
 )
+from p2p.consensus.raft.snapshot import RaftSnapshot, decode_snapshot
 from tests.property import SCALE
 
 numbers = st.integers(0, INTEGER_MAX)

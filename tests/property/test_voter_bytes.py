@@ -7,9 +7,7 @@ import msgpack
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from p2p.consensus.channel import LENGTH, ChannelError, HandshakeHello, SecureChannel, decode_hello, encode_hello
-from p2p.consensus.effects import PayloadsCommitted, ProposalFailed, RaftRole, VoterStatus
-from p2p.consensus.pipe import (
+from p2p.consensus.process.pipe_messages import (
     TO_CONTROL,
     TO_RAFT,
     InitialSnapshotChunk,
@@ -25,6 +23,15 @@ from p2p.consensus.pipe import (
     VoterChangeRequest,
     encode_message,
 )
+from p2p.consensus.process.secure_channel import (
+    LENGTH,
+    ChannelError,
+    HandshakeHello,
+    SecureChannel,
+    decode_hello,
+    encode_hello,
+)
+from p2p.consensus.raft.effects import PayloadsCommitted, ProposalFailed, RaftRole, VoterStatus
 from tests.channels import A, B, accepting_channel, connect_channels, dialing_channel
 from tests.property import SCALE
 

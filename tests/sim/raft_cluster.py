@@ -13,8 +13,8 @@ from zlib import crc32
 
 from pysyncobj.node import Node
 
-from p2p.consensus import substitutes
-from p2p.consensus.effects import (
+from p2p.consensus.raft import pysyncobj_patch
+from p2p.consensus.raft.effects import (
     DivergenceKind,
     PayloadsCommitted,
     ProposalFailed,
@@ -26,8 +26,8 @@ from p2p.consensus.effects import (
     VoterDiverged,
     VoterStatus,
 )
-from p2p.consensus.raft import CompactionLimits, RaftNode
-from p2p.consensus.store import RaftStore
+from p2p.consensus.raft.log_store import RaftStore
+from p2p.consensus.raft.node import CompactionLimits, RaftNode
 from ringrift_core.errors import RulesError, StorageError
 from tests.sim.faulty_files import DiskFaults, FaultyDisk, FaultyFiles, PowerCutError
 from tests.sim.log_runs import dump, load
@@ -212,7 +212,7 @@ class RaftSim:
         self.skipped: Callable[[str, str], bool] = lambda call, name: False  # a planted bug of the file layer
         self.new_faults: Callable[[], DiskFaults] = DiskFaults  # of each life
         self.group = set(self.voters)  # who should vote at the end
-        substitutes.patch_pysyncobj(lambda: self.now, self.rng)
+        pysyncobj_patch.patch_pysyncobj(lambda: self.now, self.rng)
 
     def after(self, delay_s: float, action: Callable[[], None]) -> None:
         """Do something later."""

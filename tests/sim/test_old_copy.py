@@ -4,7 +4,7 @@ from copy import deepcopy
 
 import pytest
 
-from p2p.consensus.doubt import VOTE_HOLD_S, StartupVoteHold
+from p2p.consensus.raft.election import VOTE_HOLD_S, StartupVoteHold
 from tests.sim.raft_cluster import RaftLedger, RaftSim, grown
 from tests.sim.raft_runs import transfer
 from tests.sim.test_raft import write

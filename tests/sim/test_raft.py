@@ -8,12 +8,11 @@ from collections import Counter
 import pytest
 
 from managers.log.durable_log import DurableLog
-from p2p.consensus.core import SyncObjAdapter
-from p2p.consensus.doubt import VOTE_HOLD_S
-from p2p.consensus.effects import RaftEffect, RaftRole
-from p2p.consensus.pre_vote import PreVoteTracker
-from p2p.consensus.raft import LAST_RESORT_S, RaftNode
-from p2p.consensus.store import RaftStore
+from p2p.consensus.raft.effects import RaftEffect, RaftRole
+from p2p.consensus.raft.election import VOTE_HOLD_S, PreVoteTracker
+from p2p.consensus.raft.log_store import RaftStore
+from p2p.consensus.raft.node import LAST_RESORT_S, RaftNode
+from p2p.consensus.raft.pysyncobj_adapter import SyncObjAdapter
 from tests.property import SCALE
 from tests.sim.faulty_files import FaultyDisk
 from tests.sim.raft_cluster import RaftSim, SimVoter, grown

@@ -37,7 +37,7 @@ from managers.state.records.jobs import JobStatus
 from managers.state.records.learners import DataCount
 from managers.state.records.members import NodeOrigin
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.consensus.following import NonVoterConsensus, NonVoterTiming
+from p2p.consensus.nonvoter.replica import NonVoterConsensus, NonVoterTiming
 from p2p.membership.heartbeat import BEATS_PER_LEASE, Clocks, HeartbeatSender
 from p2p.membership.invitation import JoinTokenContent
 from p2p.net.envelope import ENVELOPE_HEADER, Recipient, SignedRequestParts, sign_request

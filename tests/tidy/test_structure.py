@@ -79,7 +79,7 @@ CATCH_ALL = {  # a fault of whatever kind ends there: the Supervisor, the dispat
     "ringrift_core.jobs.__main__",
     "ringrift_core.play.__main__",
     "ringrift_core.serving.__main__",
-    "p2p.consensus.process",
+    "p2p.consensus.process.runner",
 }
 EVERYTHING = {"Exception", "BaseException"}
 

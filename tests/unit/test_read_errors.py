@@ -13,7 +13,7 @@ from managers.files.shard_table import ShardTable
 from managers.machine.format_versions import check_format_versions
 from managers.machine.node_folder import NodeFolder
 from managers.state.ports import LaunchError
-from p2p.consensus.state_copy import read_state_copy
+from p2p.consensus.nonvoter.state_copy import read_state_copy
 from p2p.exchange.shard_reader import ShardReaderProcess
 from p2p.exchange.withdrawn_guests import WithdrawnGuests
 from p2p.net.node_client import NodeNotRunningError, fetch_blocking

@@ -2,7 +2,7 @@
 
 `GET /cluster/voters` is for people, `GET /cluster/standing` and `GET /cluster/digests` are for other nodes.
 
-GET  /cluster/watch?since=VERSION&wait=SECONDS&copied=N   log records after a version, or a snapshot (watch_form.py)
+GET  /cluster/watch?since=VERSION&wait=SECONDS&copied=N   log records after a version, or a snapshot (nonvoter/watch_codec.py)
 GET  /cluster/watch?since=...&dump=VERSION&offset=N   the next part of a snapshot
 GET  /cluster/watch?...&zlib=1                        either of them, compressed
 POST /cluster/propose?version=N                       takes a command as JSON; gives its result, once applied here
@@ -19,9 +19,9 @@ from managers.state.codec import InvalidCommandError, decode_command, encode_res
 from managers.state.commands import Command, encode
 from p2p.api.auth_middleware import SENDER, RequestRefusedError
 from p2p.api.node_facade import NodeFacade
-from p2p.consensus.following import ProposeResponse
-from p2p.consensus.watch import FRAMES_MAX, WatchFeed, WatchRequest
-from p2p.consensus.watch_form import compress_response
+from p2p.consensus.nonvoter.replica import ProposeResponse
+from p2p.consensus.nonvoter.watch_codec import compress_response
+from p2p.consensus.nonvoter.watch_feed import FRAMES_MAX, WatchFeed, WatchRequest
 from p2p.membership.state_check import DivergenceChecker
 from p2p.membership.voter_view import VoterMonitor
 from p2p.net.command_rights import authorize_command

@@ -10,8 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from managers.serving.socket_process import open_socket_process
-from p2p.consensus import raft_child
-from p2p.consensus.raft_child import RaftChildProcess
+from p2p.consensus.process import child_process
+from p2p.consensus.process.child_process import RaftChildProcess
 
 READER = (sys.executable, "-S", "-c", "import os, sys; os.read(int(sys.argv[1]), 1)")
 
@@ -44,7 +44,7 @@ class CancellingThreads(ThreadPoolExecutor):
 def test_the_process_is_reaped_before_the_cancelled_task_ends(use, call: int, monkeypatch: pytest.MonkeyPatch):
     started: list[subprocess.Popen] = []
     popen = subprocess.Popen
-    monkeypatch.setattr(raft_child, "COMMAND", READER)
+    monkeypatch.setattr(child_process, "COMMAND", READER)
     monkeypatch.setattr(
         subprocess, "Popen", lambda *words, **rest: started.append(popen(*words, **rest)) or started[-1]
     )

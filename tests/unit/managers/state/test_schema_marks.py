@@ -17,9 +17,9 @@ from managers.state.machine import StateMachine
 from managers.state.schema_detection import SCHEMA_NEWEST, SchemaTooNewError, read_finalized_schema
 from p2p.backup.restore import restore
 from p2p.backup.writer import write_backup
-from p2p.consensus.channel import VERSION_BY_SCHEMA, VERSIONS
-from p2p.consensus.codec import TAG_BYTES, encode_payloads
-from p2p.consensus.store import RaftStore
+from p2p.consensus.process.secure_channel import VERSION_BY_SCHEMA, VERSIONS
+from p2p.consensus.raft.log_codec import TAG_BYTES, encode_payloads
+from p2p.consensus.raft.log_store import RaftStore
 from ringrift_core.errors import StorageError
 
 

@@ -15,9 +15,9 @@ from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Command, CommandPayload, HaltAll, Join, Leave, encode
 from managers.state.machine import StateMachine
 from p2p.api.peer.consensus import non_voter_handlers
-from p2p.consensus.following import NonVoterConsensus, NonVoterTiming
-from p2p.consensus.watch import WatchFeed
-from p2p.consensus.watch_form import COMPRESSED, SNAPSHOT, decode_response
+from p2p.consensus.nonvoter.replica import NonVoterConsensus, NonVoterTiming
+from p2p.consensus.nonvoter.watch_codec import COMPRESSED, SNAPSHOT, decode_response
+from p2p.consensus.nonvoter.watch_feed import WatchFeed
 from p2p.net.node_calls import CallRefusedError, SignedClient
 from tests.mesh_nodes import WALL, InProcessMesh
 

@@ -2,9 +2,8 @@
 
 import random
 
-from p2p.consensus import substitutes
-from p2p.consensus.codec import PAYLOADS, LogEntry, pack_msgpack
-from p2p.consensus.effects import (
+from p2p.consensus.raft import pysyncobj_patch
+from p2p.consensus.raft.effects import (
     PayloadsCommitted,
     ProposalFailed,
     RaftEffect,
@@ -13,9 +12,9 @@ from p2p.consensus.effects import (
     SnapshotInstalled,
     VoterStatus,
 )
-from p2p.consensus.raft import CompactionLimits, RaftNode
-from p2p.consensus.store import RaftStore
-from p2p.consensus.wire import (
+from p2p.consensus.raft.log_codec import PAYLOADS, LogEntry, pack_msgpack
+from p2p.consensus.raft.log_store import RaftStore
+from p2p.consensus.raft.messages import (
     AppendEntries,
     PreVote,
     PreVoteResponse,
@@ -25,6 +24,7 @@ from p2p.consensus.wire import (
     decode_message,
     encode_message,
 )
+from p2p.consensus.raft.node import CompactionLimits, RaftNode
 from tests.sim.faulty_files import DiskFaults, FaultyDisk, FaultyFiles
 
 
@@ -40,7 +40,7 @@ class RaftHarness:
         self.limits = limits
         self.voters = voters or ("a", "b", "c")
         self.disk = FaultyDisk()
-        substitutes.patch_pysyncobj(lambda: self.now, random.Random(1))
+        pysyncobj_patch.patch_pysyncobj(lambda: self.now, random.Random(1))
         self.effects: list[RaftEffect] = []
         self.open(found=not blank)
 

@@ -5,8 +5,8 @@ from dataclasses import replace
 import msgpack
 import pytest
 
-from p2p.consensus import channel as module
-from p2p.consensus.channel import (
+from p2p.consensus.process import secure_channel as module
+from p2p.consensus.process.secure_channel import (
     FRAME_BYTES_MAX,
     HELLO_BYTES_MAX,
     LENGTH,

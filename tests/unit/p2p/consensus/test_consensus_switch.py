@@ -7,8 +7,8 @@ from typing import Self
 import pytest
 
 from managers.log.replica import Replica
-from p2p.consensus import consensus_switch as switch_module
-from p2p.consensus.consensus_switch import ConsensusSwitch
+from p2p.consensus import engine_switch as switch_module
+from p2p.consensus.engine_switch import ConsensusSwitch
 from ringrift_core.errors import StorageError
 
 WAIT_S = 5.0

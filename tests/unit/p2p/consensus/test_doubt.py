@@ -1,7 +1,6 @@
 """Whether a voter that has just started may help to elect somebody."""
 
-from p2p.consensus.doubt import SKIPPED_TERMS, VOTE_HOLD_S, StartupVoteHold
-from p2p.consensus.pre_vote import LogEnd
+from p2p.consensus.raft.election import SKIPPED_TERMS, VOTE_HOLD_S, LogEnd, StartupVoteHold
 
 VOTERS = ("a", "b", "c")
 SHORT, LONG = LogEnd(1, 5), LogEnd(1, 9)

@@ -27,12 +27,12 @@ from managers.state.commands import (
 from managers.state.machine import StateMachine
 from managers.state.ports import BusyError
 from managers.state.records.members import LEADER
-from p2p.consensus import following as following_module
-from p2p.consensus.following import NonVoterConsensus, NonVoterTiming, NoVoterError, ProposeResponse
-from p2p.consensus.state_copy import read_state_copy
-from p2p.consensus.watch import WatchFeed, WatchFeedLimits, WatchRequest
-from p2p.consensus.watch_form import RecordBatch, WatchSnapshotChunk, decode_response
-from p2p.consensus.watch_form import encode_response as form_of
+from p2p.consensus.nonvoter import replica as following_module
+from p2p.consensus.nonvoter.replica import NonVoterConsensus, NonVoterTiming, NoVoterError, ProposeResponse
+from p2p.consensus.nonvoter.state_copy import read_state_copy
+from p2p.consensus.nonvoter.watch_codec import RecordBatch, WatchSnapshotChunk, decode_response
+from p2p.consensus.nonvoter.watch_codec import encode_response as form_of
+from p2p.consensus.nonvoter.watch_feed import WatchFeed, WatchFeedLimits, WatchRequest
 from p2p.membership.voter_view import VoterMonitor
 from p2p.net.node_calls import CallRefusedError, UnreachableError
 from ringrift_core.errors import StorageError
@@ -172,7 +172,7 @@ def test_a_voter_that_has_vanished_is_left_as_soon_as_somebody_doubts_it():
 
 
 def test_a_slow_request_does_not_cut_a_follower_off_from_the_only_voter(monkeypatch):
-    monkeypatch.setattr("p2p.consensus.following.SILENT_S", 0)
+    monkeypatch.setattr("p2p.consensus.nonvoter.replica.SILENT_S", 0)
 
     async def run() -> None:
         async with voters("v1") as group, following(group, replace(TIMING, wait_s=SOON_S)) as follower:
@@ -436,7 +436,7 @@ def test_what_no_voter_takes_is_said_with_the_reason(refused: CallRefusedError, 
 
 def test_trouble_names_the_voters_that_were_not_reached_and_for_how_long(monkeypatch: pytest.MonkeyPatch):
     async def run() -> None:
-        monkeypatch.setattr("p2p.consensus.following.SILENT_S", 0.0)
+        monkeypatch.setattr("p2p.consensus.nonvoter.replica.SILENT_S", 0.0)
         async with voters("v1", "v2") as found, following(found) as follower:
             found.down = {"v1", "v2"}
             await found.do(joining(1))  # ends the poll that is on its way
@@ -451,7 +451,7 @@ def test_a_cluster_in_which_nothing_happens_is_no_trouble(monkeypatch: pytest.Mo
     """A question without news is answered later than silence would be trouble."""
 
     async def run() -> None:
-        monkeypatch.setattr("p2p.consensus.following.SILENT_S", 0.0)
+        monkeypatch.setattr("p2p.consensus.nonvoter.replica.SILENT_S", 0.0)
         async with voters("v1") as found, following(found) as follower:
             await caught_up(follower, found)
             assert follower.write_problem == ""

@@ -1,7 +1,14 @@
 """Which heartbeats an idle leader sends, and what a follower does with them."""
 
-from p2p.consensus.heartbeats import HeartbeatPacer
-from p2p.consensus.wire import AppendEntries, AppendResponse, IdleHeartbeat, LeaderAlive, PreVote, PreVoteResponse
+from p2p.consensus.raft.heartbeat_pacer import HeartbeatPacer
+from p2p.consensus.raft.messages import (
+    AppendEntries,
+    AppendResponse,
+    IdleHeartbeat,
+    LeaderAlive,
+    PreVote,
+    PreVoteResponse,
+)
 from tests.unit.p2p.consensus.hand import RaftHarness, entry
 
 BASE = (3, 0)

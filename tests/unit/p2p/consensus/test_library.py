@@ -11,12 +11,12 @@ from pysyncobj import journal, serializer, syncobj
 from pysyncobj.config import FAIL_REASON, SERIALIZER_STATE, SyncObjConf
 from pysyncobj.version import VERSION
 
-from p2p.consensus import core, substitutes
-from p2p.consensus.codec import NODE
-from p2p.consensus.core import SyncObjAdapter
-from p2p.consensus.snapshots import SnapshotSerializer
-from p2p.consensus.store import RaftStore
-from p2p.consensus.timing import LAN
+from p2p.consensus.raft import pysyncobj_adapter, pysyncobj_patch
+from p2p.consensus.raft.log_codec import NODE
+from p2p.consensus.raft.log_store import RaftStore
+from p2p.consensus.raft.pysyncobj_adapter import SyncObjAdapter
+from p2p.consensus.raft.snapshot_serializer import SnapshotSerializer
+from p2p.consensus.raft.timing import LAN
 from ringrift_core.config.node_section import NODE_NAME
 from ringrift_core.errors import InvariantError
 
@@ -28,7 +28,7 @@ def test_the_version_is_the_one_that_was_read():
 
 
 def test_every_private_name_that_the_seam_touches_is_one_of_the_library():
-    touched = set(re.findall(r"_SyncObj__\w+", inspect.getsource(core)))
+    touched = set(re.findall(r"_SyncObj__\w+", inspect.getsource(pysyncobj_adapter)))
     assert len(touched) >= 14
     for name in touched:
         assert f"__{name.removeprefix('_SyncObj__')}" in SOURCE, name
@@ -60,9 +60,9 @@ def test_constants_are_as_they_are_written_here():
 
 def test_the_settings_exist():
     known = vars(SyncObjConf())
-    conf = core._build_syncobj_conf(None, None, LAN)  # type: ignore[arg-type]
+    conf = pysyncobj_adapter._build_syncobj_conf(None, None, LAN)  # type: ignore[arg-type]
     assert vars(conf).keys() == known.keys()
-    text = inspect.getsource(core._build_syncobj_conf)
+    text = inspect.getsource(pysyncobj_adapter._build_syncobj_conf)
     assert all(name.split("=")[0].strip() in known for name in text.splitlines() if "=" in name and "#" not in name)
 
 
@@ -73,11 +73,11 @@ def test_names_of_nodes_are_those_of_the_settings():
 def test_a_voter_without_the_substitutes_is_refused(monkeypatch):
     monkeypatch.setattr(syncobj, "createJournal", journal.createJournal)
     with pytest.raises(InvariantError, match="install"):
-        substitutes.check_patched()
+        pysyncobj_patch.check_patched()
 
 
 def test_the_library_has_no_pickle_left():
-    substitutes.patch_pysyncobj(lambda: 0.0, random.Random(0))
+    pysyncobj_patch.patch_pysyncobj(lambda: 0.0, random.Random(0))
     assert syncobj.pickle is not pysyncobj.pickle
     with pytest.raises(InvariantError):
         syncobj.pickle.dumps({"any": "thing"})

@@ -3,17 +3,8 @@
 import msgpack
 import pytest
 
-from p2p.consensus import pipe
-from p2p.consensus.effects import (
-    DivergenceKind,
-    PayloadsCommitted,
-    ProposalFailed,
-    RaftRole,
-    SnapshotRequested,
-    VoterDiverged,
-    VoterStatus,
-)
-from p2p.consensus.pipe import (
+from p2p.consensus.process import pipe_messages
+from p2p.consensus.process.pipe_messages import (
     FRAME_BYTES_MAX,
     LENGTH,
     PART_BYTES,
@@ -44,6 +35,15 @@ from p2p.consensus.pipe import (
     encode_message,
     split_committed,
     split_snapshot,
+)
+from p2p.consensus.raft.effects import (
+    DivergenceKind,
+    PayloadsCommitted,
+    ProposalFailed,
+    RaftRole,
+    SnapshotRequested,
+    VoterDiverged,
+    VoterStatus,
 )
 
 ORDERS: tuple[Message, ...] = (
@@ -152,13 +152,13 @@ def test_parts_of_two_dumps_do_not_mix_and_end_somewhere(monkeypatch):
     together.feed(RequestedSnapshotChunk(4, b"a", last=False))
     with pytest.raises(PipeError, match="snapshot parts do not match"):
         together.feed(RequestedSnapshotChunk(5, b"b", last=True))
-    monkeypatch.setattr(pipe, "STATE_BYTES_MAX", 10)
+    monkeypatch.setattr(pipe_messages, "STATE_BYTES_MAX", 10)
     with pytest.raises(PipeError):
         SnapshotAssembler().feed(RequestedSnapshotChunk(4, bytes(11), last=False))
 
 
 def test_applied_bodies_go_into_frames_that_fit_and_keep_their_versions(monkeypatch):
-    monkeypatch.setattr(pipe, "PAYLOADS_BYTES_MAX", 10)
+    monkeypatch.setattr(pipe_messages, "PAYLOADS_BYTES_MAX", 10)
     applied = PayloadsCommitted(3, (b"x" * 6, b"y" * 6, b"z", b"z", b"l" * 30, b"e"))
     found = list(split_committed(applied))
     assert [(it.version, len(it.bodies)) for it in found] == [(3, 1), (4, 3), (7, 1), (8, 1)]

@@ -6,18 +6,8 @@ from typing import Any, cast
 
 import pytest
 
-from p2p.consensus import process
-from p2p.consensus.effects import (
-    PayloadsCommitted,
-    ProposalFailed,
-    RaftEffect,
-    RaftRole,
-    SendToPeer,
-    SnapshotInstalled,
-    SnapshotRequested,
-    VoterStatus,
-)
-from p2p.consensus.pipe import (
+from p2p.consensus.process import runner
+from p2p.consensus.process.pipe_messages import (
     ControlHeartbeat,
     InstallSnapshotChunk,
     PipeError,
@@ -34,9 +24,19 @@ from p2p.consensus.pipe import (
     VoterChangeRequest,
     VoterChangeResponse,
 )
-from p2p.consensus.process import VoterRunner, first_leaf_exception
-from p2p.consensus.timing import LAN, WAN
-from p2p.consensus.wire import WireError
+from p2p.consensus.process.runner import VoterRunner, first_leaf_exception
+from p2p.consensus.raft.effects import (
+    PayloadsCommitted,
+    ProposalFailed,
+    RaftEffect,
+    RaftRole,
+    SendToPeer,
+    SnapshotInstalled,
+    SnapshotRequested,
+    VoterStatus,
+)
+from p2p.consensus.raft.messages import WireError
+from p2p.consensus.raft.timing import LAN, WAN
 from ringrift_core.errors import RulesError
 
 LEADS = VoterStatus(RaftRole.LEADER, "a", 1, quorum=True, voters=("a",), applied_version=0)
@@ -193,7 +193,7 @@ def test_connections_are_told_to_the_voter_and_to_the_control_process():
 
 def test_a_control_process_that_does_not_read_is_told_nothing_more_and_then_everything_anew():
     it = Parts()
-    it.pipe.unread_bytes = process.UNREAD_BYTES_MAX + 1
+    it.pipe.unread_bytes = runner.UNREAD_BYTES_MAX + 1
     assert it.tick(PayloadsCommitted(1, (b"1",)), LEADS, SendToPeer("b", b"frame")) == []
     assert it.links.told == [("require_schema", 2), ("send", "b", b"frame")]
     it.shell.on_connected("c", 2)
@@ -212,11 +212,11 @@ def test_a_voter_whose_control_process_does_not_answer_should_not_lead():
     it = Parts()
     it.raft.may_lead = True
     for _ in range(2):
-        for _ in range(process.MISSED_BEATS_MAX):
+        for _ in range(runner.MISSED_BEATS_MAX):
             it.shell.check_control_alive()
         assert it.raft.may_lead
         it.shell.handle_control_message(ControlHeartbeat(may_lead=True))
-    for _ in range(process.MISSED_BEATS_MAX + 1):
+    for _ in range(runner.MISSED_BEATS_MAX + 1):
         it.shell.check_control_alive()
     assert not it.raft.may_lead
     it.shell.handle_control_message(ControlHeartbeat(may_lead=True))
@@ -231,7 +231,7 @@ def test_of_groups_of_errors_the_first_is_told():
 
 
 def test_timeouts_follow_the_round_trips_without_flapping(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(process, "ADAPT_S", 0)
+    monkeypatch.setattr(runner, "ADAPT_S", 0)
     parts, round_trips_s = Parts(), [0.001, 0.03, 0.1, 0.03, 0.05, 0.001]
     parts.links.measure_round_trip_s = lambda: round_trips_s.pop(0)
     with pytest.raises(IndexError):

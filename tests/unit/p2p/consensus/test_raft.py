@@ -4,13 +4,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from p2p.consensus import core, library_messages
-from p2p.consensus.base import RaftSnapshot
-from p2p.consensus.codec import NO_OP, PAYLOAD_BYTES_MAX
-from p2p.consensus.effects import PayloadsCommitted, RaftRole, SnapshotInstalled, SnapshotRequested
-from p2p.consensus.raft import JOURNAL_BYTES_MAX, CompactionLimits, RaftNode
-from p2p.consensus.store import RaftStore
-from p2p.consensus.wire import (
+from p2p.consensus.raft import pysyncobj_adapter, pysyncobj_dicts
+from p2p.consensus.raft.effects import PayloadsCommitted, RaftRole, SnapshotInstalled, SnapshotRequested
+from p2p.consensus.raft.log_codec import NO_OP, PAYLOAD_BYTES_MAX
+from p2p.consensus.raft.log_store import RaftStore
+from p2p.consensus.raft.messages import (
     AppendEntries,
     AppendResponse,
     ForwardedCommand,
@@ -24,6 +22,8 @@ from p2p.consensus.wire import (
     VoteGranted,
     WireError,
 )
+from p2p.consensus.raft.node import JOURNAL_BYTES_MAX, CompactionLimits, RaftNode
+from p2p.consensus.raft.snapshot import RaftSnapshot
 from ringrift_core.errors import RulesError
 from tests.unit.p2p.consensus.hand import RaftHarness, entry
 
@@ -244,11 +244,11 @@ def test_no_part_of_a_dump_says_that_entries_here_are_agreed_on():
 
 def test_believing_the_commit_index_of_a_dump_is_found(monkeypatch):
     def believing(message: RaftMessage) -> dict[str, object]:
-        said = library_messages.to_syncobj_message(message)
+        said = pysyncobj_dicts.to_syncobj_message(message)
         return {**said, "commit_index": 9} if isinstance(message, InstallSnapshot) else said
 
-    monkeypatch.setattr(core, "library_messages", SimpleNamespace(
-        to_library=believing, from_library=library_messages.from_syncobj_message))  # fmt: skip
+    monkeypatch.setattr(pysyncobj_adapter, "library_messages", SimpleNamespace(
+        to_library=believing, from_library=pysyncobj_dicts.from_syncobj_message))  # fmt: skip
     with pytest.raises(AssertionError, match="never agreed on"):
         test_no_part_of_a_dump_says_that_entries_here_are_agreed_on()
 

@@ -10,17 +10,10 @@ import pytest
 
 from managers.log.log_format import RECORD_BYTES_MAX
 from managers.state.ports import BusyError
-from p2p.consensus import raft_consensus, requests
-from p2p.consensus.effects import (
-    DivergenceKind,
-    PayloadsCommitted,
-    ProposalFailed,
-    RaftRole,
-    SnapshotRequested,
-    VoterDiverged,
-    VoterStatus,
-)
-from p2p.consensus.pipe import (
+from p2p.consensus import raft_consensus
+from p2p.consensus.process import pending_requests
+from p2p.consensus.process.pending_requests import TAG_BYTES
+from p2p.consensus.process.pipe_messages import (
     ControlHeartbeat,
     InitialSnapshotChunk,
     InstallSnapshotChunk,
@@ -38,8 +31,16 @@ from p2p.consensus.pipe import (
     VoterChangeRequest,
     VoterChangeResponse,
 )
+from p2p.consensus.raft.effects import (
+    DivergenceKind,
+    PayloadsCommitted,
+    ProposalFailed,
+    RaftRole,
+    SnapshotRequested,
+    VoterDiverged,
+    VoterStatus,
+)
 from p2p.consensus.raft_consensus import RaftConsensus, VoterConfig
-from p2p.consensus.requests import TAG_BYTES
 from ringrift_core.errors import RulesError, StorageError
 
 State = tuple[bytes, ...]
@@ -244,8 +245,8 @@ def test_proposals_have_bounds(children, monkeypatch):
     async def what(served: RaftConsensus[State, int], child: FakeChild) -> None:
         with pytest.raises(RulesError, match="the maximum is"):
             await served.propose(bytes(RECORD_BYTES_MAX + 1), WAIT_S)
-        monkeypatch.setattr(requests, "WAITING_BYTES_MAX", 10)
-        monkeypatch.setattr(requests, "WAITING_MAX", 2)
+        monkeypatch.setattr(pending_requests, "WAITING_BYTES_MAX", 10)
+        monkeypatch.setattr(pending_requests, "WAITING_MAX", 2)
         waiting = [asyncio.create_task(served.propose(b"12345", WAIT_S)) for _ in range(2)]
         last = await child.asked(ProposePayload, 2)
         for body in (b"", b"1"):
@@ -391,7 +392,7 @@ def test_wishes_have_an_answer_or_a_reason(children, monkeypatch):
                     await task
             else:
                 await task
-        monkeypatch.setattr(requests, "CHANGE_S", 0.0)
+        monkeypatch.setattr(pending_requests, "CHANGE_S", 0.0)
         with pytest.raises(StorageError, match="no answer in 0 s"):
             await served.transfer_leadership("b")
 

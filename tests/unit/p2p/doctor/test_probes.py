@@ -21,8 +21,8 @@ from managers.machine.resource_monitor import ResourceSnapshot
 from managers.report.status import build_node_status
 from managers.runtime.condition import Severity
 from managers.state.commands import Command, Join, encode
-from p2p.consensus.state_copy import write_state_copy
-from p2p.consensus.store import RaftStore
+from p2p.consensus.nonvoter.state_copy import write_state_copy
+from p2p.consensus.raft.log_store import RaftStore
 from p2p.doctor.__main__ import probe_data_folder, probe_libraries
 from p2p.doctor.examination import run_checks
 from p2p.doctor.facts import (

@@ -25,10 +25,10 @@ from managers.state.commands import (
 from managers.state.machine import StateMachine
 from managers.state.records.members import LEADER
 from p2p.cli.node import app
-from p2p.consensus.codec import NO_OP, encode_payloads
-from p2p.consensus.requests import TAG_BYTES
-from p2p.consensus.state_copy import write_state_copy
-from p2p.consensus.store import RaftStore
+from p2p.consensus.nonvoter.state_copy import write_state_copy
+from p2p.consensus.process.pending_requests import TAG_BYTES
+from p2p.consensus.raft.log_codec import NO_OP, encode_payloads
+from p2p.consensus.raft.log_store import RaftStore
 from p2p.membership import recovery
 from p2p.membership.adoption import CLUSTER_ID_FACT
 from p2p.membership.kept import ADOPTED_FACT, CONTACTS_FACT

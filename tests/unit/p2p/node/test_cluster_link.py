@@ -4,7 +4,7 @@ from pathlib import Path
 
 from managers.machine.node_folder import NodeFolder
 from managers.machine.state_manager import StateManager
-from p2p.consensus.effects import RaftRole, VoterStatus
+from p2p.consensus.raft.effects import RaftRole, VoterStatus
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.net.node_key import NodeKey
 from p2p.node.cluster_link import ClusterLink, wall_clock

@@ -9,8 +9,8 @@ import pytest
 
 from managers.cluster.heartbeats import HeartbeatTable, NodeReport
 from managers.cluster.machine_reports import OWN_VERSIONS
-from p2p.consensus.effects import DivergenceKind
-from p2p.consensus.outdated import REASONS, DivergedNodes
+from p2p.consensus.diverged_nodes import REASONS, DivergedNodes
+from p2p.consensus.raft.effects import DivergenceKind
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.net.node_calls import CallRefusedError, CallTimeoutError
 from p2p.node.voter_checks import SET_CLOCK, VoterHealthMonitor, is_own_clock_wrong

@@ -14,8 +14,8 @@ from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Join, SetVoters
 from managers.state.machine import StateMachine
-from p2p.consensus.effects import RaftRole, VoterStatus
-from p2p.consensus.pipe import RaftPeer
+from p2p.consensus.process.pipe_messages import RaftPeer
+from p2p.consensus.raft.effects import RaftRole, VoterStatus
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.membership.resting import NON_VOTER_FACT
 from p2p.net.node_key import NodeKey

@@ -9,7 +9,7 @@ never idle.
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from p2p.consensus.wire import AppendEntries, IdleHeartbeat
+from p2p.consensus.raft.messages import AppendEntries, IdleHeartbeat
 
 RESPONSE_S = 0.3  # without an answer for longer, a follower gets every heartbeat again
 

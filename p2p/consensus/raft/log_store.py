@@ -18,8 +18,7 @@ from managers.log.log_files import LogFolder
 from managers.log.log_format import FRAME_BYTES_MAX, LENGTH, RECORD_BYTES_MAX
 from managers.log.log_recovery import read_log_folder
 from managers.state.schema_detection import FINALIZE_KIND, read_finalized_schema, read_snapshot_schema
-from p2p.consensus.base import RaftSnapshot, parse_snapshot
-from p2p.consensus.codec import (
+from p2p.consensus.raft.log_codec import (
     TAG_BYTES,
     LogEntry,
     MembershipChange,
@@ -34,6 +33,7 @@ from p2p.consensus.codec import (
     parse_entries,
     unpack_msgpack,
 )
+from p2p.consensus.raft.snapshot import RaftSnapshot, parse_snapshot
 from ringrift_core.errors import PreconditionError, StorageError
 
 FORMAT = 1

@@ -1,4 +1,4 @@
-"""One Raft voter: PySyncObj without threads, sockets, files or a clock (core.py), driven by `tick`.
+"""One Raft voter: PySyncObj without threads, sockets, files or a clock (pysyncobj_adapter.py), driven by `tick`.
 
 Calls from outside change memory only. `tick` lets PySyncObj work, makes all changes durable with one fsync, and only
 then returns the effects: frames to send, committed bodies, failed proposals. Call substitutes.install before creating a
@@ -11,11 +11,8 @@ from dataclasses import dataclass, replace
 
 from pysyncobj.config import FAIL_REASON
 
-from p2p.consensus import substitutes
-from p2p.consensus.codec import decode_payloads, pack_msgpack
-from p2p.consensus.core import SyncObjAdapter, SyncObjCallbacks
-from p2p.consensus.doubt import StartupVoteHold
-from p2p.consensus.effects import (
+from p2p.consensus.raft import pysyncobj_patch
+from p2p.consensus.raft.effects import (
     DivergenceKind,
     PayloadsCommitted,
     ProposalFailed,
@@ -27,13 +24,11 @@ from p2p.consensus.effects import (
     VoterDiverged,
     VoterStatus,
 )
-from p2p.consensus.heartbeats import HeartbeatPacer
-from p2p.consensus.pre_vote import LogEnd, PreVoteTracker
-from p2p.consensus.proposals import ProposalBatcher
-from p2p.consensus.snapshots import SnapshotSerializer
-from p2p.consensus.store import RaftStore
-from p2p.consensus.timing import LAN, RaftTiming
-from p2p.consensus.wire import (
+from p2p.consensus.raft.election import LogEnd, PreVoteTracker, StartupVoteHold
+from p2p.consensus.raft.heartbeat_pacer import HeartbeatPacer
+from p2p.consensus.raft.log_codec import decode_payloads, pack_msgpack
+from p2p.consensus.raft.log_store import RaftStore
+from p2p.consensus.raft.messages import (
     TAIL_BYTES_MAX,
     AppendEntries,
     AppendResponse,
@@ -51,6 +46,10 @@ from p2p.consensus.wire import (
     decode_message,
     encode_message,
 )
+from p2p.consensus.raft.proposal_batcher import ProposalBatcher
+from p2p.consensus.raft.pysyncobj_adapter import SyncObjAdapter, SyncObjCallbacks
+from p2p.consensus.raft.snapshot_serializer import SnapshotSerializer
+from p2p.consensus.raft.timing import LAN, RaftTiming
 from ringrift_core.errors import PreconditionError, RulesError
 
 ROUNDS = 1 << 48  # the first pre-vote round of a process is random below this
@@ -103,8 +102,8 @@ class RaftNode:
         self._snapshots = SnapshotSerializer(store, lambda: self._version, self._request_snapshot)
         callbacks = SyncObjCallbacks(self._send, self._on_entry_committed)
         self._core = SyncObjAdapter(node, voters, store, self._snapshots, timing, callbacks)
-        now = substitutes.now()
-        self._election = PreVoteTracker(node, int(substitutes.random_unit() * ROUNDS), now, timing.leader_lease_s)
+        now = pysyncobj_patch.now()
+        self._election = PreVoteTracker(node, int(pysyncobj_patch.random_unit() * ROUNDS), now, timing.leader_lease_s)
         drawn = self._core.pop_election_deadline()
         self._due = now if drawn is None or self._core.voters == (node,) else drawn  # a single voter need not wait
         self._leadership_offered = False  # the leader is transferring the leadership to this node
@@ -112,7 +111,7 @@ class RaftNode:
         self._offers = 0  # transfers of the leadership, each to another voter
         self._offer_due = now  # of the next one, while this node should not lead
         self._needs_resync = False  # the next leader's base is to replace the log and the state here
-        self._vote_hold = StartupVoteHold(node, self._core.term, substitutes.now)
+        self._vote_hold = StartupVoteHold(node, self._core.term, pysyncobj_patch.now)
         if store.is_new:
             self._vote_hold.release()
         if store.snapshot is not None:
@@ -225,7 +224,7 @@ class RaftNode:
         """For how long no tick is needed if nothing arrives; 0 unless this voter follows a leader."""
         if self._core.role is not RaftRole.FOLLOWER or self._core.leader is None or self._leadership_offered:
             return 0.0
-        return max(0.0, self._due - substitutes.now())
+        return max(0.0, self._due - pysyncobj_patch.now())
 
     def tick(self) -> list[RaftEffect]:
         """Advance the protocol and return the effects; after a StorageError this object must be replaced."""
@@ -279,7 +278,7 @@ class RaftNode:
             if self._store.must_not_vote:
                 self._store.set_must_not_vote(must_not_vote=False)
         if core.leader == peer and message.term == core.term:
-            self._election.record_leader_contact(substitutes.now())
+            self._election.record_leader_contact(pysyncobj_patch.now())
         if self._snapshots.installed:
             self._snapshots.installed = self._needs_resync = False
             core.on_snapshot_installed()
@@ -305,7 +304,7 @@ class RaftNode:
     def _handle_leader_alive(self, peer: str, term: int) -> None:
         """Put off the next election, as a heartbeat would, unless this voter does not know or reach the leader."""
         if term == self._core.term and self._core.leader not in {None, peer, self._node}:
-            self._election.record_leader_contact(substitutes.now())
+            self._election.record_leader_contact(pysyncobj_patch.now())
             self._due = self._random_election_deadline()
 
     def _deliver_to_syncobj(self, peer: str, message: RaftMessage) -> None:
@@ -373,7 +372,7 @@ class RaftNode:
         if self._can_vote_for(peer, LogEnd(request.last_term, request.last_index)):
             leads, term = core.role is RaftRole.LEADER, self._vote_hold.min_safe_term(core.term)
             self._send(
-                peer, self._election.handle_request(request, core.log_end, term, leads=leads, now=substitutes.now())
+                peer, self._election.handle_request(request, core.log_end, term, leads=leads, now=pysyncobj_patch.now())
             )
 
     def _can_vote_for(self, peer: str, end: LogEnd) -> bool:
@@ -383,7 +382,7 @@ class RaftNode:
 
     def _tick_election(self) -> None:
         """Start a pre-vote after too long without a leader; campaign once a majority would vote for this node."""
-        core, now = self._core, substitutes.now()
+        core, now = self._core, pysyncobj_patch.now()
         if core.role is RaftRole.LEADER:
             self._vote_hold.release()
         if core.role is RaftRole.LEADER or self._store.must_not_vote or self._node not in core.voters:
@@ -431,7 +430,7 @@ class RaftNode:
     def _random_election_deadline(self) -> float:
         timing = self._timing
         spread_s = timing.timeout_max_s - timing.timeout_min_s
-        return substitutes.now() + timing.timeout_min_s + spread_s * substitutes.random_unit()
+        return pysyncobj_patch.now() + timing.timeout_min_s + spread_s * pysyncobj_patch.random_unit()
 
     def _check_can_change_voters(self) -> None:
         """Raise RulesError unless the voters may be changed now.
@@ -458,7 +457,7 @@ class RaftNode:
             return
         found: RaftMessage | None = message
         if isinstance(message, AppendEntries):
-            found = self._heartbeats.choose_message(peer, message, self._core.voters, substitutes.now())
+            found = self._heartbeats.choose_message(peer, message, self._core.voters, pysyncobj_patch.now())
         if found is not None:
             self._effects.append(SendToPeer(peer, encode_message(found)))
 

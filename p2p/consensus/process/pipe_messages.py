@@ -13,8 +13,8 @@ from typing import Generic, TypeVar, get_args, get_origin, get_type_hints
 
 import msgpack
 
-from p2p.consensus.base import STATE_BYTES_MAX
-from p2p.consensus.effects import PayloadsCommitted, ProposalFailed, SnapshotRequested, VoterDiverged, VoterStatus
+from p2p.consensus.raft.effects import PayloadsCommitted, ProposalFailed, SnapshotRequested, VoterDiverged, VoterStatus
+from p2p.consensus.raft.snapshot import STATE_BYTES_MAX
 from ringrift_core.errors import RingriftError
 
 LENGTH = struct.Struct(">I")

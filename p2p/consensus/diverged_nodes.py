@@ -3,7 +3,7 @@
 import logging
 import time
 
-from p2p.consensus.effects import DivergenceKind
+from p2p.consensus.raft.effects import DivergenceKind
 
 REPORTED_S = 60.0
 REASONS = {

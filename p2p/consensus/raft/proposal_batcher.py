@@ -5,8 +5,8 @@ from dataclasses import dataclass
 
 from pysyncobj.config import FAIL_REASON
 
-from p2p.consensus.codec import ENTRY_BYTES_MAX, PAYLOAD_BYTES_MAX, encode_payloads
-from p2p.consensus.effects import ProposalFailed
+from p2p.consensus.raft.effects import ProposalFailed
+from p2p.consensus.raft.log_codec import ENTRY_BYTES_MAX, PAYLOAD_BYTES_MAX, encode_payloads
 from ringrift_core.errors import InvalidArgumentError
 
 WAITING_MAX = 4096  # proposals without an answer

@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import Self
 
 from managers.runtime.cancellation import run_shielded
-from p2p.consensus.pipe import TO_CONTROL, PipeDecoder, StopRaft, ToControl, ToRaft, encode_message
+from p2p.consensus.process.pipe_messages import TO_CONTROL, PipeDecoder, StopRaft, ToControl, ToRaft, encode_message
 from ringrift_core.config.environment import SECRETS, process_environment
 from ringrift_core.errors import StorageError
 

@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from pysyncobj.config import SERIALIZER_STATE
 from pysyncobj.node import Node
 
-from p2p.consensus.base import STATE_BYTES_MAX, RaftSnapshot, decode_snapshot
-from p2p.consensus.codec import LogEntry
-from p2p.consensus.store import RaftStore
+from p2p.consensus.raft.log_codec import LogEntry
+from p2p.consensus.raft.log_store import RaftStore
+from p2p.consensus.raft.snapshot import STATE_BYTES_MAX, RaftSnapshot, decode_snapshot
 from ringrift_core.errors import PreconditionError
 
 PART_BYTES = 512 << 10

@@ -13,7 +13,7 @@ from typing import Generic, Protocol, TypeVar
 
 from managers.log.replica import RecordListener
 from managers.state.ports import BusyError
-from p2p.consensus.watch_form import RecordBatch, WatchSnapshotChunk, encode_response
+from p2p.consensus.nonvoter.watch_codec import RecordBatch, WatchSnapshotChunk, encode_response
 
 S_co = TypeVar("S_co", covariant=True)
 S = TypeVar("S")

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from hashlib import blake2b
 
-from p2p.consensus.codec import (
+from p2p.consensus.raft.log_codec import (
     NO_OP,
     LogEntry,
     expect_bytes,

@@ -12,11 +12,17 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Protocol, Self
 
-from p2p.consensus.channel import VERSION_BY_SCHEMA, ChannelError, LocalIdentity, RandomBytes, SecureChannel
-from p2p.consensus.pipe import RaftPeer
-from p2p.consensus.round_trip import read_round_trip_s
+from p2p.consensus.process.pipe_messages import RaftPeer
+from p2p.consensus.process.secure_channel import (
+    VERSION_BY_SCHEMA,
+    ChannelError,
+    LocalIdentity,
+    RandomBytes,
+    SecureChannel,
+)
 from p2p.net.refusal_log import RateLimitBucket
 from p2p.net.segments import connect_with_safe_mss
+from p2p.transport.tcp_sockets import read_round_trip_s
 from ringrift_core.backoff import backoff_s
 
 HANDSHAKES_MAX = 32  # simultaneous handshakes of incoming connections

@@ -16,18 +16,7 @@ from pathlib import Path
 from typing import assert_never
 
 from managers.log.log_files import DiskFolder, FolderInUseError
-from p2p.consensus.channel import LocalIdentity
-from p2p.consensus.effects import (
-    ControlUpdate,
-    PayloadsCommitted,
-    ProposalFailed,
-    RaftEffect,
-    SendToPeer,
-    SnapshotInstalled,
-    VoterStatus,
-)
-from p2p.consensus.links import LAN_LINKS, WAN_LINKS, VoterConnections
-from p2p.consensus.pipe import (
+from p2p.consensus.process.pipe_messages import (
     TO_RAFT,
     ControlHeartbeat,
     ForwardedLogLine,
@@ -54,11 +43,22 @@ from p2p.consensus.pipe import (
     split_committed,
     split_snapshot,
 )
-from p2p.consensus.raft import RaftNode
-from p2p.consensus.store import RaftStore
-from p2p.consensus.substitutes import patch_pysyncobj
-from p2p.consensus.timing import LAN, WAN, choose_timing
-from p2p.consensus.wire import WireError
+from p2p.consensus.process.secure_channel import LocalIdentity
+from p2p.consensus.process.voter_connections import LAN_LINKS, WAN_LINKS, VoterConnections
+from p2p.consensus.raft.effects import (
+    ControlUpdate,
+    PayloadsCommitted,
+    ProposalFailed,
+    RaftEffect,
+    SendToPeer,
+    SnapshotInstalled,
+    VoterStatus,
+)
+from p2p.consensus.raft.log_store import RaftStore
+from p2p.consensus.raft.messages import WireError
+from p2p.consensus.raft.node import RaftNode
+from p2p.consensus.raft.pysyncobj_patch import patch_pysyncobj
+from p2p.consensus.raft.timing import LAN, WAN, choose_timing
 from p2p.net.node_key import FILE_BYTES_MAX, NodeKey, decode_key
 from p2p.net.private_file import read_private_file
 from ringrift_core.errors import RingriftError, RulesError, StorageError

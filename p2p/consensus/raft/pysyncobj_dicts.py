@@ -1,10 +1,10 @@
-"""Converts between the messages of PySyncObj, which are dicts, and those of wire.py."""
+"""Converts between the messages of PySyncObj, which are dicts, and those of messages.py."""
 
 from typing import Any, cast
 
 from pysyncobj.config import FAIL_REASON
 
-from p2p.consensus.wire import (
+from p2p.consensus.raft.messages import (
     AppendEntries,
     AppendResponse,
     ForwardedCommand,

@@ -12,9 +12,15 @@ from typing import Generic, TypeVar
 
 from managers.log.log_format import RECORD_BYTES_MAX
 from managers.state.ports import BusyError
-from p2p.consensus.codec import TAG_BYTES
-from p2p.consensus.effects import ProposalFailed
-from p2p.consensus.pipe import ProposePayload, ToRaft, VoterChangeAction, VoterChangeRequest, VoterChangeResponse
+from p2p.consensus.process.pipe_messages import (
+    ProposePayload,
+    ToRaft,
+    VoterChangeAction,
+    VoterChangeRequest,
+    VoterChangeResponse,
+)
+from p2p.consensus.raft.effects import ProposalFailed
+from p2p.consensus.raft.log_codec import TAG_BYTES
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 

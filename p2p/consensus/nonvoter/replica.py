@@ -28,16 +28,16 @@ from managers.state.ports import BusyError, LeaderAwareConsensus
 from managers.state.records.base import Count, StateRecord
 from managers.state.records.members import LEADER
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.consensus.effects import DivergenceKind
-from p2p.consensus.outdated import DivergedNodes
-from p2p.consensus.state_copy import write_state_copy
-from p2p.consensus.watch_form import (
+from p2p.consensus.diverged_nodes import DivergedNodes
+from p2p.consensus.nonvoter.state_copy import write_state_copy
+from p2p.consensus.nonvoter.watch_codec import (
     RESPONSE_BYTES_MAX,
     STATE_BYTES_MAX,
     RecordBatch,
     WatchSnapshotChunk,
     decode_response,
 )
+from p2p.consensus.raft.effects import DivergenceKind
 from p2p.net.node_calls import CallError, CallRefusedError
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import InvalidArgumentError, StorageError

@@ -7,7 +7,7 @@ them.
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from p2p.consensus.codec import (
+from p2p.consensus.raft.log_codec import (
     ENTRY_BYTES_MAX,
     LogEntry,
     decode_payloads,
@@ -42,7 +42,7 @@ class AppendEntries:
 
 @dataclass(frozen=True, slots=True)
 class IdleHeartbeat:
-    """A heartbeat to one follower only, which tells the others that the leader is alive (heartbeats.py)."""
+    """A heartbeat to one follower only, which tells the others that the leader is alive (heartbeat_pacer.py)."""
 
     term: int
     commit_index: int

@@ -9,7 +9,7 @@
 | random | a source of randomness passed to `install` | a seed replays a run |
 | PIPE_NOTIFIER_ENABLED | False | the pipe would wake a thread that does not exist here |
 
-`SyncObjAdapter` (core.py) replaces what can be replaced per object.
+`SyncObjAdapter` (pysyncobj_adapter.py) replaces what can be replaced per object.
 """
 
 from collections.abc import Callable
@@ -18,7 +18,7 @@ from typing import Protocol
 
 from pysyncobj import syncobj
 
-from p2p.consensus import codec
+from p2p.consensus.raft import log_codec
 from ringrift_core.errors import InvariantError
 
 
@@ -31,7 +31,7 @@ class RandomSource(Protocol):
 
 def patch_pysyncobj(clock: Callable[[], float], rng: RandomSource) -> None:
     """Replace the names in the table above, for the whole process; `clock` is monotonic, in seconds."""
-    syncobj.pickle = SimpleNamespace(dumps=codec.dumps_voter_change, loads=codec.loads_voter_change)
+    syncobj.pickle = SimpleNamespace(dumps=log_codec.dumps_voter_change, loads=log_codec.loads_voter_change)
     syncobj.createJournal = _pass_through_journal
     syncobj.Serializer = _pass_through_serializer
     syncobj.monotonicTime = clock
@@ -42,7 +42,7 @@ def patch_pysyncobj(clock: Callable[[], float], rng: RandomSource) -> None:
 def check_patched() -> None:
     """InvariantError unless `install` was called."""
     if syncobj.createJournal is not _pass_through_journal:
-        raise InvariantError("call p2p.consensus.substitutes.patch_pysyncobj before a voter is made")
+        raise InvariantError("call p2p.consensus.raft.pysyncobj_patch.patch_pysyncobj before a voter is made")
 
 
 def now() -> float:

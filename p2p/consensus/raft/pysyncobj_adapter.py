@@ -1,6 +1,6 @@
 """Wraps PySyncObj and corrects its behaviour; only this module touches the private parts of its objects.
 
-PySyncObj runs here without threads, sockets, files or a clock of its own (substitutes.py). The private names are those
+PySyncObj runs here without threads, sockets, files or a clock of its own (pysyncobj_patch.py). The private names are those
 of version 0.3.17; tests/unit/p2p/consensus/test_library.py checks that they exist.
 """
 
@@ -13,13 +13,13 @@ from pysyncobj.node import Node
 from pysyncobj.syncobj import SyncObj
 from pysyncobj.transport import Transport
 
-from p2p.consensus import library_messages, substitutes
-from p2p.consensus.effects import RaftRole
-from p2p.consensus.pre_vote import LogEnd
-from p2p.consensus.snapshots import PART_BYTES, SnapshotSerializer
-from p2p.consensus.store import RaftStore
-from p2p.consensus.timing import RaftTiming
-from p2p.consensus.wire import TAIL_BYTES_MAX, AppendEntries, RaftMessage
+from p2p.consensus.raft import pysyncobj_dicts, pysyncobj_patch
+from p2p.consensus.raft.effects import RaftRole
+from p2p.consensus.raft.election import LogEnd
+from p2p.consensus.raft.log_store import RaftStore
+from p2p.consensus.raft.messages import TAIL_BYTES_MAX, AppendEntries, RaftMessage
+from p2p.consensus.raft.snapshot_serializer import PART_BYTES, SnapshotSerializer
+from p2p.consensus.raft.timing import RaftTiming
 from ringrift_core.errors import InvariantError
 
 COMMANDS_MAX = 128  # commands queued for the next tick; each becomes one entry
@@ -52,7 +52,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
         timing: RaftTiming,
         callbacks: SyncObjCallbacks,
     ) -> None:
-        substitutes.check_patched()
+        pysyncobj_patch.check_patched()
         self._SyncObj__raftElectionDeadline: float
         self._callbacks = callbacks
         self._store = store
@@ -63,7 +63,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
         )
         self._poller = _NullPoller()
         self._SyncObj__needLoadDumpFile = False  # otherwise PySyncObj looks for a dump file
-        self._SyncObj__commandsLocalCounter = int(substitutes.random_unit() * REQUEST_NUMBERS)
+        self._SyncObj__commandsLocalCounter = int(pysyncobj_patch.random_unit() * REQUEST_NUMBERS)
         if store.snapshot is not None:
             self._SyncObj__loadDumpFile(False)  # noqa: FBT003 - clearJournal: keep the entries after the base
             self._check_snapshot_loaded()
@@ -134,7 +134,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
 
     def deliver_message(self, peer: str, message: RaftMessage) -> None:
         """Pass a message from a connected peer to PySyncObj; the caller has checked that it may count."""
-        self._links._onMessageReceived(Node(peer), library_messages.to_syncobj_message(message))  # noqa: SLF001
+        self._links._onMessageReceived(Node(peer), pysyncobj_dicts.to_syncobj_message(message))  # noqa: SLF001
         self.sync_voter_config()
 
     def strip_known_entries(self, message: AppendEntries) -> AppendEntries:
@@ -242,7 +242,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
         if others != self.otherNodes:
             self._SyncObj__updateClusterConfiguration(others)
         for node in others:
-            self._SyncObj__lastResponseTime.setdefault(node, substitutes.now())
+            self._SyncObj__lastResponseTime.setdefault(node, pysyncobj_patch.now())
 
     def _check_snapshot_loaded(self) -> None:
         """Raise InvariantError if PySyncObj failed to load the dump, an error that it only logs."""
@@ -256,7 +256,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # the library has no types
 
     def send_to_peer(self, peer: str, message: dict[str, object]) -> None:
         """Send a message of PySyncObj to a peer."""
-        found = library_messages.from_syncobj_message(message, self.term, self._correct_next_index(message))
+        found = pysyncobj_dicts.from_syncobj_message(message, self.term, self._correct_next_index(message))
         self._callbacks.send(peer, found)
 
     def _correct_next_index(self, message: dict[str, object]) -> int:

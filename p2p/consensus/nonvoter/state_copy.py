@@ -5,7 +5,7 @@ One file, replaced as a whole: a snapshot with its version, its voters and a dig
 
 from pathlib import Path
 
-from p2p.consensus.base import STATE_BYTES_MAX, RaftSnapshot, decode_snapshot
+from p2p.consensus.raft.snapshot import STATE_BYTES_MAX, RaftSnapshot, decode_snapshot
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, write_atomic
 
