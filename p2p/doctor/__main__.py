@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from managers.runtime.condition import Condition
+from p2p.doctor.check_result import fail, warn
 from p2p.doctor.facts import DataFolderFacts, LibraryFacts
-from p2p.doctor.finding import fail, warn
 from ringrift_core.config.version import full_version
 
 if TYPE_CHECKING:

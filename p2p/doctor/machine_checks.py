@@ -3,6 +3,7 @@
 import sys
 
 from managers.runtime.condition import Condition
+from p2p.doctor.check_result import fail, ok, warn
 from p2p.doctor.facts import (
     ClockFacts,
     CoreFacts,
@@ -14,7 +15,6 @@ from p2p.doctor.facts import (
     MemoryFacts,
     RunningNodeFacts,
 )
-from p2p.doctor.finding import fail, ok, warn
 
 CLOCK_WARN_S = 5.0
 CLOCK_FAIL_S = 60.0  # from here on nodes refuse each other's calls

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from managers.runtime.condition import Condition, Severity, sort_by_severity
 from managers.state.records.members import removal_advice
 from managers.state.schema import FINALIZE_COMMAND, SCHEMA_NEWEST
+from p2p.doctor.check_result import fail, ok, warn
 from p2p.doctor.facts import (
     DataFolderFacts,
     ListeningFacts,
@@ -14,7 +15,6 @@ from p2p.doctor.facts import (
     SettingsFacts,
     TokenFacts,
 )
-from p2p.doctor.finding import fail, ok, warn
 from p2p.doctor.machine_checks import CLOCK_FAIL_S, CLOCK_WARN_S, RETRY, report_probe_failure
 from p2p.net.expiry import format_utc_time
 from p2p.net.private_file import EXPOSED_ADVICE

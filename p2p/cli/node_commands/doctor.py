@@ -49,8 +49,8 @@ def doctor(
 
     from managers.runtime.condition import Severity
     from p2p.cli.commands.loop import load_cli_settings
-    from p2p.doctor.examination import collect_facts, run_checks
-    from p2p.doctor.finding import result_to_dict
+    from p2p.doctor.check_result import result_to_dict
+    from p2p.doctor.diagnose import collect_facts, run_checks
     from ringrift_core.config.environment import process_environment
 
     settings, sources = load_settings_or_defaults(
@@ -78,9 +78,9 @@ def run_gpu_benchmark(settings: "Settings", sources: "SettingsFacts", game: str,
 
     from managers.machine.gpu_probe import GpuProbe
     from managers.runtime.condition import Severity
-    from p2p.doctor.finding import result_to_dict
+    from p2p.doctor.check_result import result_to_dict
+    from p2p.doctor.gpu.benchmark import GpuBenchmark, GpuBenchmarkPlan, count_running_jobs
     from p2p.doctor.gpu.checks import check_all_gpus, has_usable_gpu
-    from p2p.doctor.gpu.trial import GpuBenchmark, GpuBenchmarkPlan, count_running_jobs
     from ringrift_core.config.environment import ConfigError, visible_gpus
     from ringrift_core.config.net_sizes import normalize_size
     from ringrift_core.errors import PreconditionError
@@ -139,7 +139,7 @@ def load_settings_or_defaults(
 
 def format_findings(findings: "Iterable[Condition]") -> list[str]:
     """Format the findings, one line each."""
-    from p2p.doctor.finding import LEVELS
+    from p2p.doctor.check_result import LEVELS
 
     rows = list(findings)
     width = max(len(row.subject) for row in rows)

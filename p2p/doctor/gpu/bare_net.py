@@ -18,7 +18,7 @@ import numpy as np
 import torch
 from torch import nn
 
-from p2p.doctor.gpu.measured import NetBenchmark, NetBenchmarkSpec
+from p2p.doctor.gpu.measurements import NetBenchmark, NetBenchmarkSpec
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey

@@ -17,7 +17,7 @@ from p2p.doctor.gpu.bare_net import (
     write_random_net,
 )
 from p2p.doctor.gpu.checks import TOLERANCES
-from p2p.doctor.gpu.measured import NetBenchmarkSpec
+from p2p.doctor.gpu.measurements import NetBenchmarkSpec
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn import cards
 from ringrift_core.nn.checkpoint import load_checkpoint

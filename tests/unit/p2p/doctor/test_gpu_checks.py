@@ -6,9 +6,9 @@ import pytest
 
 from managers.runtime.condition import Severity
 from p2p.doctor.gpu.checks import check_all_gpus, has_usable_gpu
-from p2p.doctor.gpu.job_watch import JobMonitor
-from p2p.doctor.gpu.measured import GpuBenchmarkReport
-from p2p.doctor.gpu.workload import memory_growth_per_net
+from p2p.doctor.gpu.measurements import GpuBenchmarkReport
+from p2p.doctor.gpu.monitors import JobMonitor
+from p2p.doctor.gpu.workload_meter import memory_growth_per_net
 
 GB = 10**9
 HEALTHY: dict[str, Any] = {

@@ -3,6 +3,7 @@
 import pytest
 
 from managers.runtime.condition import Condition, Severity
+from p2p.doctor.check_result import fail, warn
 from p2p.doctor.facts import (
     DataFolderFacts,
     ListeningFacts,
@@ -12,7 +13,6 @@ from p2p.doctor.facts import (
     SettingsFacts,
     TokenFacts,
 )
-from p2p.doctor.finding import fail, warn
 from p2p.doctor.node_checks import (
     check_models,
     check_peers,

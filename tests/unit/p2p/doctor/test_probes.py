@@ -24,7 +24,7 @@ from managers.state.commands import Command, Join, encode
 from p2p.consensus.nonvoter.state_copy import write_state_copy
 from p2p.consensus.raft.log_store import RaftStore
 from p2p.doctor.__main__ import probe_data_folder, probe_libraries
-from p2p.doctor.examination import run_checks
+from p2p.doctor.diagnose import run_checks
 from p2p.doctor.facts import (
     ClockFacts,
     CoreFacts,

@@ -1,7 +1,7 @@
 """A check that timed out says so, and blames nothing that it has not seen."""
 
 from managers.runtime.condition import Severity
-from p2p.doctor import examination, machine_checks, machine_probe, node_checks, node_probe, peer_probe
+from p2p.doctor import diagnose, machine_checks, machine_probe, node_checks, node_probe, peer_probe
 from p2p.doctor.facts import FileLimitFacts, GpuFacts, RunningNodeFacts, SettingsFacts
 from p2p.net.http_client import HttpClient
 from ringrift_core.config.node_section import NodeSettings
@@ -59,5 +59,5 @@ def test_settings_that_a_running_node_did_not_send_in_time_are_not_ok(tmp_path, 
     monkeypatch.setattr(node_probe, "probe_running_node", lambda _folder: (RunningNodeFacts(pid=1), None))
     monkeypatch.setattr(node_probe, "fetch_blocking", fetch)
     settings = Settings(node=NodeSettings(data_dir=tmp_path, port=0, metrics_port=0, health_port=0))
-    facts = examination.collect_facts(settings, SettingsFacts(), [], {}, float)
+    facts = diagnose.collect_facts(settings, SettingsFacts(), [], {}, float)
     assert "could not be checked: it has not responded within 5 s" in str(node_checks.check_settings(facts.settings))

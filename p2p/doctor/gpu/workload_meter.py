@@ -10,10 +10,9 @@ from statistics import median_low
 
 from managers.jobs.gpu.allocator import cuda_device_id, describe_device_mismatch
 from managers.machine.gpu_probe import Gpu
-from p2p.doctor.gpu.job_watch import JobMonitor
-from p2p.doctor.gpu.load_watch import GpuLoadMonitor
-from p2p.doctor.gpu.measured import JobThroughput
-from p2p.doctor.gpu.node_jobs import BenchmarkJobs
+from p2p.doctor.gpu.benchmark_jobs import BenchmarkJobs
+from p2p.doctor.gpu.measurements import JobThroughput
+from p2p.doctor.gpu.monitors import GpuLoadMonitor, JobMonitor
 from ringrift_core.capacity import CpuMeter
 
 NO_GPU_MEMORY = "no run could start: the GPU has too little free memory"

@@ -17,8 +17,8 @@ from managers.machine.gpu_probe import Gpu
 from managers.state.ports import JobProcess, Launcher
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import SelfplayTask, Task, TrainingTask
-from p2p.doctor.gpu.job_watch import JobMonitor
-from p2p.doctor.gpu.measured import JobLimit
+from p2p.doctor.gpu.measurements import JobLimit
+from p2p.doctor.gpu.monitors import JobMonitor
 from ringrift_core.capacity import usable_memory
 from ringrift_core.jobs.spec import SelfplaySpec
 

@@ -25,9 +25,8 @@ from managers.runtime.live_settings import LiveSettings
 from managers.state.ports import JobMessage, JobProcess, LaunchRequest
 from managers.state.records.tasks import SelfplayTask, TrainingTask
 from p2p.doctor.facts import FactModel
-from p2p.doctor.gpu.job_watch import JobMonitor
-from p2p.doctor.gpu.load_watch import GpuLoadMonitor, mean_utilization
-from p2p.doctor.gpu.measured import (
+from p2p.doctor.gpu.benchmark_jobs import BenchmarkJobs, build_benchmark_job
+from p2p.doctor.gpu.measurements import (
     ForeignGpuProcess,
     GpuBenchmarkReport,
     GpuMeasurement,
@@ -35,8 +34,8 @@ from p2p.doctor.gpu.measured import (
     NetBenchmark,
     NetBenchmarkSpec,
 )
-from p2p.doctor.gpu.node_jobs import BenchmarkJobs, build_benchmark_job
-from p2p.doctor.gpu.workload import WorkloadMeter
+from p2p.doctor.gpu.monitors import GpuLoadMonitor, JobMonitor, mean_utilization
+from p2p.doctor.gpu.workload_meter import WorkloadMeter
 from ringrift_core.capacity import usable_cores
 from ringrift_core.config.environment import cache_dir
 from ringrift_core.config.schema import Settings
