@@ -87,7 +87,7 @@ Tick = Callable[[], Awaitable[None]]
 
 
 class FileExchange(Protocol):
-    """What the pipeline needs of the exchange of files with other nodes (p2p/exchange/exchange.py)."""
+    """What the pipeline needs of the exchange of files with other nodes (p2p/file_services/file_exchange.py)."""
 
     @property
     def inputs(self) -> JobInputs:

@@ -13,13 +13,13 @@ from aiohttp import web
 from managers.files.file_ref import FileRef
 from managers.files.shard_table import ShardTable
 from managers.machine.node_folder import NodeFolder
-from p2p.exchange.arriving import IncomingFiles
-from p2p.exchange.blob_api import blob_handlers
-from p2p.exchange.catalogue import FileCatalogue
-from p2p.exchange.download import DownloadTimeouts
-from p2p.exchange.download_installer import AdmitNet
-from p2p.exchange.fetcher import FileFetcher
-from p2p.exchange.send_speed import UploadSpeedMeter
+from p2p.exchange.file_catalogue import FileCatalogue
+from p2p.exchange.transfer.bandwidth import UploadSpeedMeter
+from p2p.exchange.transfer.blob_server import blob_handlers
+from p2p.exchange.transfer.download_installer import AdmitNet
+from p2p.exchange.transfer.fetcher import FileFetcher
+from p2p.exchange.transfer.incoming_files import IncomingFiles
+from p2p.exchange.transfer.parallel_download import DownloadTimeouts
 from p2p.net.errors import Handler
 from p2p.net.node_calls import SignedClient
 from ringrift_core.blob import CHUNK_BYTES, BlobRef, hash_file_chunks

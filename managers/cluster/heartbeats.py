@@ -89,7 +89,7 @@ class NodeReport(StateRecord):
     clock_ahead_s: Seconds | None = None  # of its clock before the leader's, by that one
     gpus: NodeGpus | None = None  # None: it does not say; see OPTIONAL_FIELDS
     machine: MachineReport | None = None  # as for `gpus`
-    # guests whose games are not by the player that they name, and what is wrong (p2p/exchange/shard_source.py)
+    # guests whose games are not by the player that they name, and what is wrong (p2p/exchange/audits/verifying_fetcher.py)
     accused: Annotated[dict[Name, Line], Field(max_length=ACCUSED_MAX)] = Field(default_factory=dict)
     conditions: Annotated[tuple[Condition, ...], Field(max_length=FORWARDED_MAX)] = ()  # see forwarded_conditions.py
     unfit_reason: Reason = ""  # `resources.unfit` for programs

@@ -4,7 +4,7 @@ The counts come from the table of shards, which remembers deleted shards; the st
 got. When the table has fewer (its index was lost, or shards were quarantined), new games are added to the state's
 count. In a cluster a shard counts once it is announced, that is, stored on two nodes, so its games outlive the
 node that produced them. Shards that were fetched from other nodes never count here, except those of guests: a node that
-has read them counts them on behalf of the guest (p2p/exchange/shard_source.py). Audited guests count for themselves.
+has read them counts them on behalf of the guest (p2p/exchange/audits/verifying_fetcher.py). Audited guests count for themselves.
 """
 
 import time

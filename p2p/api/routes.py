@@ -35,10 +35,8 @@ from p2p.api.schemas.requests import LessonRequest, NewGameRequest, PlyRequest, 
 from p2p.consensus.nonvoter.replica import ProposeResponse
 from p2p.exchange.audits.guest_shards import ShardListing
 from p2p.exchange.audits.policy import AuditPolicy
-from p2p.exchange.group_invitation import GroupInvitation
-from p2p.exchange.refs import ChunkList, ManifestPage, RunCopyRef
-from p2p.exchange.round_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
-from p2p.exchange.spread_plans import ChainParentRequest, ChainParentResponse
+from p2p.exchange.messages import ChunkList, ManifestPage, RunCopyRef
+from p2p.exchange.transfer.chain_planner import ChainParentRequest, ChainParentResponse
 from p2p.membership.admission import JoinRequest, JoinResponse
 from p2p.membership.bootstrap import AdoptedClusterId, NodeInfo
 from p2p.membership.event_seal import BroadcastEvent
@@ -51,6 +49,8 @@ from p2p.membership.upgrade_status import FinalizeRequest, FinalizeResponse, Sup
 from p2p.membership.voter_report import VoterReport, VotersResponse
 from p2p.net.principals import ADMINS, EVERYBODY, FETCHERS, NODES, READERS, VIEWERS, WATCHERS, Principal
 from p2p.notify.records import LOGS_BYTES_MAX, DeliveryReport, NotificationLogs
+from p2p.training.ddp_invitation import GroupInvitation
+from p2p.training.weight_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
 from ringrift_core.config.sections import RollbackSettings
 from ringrift_core.play import records as play
 from ringrift_core.serving import records as serving

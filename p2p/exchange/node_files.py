@@ -1,8 +1,8 @@
-"""NodeFiles: what all services of the exchange share: this node's files, those of the others, and ways to move one."""
+"""NodeFiles: what all file services share: this node's files, those of the others, and ways to fetch one."""
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 
 from managers.audit.guest_shard_rules import BUILT_IN_PLAYERS, RequestedSelfplay
 from managers.deciders.audit.trust import trainer_node
@@ -13,26 +13,37 @@ from managers.local_node import LocalNode
 from managers.state.cluster_state import ClusterState, is_large_cluster
 from managers.state.records.members import LEADER
 from p2p.exchange.audits.policy import AuditPolicySync
-from p2p.exchange.catalogue import FileCatalogue
-from p2p.exchange.download import FetchError
-from p2p.exchange.download_installer import AdmitNet, find_local_file
-from p2p.exchange.fetcher import FileFetcher
-from p2p.exchange.net_sources import choose_rented_sources
+from p2p.exchange.audits.withdrawn_guests import WithdrawnGuests
+from p2p.exchange.file_catalogue import FileCatalogue
 from p2p.exchange.peer_manifests import PeerManifestCache
-from p2p.exchange.rate_limiter import MBIT_BYTES, BandwidthLimiter
-from p2p.exchange.replicas import LiveNodes
-from p2p.exchange.send_speed import UploadSpeedMeter
-from p2p.exchange.spread_plans import RelayChainPlanner
-from p2p.exchange.withdrawn_guests import WithdrawnGuests
+from p2p.exchange.replication.placement import LiveNodes
+from p2p.exchange.transfer.bandwidth import MBIT_BYTES, BandwidthLimiter, UploadSpeedMeter
+from p2p.exchange.transfer.chain_planner import RelayChainPlanner
+from p2p.exchange.transfer.download_installer import AdmitNet, find_local_file
+from p2p.exchange.transfer.fetcher import FileFetcher
+from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.net.node_calls import CallError, SignedClient
 from ringrift_core.config.sections import SyncStrategyName
 from ringrift_core.selfplay.manifest import ShardManifest
 
+PLAYERS_MAX = 3
 RESPONSE_BYTES_MAX = 1000
 BROADCAST_WAIT_S = 30.0  # for a leader that is being elected, or is still fetching the net itself
 BROADCAST_RETRY_S = 1.0
 
 logger = logging.getLogger(__name__)
+
+
+def choose_rented_sources(
+    state: ClusterState, game: str, likely: Iterable[str | None], alive: Collection[str]
+) -> list[str]:
+    """The living rented machines among the `likely` holders, then those with the oldest jobs of the configuration."""
+
+    def usable(nodes: Iterable[str | None]) -> list[str]:
+        return [node for node in dict.fromkeys(nodes) if node is not None and node in alive and state.is_rented(node)]
+
+    players = usable(job.node for job in state.jobs.active.values() if job.game == game and job.started_at is not None)
+    return usable([*likely, *players[:PLAYERS_MAX]])
 
 
 class NodeFiles:

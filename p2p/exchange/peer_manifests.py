@@ -20,7 +20,7 @@ from pydantic import ValidationError
 
 from managers.cluster.net_reports import PendingNetDownload, Receipts
 from managers.files.file_ref import FileKind, FileRef
-from p2p.exchange.refs import PAGE_MAX, GuestWithdrawal, ManifestPage, compute_root_digest
+from p2p.exchange.messages import PAGE_MAX, GuestWithdrawal, ManifestPage, compute_root_digest
 from p2p.net.node_calls import CallError, SignedClient
 
 REQUEST_S = 10.0  # for a page

@@ -19,7 +19,7 @@ from managers.state.machine import StateMachine
 from p2p.consensus.engine_switch import ConsensusEngine, ConsensusSwitch
 from p2p.consensus.nonvoter.replica import NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus, VoterConfig
-from p2p.exchange.rate_limiter import MBIT_BYTES, BandwidthLimiter
+from p2p.exchange.transfer.bandwidth import MBIT_BYTES, BandwidthLimiter
 from p2p.membership.bootstrap import CONTACTS_MAX, NodeContact
 from p2p.membership.gossip_service import GossipService
 from p2p.membership.peer_calls import KeyProofClient

@@ -17,7 +17,7 @@ from managers.pipeline import Pipeline
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
-from p2p.exchange.exchange import PeerFileExchange
+from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.membership.heartbeat import HeartbeatSender
 from p2p.membership.member_orders import MemberResponse, SetPausedRequest
 from p2p.membership.membership_watch import (

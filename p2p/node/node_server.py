@@ -61,7 +61,7 @@ from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerDependencies, open_listeners, openapi_handlers
 from p2p.client.attached import attach, detach
 from p2p.consensus.nonvoter.watch_feed import WatchFeed
-from p2p.exchange.log_shipper import LogShipper
+from p2p.file_services.log_shipper import LogShipper
 from p2p.membership.admin_token import AdminTokenSync
 from p2p.membership.heartbeat import Clocks
 from p2p.membership.peer_calls import KeyProofClient, PreJoinClient

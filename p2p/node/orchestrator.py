@@ -35,7 +35,7 @@ from managers.state.proposer import Proposer
 from managers.state.records.members import EXTERNAL_SYNC_LEADER, next_session
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.backup.scheduler import BackupScheduler
-from p2p.exchange.exchange import PeerFileExchange
+from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.membership.addresses import exclude_own_addresses, own_addresses
 from p2p.membership.admission import JoinAdmission
 from p2p.membership.adoption import CLUSTER_ID_FACT, load_or_found_cluster

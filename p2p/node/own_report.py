@@ -12,7 +12,7 @@ from managers.runtime.health import compute_health
 from managers.state.cluster_state import is_large_cluster
 from managers.state.ports import JobMessage
 from managers.state.records.jobs import Job
-from p2p.exchange.exchange import PeerFileExchange
+from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.gossip.member import ADDRESSES_MAX, Dialability, MemberHealth, NodeMetadata
 from p2p.membership.heartbeat import HeartbeatTimes
 

@@ -17,8 +17,8 @@ from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import ReportDataCount
 from p2p.api.peer.file_exchange import download_parent_handlers, guest_audit_handlers, shard_copy_handlers
 from p2p.api.peer.training_runs import run_replica_handlers
-from p2p.exchange.exchange import PeerFileExchange
 from p2p.exchange.node_files import current_leader
+from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.net.json_answer import Handlers
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings

@@ -10,8 +10,8 @@ from managers.state.commands import Drain, TakeRole
 from managers.state.records.members import LEADER
 from managers.state.records.tasks import SelfplayTask
 from p2p.exchange.audits import guest_shards
-from p2p.exchange.exchange import PeerFileExchange
-from p2p.exchange.shard_reader import ShardReaderProcess
+from p2p.exchange.shard_reader_process import ShardReaderProcess
+from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.net.node_calls import CallRefusedError
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.names import UNIFORM_DIGEST

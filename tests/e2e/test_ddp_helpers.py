@@ -6,8 +6,8 @@ import json
 import pytest
 
 from managers.state.ports import LaunchError
-from p2p.exchange import helper_team, shared_runs
-from p2p.exchange.group_invitation import fetch_invitation
+from p2p.training import helper_team, shared_runs
+from p2p.training.ddp_invitation import fetch_invitation
 from tests.e2e.test_run_helpers import OTHERS, Team, until
 
 

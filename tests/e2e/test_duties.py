@@ -25,9 +25,9 @@ from managers.runtime.duty import DutySpec
 from managers.state.commands import Cancel, ChangeSettings, QueueGauntlet
 from p2p.api.listener_security import load_listener_security
 from p2p.backup import scheduler
-from p2p.exchange import shard_merger
-from p2p.exchange.download import FetchError
-from p2p.exchange.shard_reader import ShardReaderProcess
+from p2p.exchange.retention import shard_merger
+from p2p.exchange.shard_reader_process import ShardReaderProcess
+from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.node.node_server import NodeServer
 from p2p.node.orchestrator import open_node
 from p2p.node.screen import NullDisplay
@@ -272,13 +272,15 @@ async def merging(harness):
 
 
 async def game_retention(harness):
-    harness.break_method("game_retention", sys.modules["p2p.exchange.retention"], "disk_shortage_bytes", OSError)
+    harness.break_method(
+        "game_retention", sys.modules["p2p.exchange.retention.shard_retention"], "disk_shortage_bytes", OSError
+    )
     await harness.check("game_retention")
 
 
 async def net_retention(harness):
     harness.break_method(
-        "net_retention", sys.modules["p2p.exchange.net_retention"].NetRetention, "_list_deletable_nets"
+        "net_retention", sys.modules["p2p.exchange.retention.net_retention"].NetRetention, "_list_deletable_nets"
     )
     await harness.check("net_retention")
 

@@ -12,9 +12,10 @@ from managers.jobs.spec_builder import build_job_spec
 from managers.state.commands import Cancel, Leave
 from managers.state.ports import LaunchError
 from managers.state.records.tasks import GateOptions, GauntletTask, SelfplayTask
-from p2p.exchange import job_inputs, shard_keeper
-from p2p.exchange.partial_file import PartialFile
-from p2p.exchange.refs import ChunkList
+from p2p.exchange.messages import ChunkList
+from p2p.exchange.replication import shard_replicator
+from p2p.exchange.transfer.incoming_files import PartialFile
+from p2p.file_services import job_inputs
 from ringrift_core.blob import hash_file_chunks
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.evaluation.gauntlet_result import write_gauntlet
@@ -83,9 +84,9 @@ def test_a_shard_that_is_offered_at_once_is_copied_without_a_pass(tmp_path: Path
 def test_a_pass_looks_at_the_shards_only_when_something_has_changed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """There may be a million of them."""
     compared = []
-    wanted_here = shard_keeper.shards_to_replicate
+    wanted_here = shard_replicator.shards_to_replicate
     monkeypatch.setattr(
-        shard_keeper, "shards_to_replicate", lambda *given: compared.append(given) or wanted_here(*given)
+        shard_replicator, "shards_to_replicate", lambda *given: compared.append(given) or wanted_here(*given)
     )
 
     async def test(world: ExchangeCluster) -> None:
@@ -110,7 +111,7 @@ def test_a_pass_looks_at_the_shards_only_when_something_has_changed(tmp_path: Pa
 def test_the_first_games_of_a_cluster_do_not_wait_for_the_usual_interval(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr(shard_keeper, "SOON_S", 0.01)
+    monkeypatch.setattr(shard_replicator, "SOON_S", 0.01)
 
     async def test(world: ExchangeCluster) -> None:
         keepers = [world[name].exchange.shards for name in NAMES]

@@ -6,7 +6,7 @@ from managers.audit.member_reliability import MemberReliability
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Drain
 from managers.state.records.tasks import SelfplayTask
-from p2p.exchange import withdrawn_guests
+from p2p.exchange.audits import withdrawn_guests
 from ringrift_core.config.schema import Settings
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings

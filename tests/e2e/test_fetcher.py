@@ -10,9 +10,9 @@ from types import SimpleNamespace
 import pytest
 
 from managers.files.file_ref import FileRef
-from p2p.exchange import fetcher as module
-from p2p.exchange.download import FetchError
-from p2p.exchange.fetcher import SMALL_S, FileFetcher
+from p2p.exchange.transfer import fetcher as module
+from p2p.exchange.transfer.fetcher import SMALL_S, FileFetcher
+from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.blob import CHUNK_BYTES
 from ringrift_core.errors import StorageError
 from tests.exchange_files import (
@@ -228,7 +228,9 @@ def test_one_digest_is_fetched_once_however_many_ask(tmp_path: Path):
 
 
 def test_a_full_disk_is_said_before_anything_is_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("p2p.exchange.partial_file.shutil.disk_usage", lambda _path: SimpleNamespace(free=len(BIG)))
+    monkeypatch.setattr(
+        "p2p.exchange.transfer.incoming_files.shutil.disk_usage", lambda _path: SimpleNamespace(free=len(BIG))
+    )
 
     async def test(fetcher: FileFetcher, holders: dict[str, FileHolder]) -> None:
         with pytest.raises(StorageError, match="free some space"):

@@ -9,9 +9,9 @@ import pytest
 
 from managers.files.file_ref import FileRef
 from managers.state.commands import ReportDataCount
-from p2p.exchange import replicas
-from p2p.exchange.replicas import Holders
-from p2p.exchange.shard_keeper import REFUSED_PASSES
+from p2p.exchange.replication import placement
+from p2p.exchange.replication.placement import Holders
+from p2p.exchange.replication.shard_replicator import REFUSED_PASSES
 from ringrift_core.selfplay.manifest import PARTS_MAX, ShardPart
 from ringrift_core.selfplay.shard import read_shard, write_columns
 from tests.commanded import training
@@ -150,10 +150,10 @@ def test_a_guest_that_says_it_holds_everything_keeps_nobody_from_copying(tmp_pat
 
 
 def test_the_only_other_node_is_a_guest_and_takes_copies_but_its_refusal_stops_no_counting():
-    home = replicas.LiveNodes("home", frozenset({"home", GUEST}), spot=frozenset({GUEST}), guests=frozenset({GUEST}))
+    home = placement.LiveNodes("home", frozenset({"home", GUEST}), spot=frozenset({GUEST}), guests=frozenset({GUEST}))
     sha256 = "a" * 64
     made = FileRef(kind="shard", game=GAME, sha256=sha256, size_bytes=1, chunks=sha256, at=0, own=True)
-    assert replicas.choose_copy_targets(made, [("home", made)], home) == ("home", GUEST)
+    assert placement.choose_copy_targets(made, [("home", made)], home) == ("home", GUEST)
     assert (home.is_fully_replicated(["home"]), home.is_durable(["home"]), home.is_durable([GUEST])) == (
         False,
         True,

@@ -6,7 +6,7 @@ from managers.deciders.learning.transfer_budgets import transfer_bytes
 from managers.promotion.model_installer import ModelInstaller
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Promote, TakeRole
-from p2p.exchange.spread_plans import ChainParentRequest
+from p2p.exchange.transfer.chain_planner import ChainParentRequest
 from tests.commanded import GAME, selfplay
 from tests.e2e.exchange_world import ExchangeCluster, run
 from tests.exchange_files import random_content

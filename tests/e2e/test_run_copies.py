@@ -10,7 +10,7 @@ from managers.jobs.spec_builder import build_job_spec
 from managers.state.commands import Cancel, Release, TakeRole
 from managers.state.records.jobs import Job
 from p2p.api.peer.training_runs import run_replica_handlers
-from p2p.exchange.refs import RunCopyRef
+from p2p.exchange.messages import RunCopyRef
 from p2p.net.node_calls import CallRefusedError
 from ringrift_core.blob import BlobRef
 from ringrift_core.storage import make_folder

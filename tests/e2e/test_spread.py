@@ -10,11 +10,11 @@ import pytest
 from aiohttp import web
 
 from p2p.api.peer.file_exchange import download_parent_handlers
-from p2p.exchange.download import FetchError
-from p2p.exchange.fetcher import FileFetcher
-from p2p.exchange.send_speed import UploadSpeedMeter
-from p2p.exchange.spread_download import STARVED_S
-from p2p.exchange.spread_plans import RelayChainPlanner
+from p2p.exchange.transfer.bandwidth import UploadSpeedMeter
+from p2p.exchange.transfer.chain_download import STARVED_S
+from p2p.exchange.transfer.chain_planner import RelayChainPlanner
+from p2p.exchange.transfer.fetcher import FileFetcher
+from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.net.errors import Handler
 from p2p.net.node_calls import SignedClient
 from ringrift_core.blob import CHUNK_BYTES
@@ -137,7 +137,7 @@ def test_a_node_that_comes_late_gets_the_net_from_one_that_has_it(tmp_path: Path
 
 
 def test_a_net_that_waits_in_the_chain_holds_no_slot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("p2p.exchange.fetcher.FETCHES_MAX", 1)
+    monkeypatch.setattr("p2p.exchange.transfer.fetcher.FETCHES_MAX", 1)
     waiting, released = asyncio.Event(), asyncio.Event()
 
     async def wait_for_parent(_download: object) -> None:
@@ -153,5 +153,5 @@ def test_a_net_that_waits_in_the_chain_holds_no_slot(tmp_path: Path, monkeypatch
         released.set()
         assert await net == NET
 
-    monkeypatch.setattr("p2p.exchange.spread_download.SpreadDownload.run", wait_for_parent)
+    monkeypatch.setattr("p2p.exchange.transfer.chain_download.SpreadDownload.run", wait_for_parent)
     spreading(tmp_path, 1, test)

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2p.exchange.byte_range import UnsatisfiableRangeError, parse_range_header
+from p2p.exchange.transfer.blob_server import UnsatisfiableRangeError, parse_range_header
 
 SIZES = st.integers(0, 1 << 40)
 TEXTS = st.one_of(

@@ -20,7 +20,7 @@ from managers.rental.provider import MachineOrder
 from managers.rental.traffic_costs import GB, INSTALL_GB, READING_S, TrafficReading
 from managers.state.commands import CommandPayload, Drain, Invite, Leave
 from managers.state.records.members import NodeOrigin
-from p2p.exchange.net_retention import ENDED_RUNS_BYTES
+from p2p.exchange.retention.net_retention import ENDED_RUNS_BYTES
 from p2p.rental.renter import POLL_S, Renter
 from ringrift_core.config.rental_section import MachineRequest
 from tests.clouds.account import Account

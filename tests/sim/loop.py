@@ -41,7 +41,7 @@ from managers.state.machine import StateMachine
 from managers.state.records.learners import NetStatus
 from managers.state.reducers.apply import apply
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.exchange.replicas import LiveNodes
+from p2p.exchange.replication.placement import LiveNodes
 from ringrift_core.config.schema import Settings
 from tests.sim.leader_load import LeaderLoad
 from tests.sim.loop_checks import InvariantChecker

@@ -33,7 +33,7 @@ from managers.state.records.tasks import (
     is_child_task,
     required_nets,
 )
-from p2p.exchange.retention import SPARE_GB
+from p2p.exchange.retention.shard_retention import SPARE_GB
 from ringrift_core.selfplay.spool import PACK_S
 from tests.commanded import origin_from_name
 from tests.sim.gpu_sharing import GpuSharing

@@ -9,10 +9,10 @@ from math import ceil
 from typing import TYPE_CHECKING
 
 from managers.deciders.learning.transfer_budgets import run_copy_interval_s, should_install_champions, transfer_bytes
-from p2p.exchange.net_eviction import choose_evicted_nets
-from p2p.exchange.refs import NET_CHUNK_BYTES
-from p2p.exchange.retention import GB
-from p2p.exchange.spread import RelayChain
+from p2p.exchange.messages import NET_CHUNK_BYTES
+from p2p.exchange.retention.net_eviction import choose_evicted_nets
+from p2p.exchange.retention.shard_retention import GB
+from p2p.exchange.transfer.relay_chain import RelayChain
 
 if TYPE_CHECKING:
     from tests.sim.loop import ClusterSim

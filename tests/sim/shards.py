@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING
 from managers.audit.guest_shard_rules import replay_window_start
 from managers.state.records.tasks import TrainingTask
 from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S, ARCHIVE_FILE_BYTES
-from p2p.exchange.job_inputs import AT_ONCE
-from p2p.exchange.replicas import choose_copy_targets
-from p2p.exchange.retention import choose_guest_evictions, find_expired_shards
+from p2p.exchange.replication.placement import choose_copy_targets
+from p2p.exchange.retention.shard_retention import choose_guest_evictions, find_expired_shards
+from p2p.file_services.job_inputs import AT_ONCE
 from ringrift_core.selfplay.merge_limits import MERGED_SAMPLES_MAX
 from ringrift_core.training.shard_choice import ShardSelector
 

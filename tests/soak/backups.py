@@ -18,7 +18,7 @@ from managers.machine.node_folder import NodeFolder
 from p2p.backup.restore import restore
 from p2p.backup.verify import verify_backup
 from p2p.backup.writer import write_backup
-from p2p.exchange import retention
+from p2p.exchange.retention import shard_retention
 from ringrift_core.selfplay.manifest import PARTS_MAX
 from ringrift_core.selfplay.shard import read_shard
 from tests.e2e.exchange_world import ExchangeCluster, run
@@ -57,7 +57,7 @@ async def back_up_during_churn(world: ExchangeCluster, target: Path, number: int
             assert await asyncio.to_thread(paused.wait, 60)
             await node.exchange.merger.run_pass()  # writes a merged shard
             await node.exchange.merger.run_pass()  # deletes its parts
-            await retention.ShardRetention(node.exchange.merger._files).run_pass()
+            await shard_retention.ShardRetention(node.exchange.merger._files).run_pass()
         finally:
             resumed.set()
 
@@ -87,7 +87,9 @@ def check_backups(root: Path, backups: int) -> Counter[str]:
             totals.update(backups=1, games_checked=len(expected), games_expired=len(before) - len(after))
             totals.update(merges=len(world["n1"].shards() - stems), shards_deleted=len(stems - world["n1"].shards()))
 
-    with patch.multiple(retention, SPARE_GB=1e9, window_rows=lambda _rows: WINDOW_ROWS):  # the disk always seems full
+    with patch.multiple(
+        shard_retention, SPARE_GB=1e9, window_rows=lambda _rows: WINDOW_ROWS
+    ):  # the disk always seems full
         run(root, test, ("n1",))
     assert totals["merges"] >= backups // 2
     assert totals["games_expired"]

@@ -33,10 +33,10 @@ from aiohttp import web
 from p2p.api.peer.file_exchange import download_parent_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import build_node_app
-from p2p.exchange.download import DownloadTimeouts
-from p2p.exchange.fetcher import FileFetcher
-from p2p.exchange.send_speed import UploadSpeedMeter
-from p2p.exchange.spread_plans import RelayChainPlanner
+from p2p.exchange.transfer.bandwidth import UploadSpeedMeter
+from p2p.exchange.transfer.chain_planner import RelayChainPlanner
+from p2p.exchange.transfer.fetcher import FileFetcher
+from p2p.exchange.transfer.parallel_download import DownloadTimeouts
 from tests.exchange_files import GAME, FileHolder, fake_net_admitter
 from tests.mesh_nodes import InProcessMesh
 from tests.soak.servers import HOSTS, PORT, hosts

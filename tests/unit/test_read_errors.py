@@ -14,8 +14,8 @@ from managers.machine.format_versions import check_format_versions
 from managers.machine.node_folder import NodeFolder
 from managers.state.ports import LaunchError
 from p2p.consensus.nonvoter.state_copy import read_state_copy
-from p2p.exchange.shard_reader import ShardReaderProcess
-from p2p.exchange.withdrawn_guests import WithdrawnGuests
+from p2p.exchange.audits.withdrawn_guests import WithdrawnGuests
+from p2p.exchange.shard_reader_process import ShardReaderProcess
 from p2p.net.node_client import NodeNotRunningError, fetch_blocking
 from p2p.net.node_socket import RECORD, socket_file_name, write_socket_record
 from p2p.node.data_folder import has_raft_log, has_single_node_log

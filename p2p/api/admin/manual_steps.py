@@ -33,8 +33,8 @@ from p2p.api.schemas.manual_steps import (
 )
 from p2p.api.schemas.requests import EmptyBody, SyncRequest, TrainRequest
 from p2p.api.schemas.responses import QueuedJobResponse, SyncPlanResponse, SyncResponse
-from p2p.exchange.exchange import PeerFileExchange
-from p2p.exchange.job_inputs import READY_S, JobInputFetcher
+from p2p.file_services.file_exchange import PeerFileExchange
+from p2p.file_services.job_inputs import READY_S, JobInputFetcher
 from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 from ringrift_core.game.config_key import ConfigKey

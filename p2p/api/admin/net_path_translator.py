@@ -24,7 +24,7 @@ from p2p.api.node_facade import NodeFacade
 from p2p.api.schemas.net_transfer import AddNetRequest
 from p2p.api.schemas.requests import DistributeRequest, PromoteRequest, RollbackRequest
 from p2p.api.schemas.responses import PromotionsResponse
-from p2p.exchange.catalogue import FileCatalogue
+from p2p.exchange.file_catalogue import FileCatalogue
 from p2p.net.errors import parse_json_body
 from ringrift_core.game.config_key import ConfigKey
 

@@ -22,10 +22,10 @@ from p2p.api.node_facade import NodeFacade
 from p2p.api.public.models import find_model_by_prefix, list_models
 from p2p.api.schemas.net_transfer import AddNetRequest, DryRunRequest, LabelRequest, NetTransferStatus
 from p2p.api.schemas.responses import QueuedJobResponse
-from p2p.exchange.blob_api import send_file
-from p2p.exchange.download import FetchError
 from p2p.exchange.node_files import NodeFiles
-from p2p.exchange.send_speed import UploadSpeedMeter
+from p2p.exchange.transfer.bandwidth import UploadSpeedMeter
+from p2p.exchange.transfer.blob_server import send_file
+from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 from ringrift_core.errors import StorageError

@@ -18,7 +18,7 @@ from managers.state.ports import BusyError
 from managers.state.printable_line import one_line
 from p2p.api.node_facade import NodeFacade
 from p2p.api.schemas.net_transfer import UploadRequest, UploadStatus
-from p2p.exchange.retention import GB
+from p2p.exchange.retention.shard_retention import GB
 from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response, parse_int_param
 from ringrift_core.errors import RingriftError, RulesError

@@ -6,11 +6,11 @@ from managers.deciders.audit.schedule import AuditRequest
 from managers.files.file_ref import FileRef
 from p2p.api.auth_middleware import SENDER
 from p2p.exchange.audits.guest_shards import LISTED_MAX, ShardListing
-from p2p.exchange.blob_api import parse_path_digest
-from p2p.exchange.exchange import PeerFileExchange
-from p2p.exchange.shard_keeper import ShardReplicator
-from p2p.exchange.spread_plans import ChainParentRequest, RelayChainPlanner
-from p2p.exchange.unfinished_games import UnfinishedGameTransfer
+from p2p.exchange.replication.shard_replicator import ShardReplicator
+from p2p.exchange.transfer.blob_server import parse_path_digest
+from p2p.exchange.transfer.chain_planner import ChainParentRequest, RelayChainPlanner
+from p2p.file_services.file_exchange import PeerFileExchange
+from p2p.file_services.unfinished_games import UnfinishedGameTransfer
 from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response, parse_int_param
 from p2p.net.node_calls import CallError

@@ -6,14 +6,14 @@ Nodes of 0.3.0 recruit helpers by calls instead of jobs. They are declined, and 
 from aiohttp import web
 
 from p2p.api.auth_middleware import SENDER
-from p2p.exchange.download import FetchError
-from p2p.exchange.refs import RunCopyRef
-from p2p.exchange.round_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
-from p2p.exchange.run_copies import RunReplicator
-from p2p.exchange.run_helper import DilocoHelper
-from p2p.exchange.shared_runs import SharedRunCoordinator
+from p2p.exchange.messages import RunCopyRef
+from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, raw_json_response
+from p2p.training.diloco_helper import DilocoHelper
+from p2p.training.run_replicator import RunReplicator
+from p2p.training.shared_runs import SharedRunCoordinator
+from p2p.training.weight_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
 from ringrift_core.errors import RingriftError, StorageError
 
 

@@ -23,7 +23,7 @@ from p2p.api.auth_middleware import SENDER
 from p2p.api.node_facade import NodeFacade
 from p2p.api.public.elo_and_config import parse_choice, parse_digest_prefix, parse_game_param
 from p2p.api.single_flight import SingleFlightCache
-from p2p.exchange.exchange import PeerFileExchange
+from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.net.errors import RequestError
 from p2p.net.json_answer import (
     Handlers,

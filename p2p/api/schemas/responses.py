@@ -15,7 +15,7 @@ from managers.runtime.condition import Condition
 from managers.runtime.health import Health
 from managers.state.printable_line import Line
 from managers.state.records.base import StateRecord
-from p2p.exchange.planned_file import PlannedFile
+from p2p.exchange.replication.sync_progress import PlannedFile
 from ringrift_core.registry import RollbackEvent
 
 

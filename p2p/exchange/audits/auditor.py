@@ -17,10 +17,10 @@ from managers.files.file_ref import FileRef
 from managers.files.shard_table import remove_shard
 from managers.jobs.gpu.allocator import cuda_visible_devices
 from p2p.exchange.audits.guest_shards import GuestShardSource
-from p2p.exchange.download import FetchError
-from p2p.exchange.download_installer import validate_manifest
 from p2p.exchange.node_files import NodeFiles
-from p2p.exchange.shard_reader import RESPONSE_S, ShardReaderProcess
+from p2p.exchange.shard_reader_process import RESPONSE_S, ShardReaderProcess
+from p2p.exchange.transfer.download_installer import validate_manifest
+from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.net.node_calls import CallError
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_BYTES_MAX, MANIFEST_SUFFIX, ShardManifest

@@ -18,7 +18,7 @@ from managers.runtime.every import periodic_service
 from managers.state.records.learners import DataCount
 from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S
 from p2p.exchange.node_files import NodeFiles, current_leader
-from p2p.exchange.replicas import LiveNodes
+from p2p.exchange.replication.placement import LiveNodes
 
 OFFER_S = 60.0
 OFFERS_MAX = 16  # in one pass; then the newest come first again

@@ -16,8 +16,8 @@ from pydantic import Field, ValidationError
 from managers.audit.guest_shard_rules import is_auditable, matches_listing, replay_window_start
 from managers.files.file_ref import FileRef, PeerMessage
 from managers.runtime.token_bucket import TokenBucket
-from p2p.exchange.download import FetchError
 from p2p.exchange.node_files import NodeFiles
+from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.net.node_calls import CallError
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import ShardManifest

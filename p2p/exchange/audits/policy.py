@@ -18,8 +18,8 @@ from managers.local_node import LocalNode
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import periodic_service
 from managers.state.records.members import LEADER, NodeOrigin
-from p2p.exchange.refs import Withdrawals
-from p2p.exchange.withdrawn_guests import BYTES_MAX, WithdrawnGuests
+from p2p.exchange.audits.withdrawn_guests import BYTES_MAX, WithdrawnGuests
+from p2p.exchange.messages import Withdrawals
 from p2p.net.node_calls import CallError, SignedClient
 
 PASS_S = 5.0

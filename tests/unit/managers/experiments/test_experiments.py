@@ -12,7 +12,7 @@ from managers.experiments.report import build_report
 from managers.state import commands
 from managers.state.records.experiments import EXPERIMENTS_MAX, RUNNING_MAX
 from managers.state.records.tasks import TrialOutcome
-from p2p.exchange.net_eviction import unneeded_nets
+from p2p.exchange.retention.net_eviction import unneeded_nets
 from ringrift_core.config.cluster_scope import validate_cluster_values
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.errors import RulesError

@@ -8,7 +8,7 @@ from managers.state.commands import LabelNet, QueueGauntlet
 from managers.state.records import learners, net_labels
 from managers.state.records.net_labels import choose_free_name, normalize_name
 from managers.state.records.tasks import GateOptions
-from p2p.exchange.net_eviction import unneeded_nets
+from p2p.exchange.retention.net_eviction import unneeded_nets
 from ringrift_core.errors import RulesError
 from tests.commanded import GAME, StateBuilder, add_net_command, digest, gauntlet_outcome
 

@@ -17,7 +17,7 @@ from managers.promotion.tickets import PromotionRequest, PromotionTicket, ticket
 from p2p.api.admin import net_path_translator
 from p2p.api.admin.net_path_translator import NOT_HERE_YET, OLD_LEADER_MESSAGE, NetPathTranslator
 from p2p.api.leader_forwarder import FORWARDED_BY, BodyTranslation
-from p2p.exchange.catalogue import FileCatalogue
+from p2p.exchange.file_catalogue import FileCatalogue
 from p2p.net.errors import RequestError
 from ringrift_core.commands.net import export_net_file
 from ringrift_core.errors import RulesError

@@ -10,7 +10,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
-from p2p.exchange.refs import ChunkList, ManifestPage
+from p2p.exchange.messages import ChunkList, ManifestPage
 from p2p.net.connection_limits import create_limited_runner
 from p2p.net.connection_places import ConnectionLimits
 from p2p.net.errors import error_middleware

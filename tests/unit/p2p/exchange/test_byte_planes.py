@@ -6,7 +6,7 @@ import zlib
 
 import pytest
 
-from p2p.exchange.byte_planes import HEADER, InvalidFrameError, decode_frames, encode_frame
+from p2p.exchange.transfer.weight_compression import HEADER, InvalidFrameError, decode_frames, encode_frame
 
 BOMB = zlib.compress(bytes(100_000))
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from aiohttp.test_utils import make_mocked_request
 
-from p2p.exchange.refs import compute_root_digest
+from p2p.exchange.messages import compute_root_digest
 from ringrift_core.blob import CHUNK_BYTES, BlobRef, hash_file_chunks
 from tests.exchange_files import GAME, FileHolder, advancing_clock, build_catalogue, random_content, write_fake_shard
 

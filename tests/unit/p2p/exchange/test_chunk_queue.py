@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2p.exchange.chunk_queue import ChunkQueue
+from p2p.exchange.transfer.chunk_queue import ChunkQueue
 
 
 def test_runs_come_from_the_front_without_what_is_here():

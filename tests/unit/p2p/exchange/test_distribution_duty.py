@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 
 from managers.cluster.net_reports import PendingNetDownload
-from p2p.exchange.distribution_duty import DEADLINE_MIN_S, ChampionInstallMonitor
+from p2p.exchange.replication.model_replicator import DEADLINE_MIN_S, ChampionInstallMonitor
 from ringrift_core.config.schema import Settings
 from tests.commanded import A, StateBuilder
 from tests.lone_node import StubNode

@@ -6,10 +6,10 @@ from types import SimpleNamespace
 import pytest
 
 from managers.files.file_ref import FileKind, FileRef
-from p2p.exchange import handover
-from p2p.exchange.download import FetchError
-from p2p.exchange.handover import DrainHandover
-from p2p.exchange.replicas import LiveNodes
+from p2p.exchange.replication import drain_handover
+from p2p.exchange.replication.drain_handover import DrainHandover
+from p2p.exchange.replication.placement import LiveNodes
+from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.config.schema import Settings
 from tests.commanded import StateBuilder
 from tests.lone_node import StubNode
@@ -90,7 +90,7 @@ def test_nets_of_nodes_that_stay_are_not_copied():
 
 def test_nets_that_nobody_needs_may_get_lost(monkeypatch: pytest.MonkeyPatch):
     files = Files(LiveNodes("b", frozenset("ab"), draining=frozenset("a")), a=[ref("1"), ref("2")])
-    monkeypatch.setattr(handover, "unneeded_nets", lambda _state: frozenset({"1" * 64}))
+    monkeypatch.setattr(drain_handover, "unneeded_nets", lambda _state: frozenset({"1" * 64}))
     assert files.list_unreplicated("a") == "2"
     assert files.looks() == "2"
 

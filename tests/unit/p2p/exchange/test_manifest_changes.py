@@ -3,9 +3,8 @@
 import random
 
 from managers.files.file_ref import FileRef
-from p2p.exchange.manifest_changes import CHANGES_MAX, ManifestChangeLog
+from p2p.exchange.messages import CHANGES_MAX, PAGE_MAX, ManifestChangeLog, ManifestPage, compute_root_digest
 from p2p.exchange.peer_manifests import PeerManifest
-from p2p.exchange.refs import PAGE_MAX, ManifestPage, compute_root_digest
 from tests.unit.p2p.exchange.test_peer_manifests import ref
 
 

@@ -11,9 +11,9 @@ import pytest
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import Enqueue
 from managers.state.records.tasks import SelfplayTask
-from p2p.exchange import net_eviction
-from p2p.exchange.net_eviction import choose_evicted_nets, unneeded_nets
-from p2p.exchange.net_retention import NetRetention
+from p2p.exchange.retention import net_eviction
+from p2p.exchange.retention.net_eviction import choose_evicted_nets, unneeded_nets
+from p2p.exchange.retention.net_retention import NetRetention
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import ExchangeSettings
@@ -112,7 +112,7 @@ def test_a_full_rented_disk_loses_ended_runs_and_idle_rivals_but_nothing_of_a_ru
     for path in kept + deleted:
         make_folder(path.parent)
         path.write_bytes(b"weights")
-    monkeypatch.setattr("p2p.exchange.net_retention.ENDED_RUNS_BYTES", 5)
+    monkeypatch.setattr("p2p.exchange.retention.net_retention.ENDED_RUNS_BYTES", 5)
     monkeypatch.setattr(shutil, "disk_usage", lambda _path: SimpleNamespace(free=0))
     jobs = SimpleNamespace(training_jobs=[cluster.job(running)])
     NetRetention(StubNode(cluster, RENTED[0], settings=Settings(), folder=folder, jobs=jobs)).delete_unneeded()

@@ -10,8 +10,8 @@ from pydantic import ValidationError
 
 from managers.files.file_ref import FileRef
 from p2p.exchange import peer_manifests
+from p2p.exchange.messages import PAGE_MAX, ChunkList, ManifestPage, compute_root_digest, paginate_refs
 from p2p.exchange.peer_manifests import MISMATCHES_MAX, ManifestLimits, PeerManifest, PeerManifestCache
-from p2p.exchange.refs import PAGE_MAX, ChunkList, ManifestPage, compute_root_digest, paginate_refs
 from ringrift_core.blob import CHUNK_BYTES, BlobRef
 
 

@@ -3,7 +3,7 @@
 from collections import Counter
 
 from managers.files.file_ref import FileRef
-from p2p.exchange.replicas import LiveNodes, choose_replica_nodes, fit_shards_to_quota, shards_to_replicate
+from p2p.exchange.replication.placement import LiveNodes, choose_replica_nodes, fit_shards_to_quota, shards_to_replicate
 
 NODES = frozenset("abcdefgh")
 DIGESTS = [f"{number:064x}" for number in range(400)]

@@ -12,8 +12,8 @@ from managers.files.shard_table import ShardTable
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import ReportDataCount
 from managers.state.records.learners import DataCount
-from p2p.exchange import retention
-from p2p.exchange.retention import ShardRetention, find_expired_shards
+from p2p.exchange.retention import shard_retention
+from p2p.exchange.retention.shard_retention import ShardRetention, find_expired_shards
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from tests.commanded import single_node
@@ -53,7 +53,7 @@ def test_games_within_two_windows_stay_and_those_that_others_have_go_first(tmp_p
 def test_old_games_are_deleted_only_when_the_disk_gets_full(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, free_gb: float, left: int
 ):
-    monkeypatch.setattr(retention, "FREED_GB", 0.0)
+    monkeypatch.setattr(shard_retention, "FREED_GB", 0.0)
     folder = NodeFolder(tmp_path)
     for it in range(8):
         write_fake_shard(folder.shards(GAME), random_content(0.1, seed=it), hour=it, rows=ROWS)
@@ -76,4 +76,4 @@ def test_old_games_are_deleted_only_when_the_disk_gets_full(
 @pytest.mark.parametrize(("lacking", "deleted"), [(-50, [0, 1]), (20, [0, 1]), (21, [0, 1, 3]), (999, [0, 1, 3, 5])])
 def test_an_audited_guest_deletes_what_has_left_the_window_and_then_copies(lacking, deleted):
     mine = [SimpleNamespace(game=GAME, at=at, own=at % 2 == 0, size_bytes=10) for at in reversed(range(6))]
-    assert [it.at for it in retention.choose_guest_evictions(mine, {GAME: 2}, lacking)] == deleted
+    assert [it.at for it in shard_retention.choose_guest_evictions(mine, {GAME: 2}, lacking)] == deleted

@@ -15,10 +15,10 @@ from managers.state.records.tasks import (
     TrainingTask,
     required_nets,
 )
-from p2p.exchange.partial_file import PartialFile
-from p2p.exchange.pass_tracker import SyncPassTracker
-from p2p.exchange.rate_limiter import BandwidthLimiter
-from p2p.exchange.refs import ChunkList
+from p2p.exchange.messages import ChunkList
+from p2p.exchange.replication.sync_progress import SyncPassTracker
+from p2p.exchange.transfer.bandwidth import BandwidthLimiter
+from p2p.exchange.transfer.incoming_files import PartialFile
 from ringrift_core.blob import BlobRef
 
 GAME = "hex8_2p"

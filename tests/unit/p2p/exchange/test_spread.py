@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2p.exchange.spread import RelayChain
+from p2p.exchange.transfer.relay_chain import RelayChain
 
 CHUNKS = 384  # of 48 MiB
 SOURCE = "source"

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from managers.files.file_ref import FileKind
-from p2p.exchange import transfer_slots as module
-from p2p.exchange.transfer_slots import TransferSlots
+from p2p.exchange.transfer import bandwidth as module
+from p2p.exchange.transfer.bandwidth import TransferSlots
 from tests.virtual_time import run_virtual
 
 

@@ -1,0 +1,240 @@
+"""VerifyingShardFetcher: fetches shards for this node, and has those that only guests hold read before they are kept.
+
+This is for guests that are not audited (audits/). Such a guest's shard is kept, listed, trained on and counted only
+after a node that is not a guest has replayed its games. That is the node that takes the first copy (replication/placement.py); the
+others copy it from there. A shard must match a job, and a merged one must consist of parts that were checked. A guest
+whose shard fails the check is skipped for a while, and the log names it.
+
+Some games are also searched again by the net that their player names. A guest that does something else, or whose games
+do not replay, is accused: its games are no longer used (withdrawn_guests.py), and the leader gives it no jobs
+(managers/audit/member_reliability.py) until a person restores it.
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from functools import partial
+from pathlib import Path
+from typing import NoReturn
+
+from managers.audit.guest_shard_rules import matches_listing
+from managers.deciders.audit.schedule import OWN_DUTY, SCREENED_GAMES
+from managers.files.file_ref import FileRef
+from managers.runtime.condition import Condition, ConditionType
+from managers.runtime.token_bucket import TokenBucket
+from managers.state.records.learners import DataCount
+from p2p.exchange.node_files import NodeFiles
+from p2p.exchange.replication.placement import Holders
+from p2p.exchange.shard_reader_process import ShardReaderProcess
+from p2p.exchange.transfer.download_installer import find_local_file
+from p2p.exchange.transfer.parallel_download import FetchError, Throttle, no_throttle
+from ringrift_core.errors import StorageError
+from ringrift_core.selfplay.manifest import ShardManifest
+from ringrift_core.selfplay.reading import ShardReadRequest, ShardReadResponse
+from ringrift_core.selfplay.suspicion import LOW_COVERAGE, AuditCounts, AuditCoverage, CheatingTest
+
+INVALID_BLOCK_S = 3600.0  # for which a guest is left alone after a shard that is not what it should be
+SILENT_BLOCK_S = 60.0  # the same after one that could not be fetched
+AHEAD_S = 3600.0  # by which the clock of a guest may be ahead
+SEARCH_S = 5.0  # after which no further game of a shard is searched again
+SEARCH_BURST_S = 60.0  # of searches for a new guest, before its share of games shrinks to fit OWN_DUTY
+REJECTED_MAX = 100_000  # shards that are remembered
+
+
+class VerifyingShardFetcher:
+    """The other nodes as a source of shards."""
+
+    def __init__(self, files: NodeFiles, reader: ShardReaderProcess) -> None:
+        self._files, self._node = files, files.node
+        self._reader = reader
+        self._compared: dict[str, AuditCounts] = defaultdict(
+            AuditCounts
+        )  # the games of each guest with second searches
+        self._coverage: dict[str, AuditCoverage] = defaultdict(AuditCoverage)  # by guest
+        self._budgets: dict[str, TokenBucket] = {}  # seconds of searches, by guest
+        self._rejections: dict[str, str] = {}  # why the latest shard of a guest was rejected, if it was
+        self._until: dict[str, float] = {}  # when each guest that is left alone is asked again
+        self._counted_until: dict[
+            str, dict[str, float]
+        ] = {}  # by guest and configuration; see `without_already_counted`
+
+    @property
+    def blocked_guests(self) -> frozenset[str]:
+        """The guests of which no shard is fetched now."""
+        now = self._node.clock()
+        return (
+            frozenset(guest for guest, until in self._until.items() if until > now)
+            | self._files.withdrawn.member_reasons.keys()
+        )
+
+    @property
+    def conditions(self) -> Iterator[Condition]:
+        """The guests whose games are being rejected, or cannot be searched again."""
+        for guest, reason in tuple(self._rejections.items()):
+            if guest in self._node.state.members:
+                yield Condition(
+                    type=ConditionType.GAMES_UNVERIFIED,
+                    message=f"games of {guest} are not being used",
+                    detail=f"its latest shard cannot be verified: {reason}",
+                    remedy="upgrade the machine, or remove it",
+                    node=guest,
+                    subject="rejected",
+                )
+        for guest, coverage in tuple(self._coverage.items()):
+            if coverage.is_low and guest in self._node.state.members:
+                yield Condition(
+                    type=ConditionType.GAMES_UNVERIFIED,
+                    message=f"games of {guest} are only partly verified",
+                    remedy=LOW_COVERAGE,
+                    node=guest,
+                    subject="coverage",
+                )
+
+    def without_withdrawn(self, holders: Holders) -> Holders:
+        """The same without the shards of withdrawn guests, as far as this node knows them; reads the disk."""
+        if not self._files.withdrawn.known:
+            return holders
+        makers = ((sha256, self._find_producing_guest(holdings)) for sha256, holdings in holders.items())
+        return {sha256: holders[sha256] for sha256, maker in makers if maker not in self._files.withdrawn}
+
+    def without_already_counted(self, holders: Holders, guests: Collection[str]) -> Holders:
+        """The same without the shards that only one of `guests` lists, and that counted before this node kept it.
+
+        In a large cluster the node that has counted them may no longer be a neighbour, and they must not count twice.
+        """
+        learners = self._node.state.learners.values()
+        self._counted_until = counted = {
+            guest: self._counted_until[guest]
+            if guest in self._counted_until
+            else {it.game: it.data[guest].newest_at for it in learners if guest in it.data}
+            for guest in guests
+        }
+
+        if not counted:
+            return holders
+
+        def has_counted(node: str, ref: FileRef) -> bool:
+            return node in counted and ref.at <= counted[node].get(ref.game, -1)
+
+        return {
+            sha256: holdings for sha256, holdings in holders.items() if not has_counted(*holdings[0])
+        }  # guests come last
+
+    def _find_producing_guest(self, holdings: Sequence[tuple[str, FileRef]]) -> str | None:
+        """The guest that made a shard, if one did."""
+        node, ref = holdings[0]  # guests come last
+        own = node if ref.own and self._node.state.is_guest(node) else None
+        return ref.guest or own or self._files.table.guests.find_producer(ref.game, ref.stem)
+
+    async def fetch(
+        self, ref: FileRef, holders: Holders, guests: Collection[str], throttle: Throttle = no_throttle
+    ) -> Path:
+        """Fetch a shard from its holders; FetchError or StorageError if it is not here after that."""
+        holdings = holders[ref.sha256]
+        nodes = [node for node, _ in holdings]
+        if not set(guests).issuperset(nodes):
+            return await self._files.fetcher.fetch(ref.sha256, "shard", ref.game, nodes, ref, throttle)
+        guest, ref = next(((node, it) for node, it in holdings if it.own), holdings[0])
+        try:
+            await self._fetch_merge_parts(ref, holders, guests)
+            read = partial(self._verify_and_count, guest, ref)
+            return await self._files.fetcher.fetch(ref.sha256, "shard", ref.game, nodes, ref, throttle, read)
+        except (FetchError, StorageError):
+            if ref.sha256 not in self._files.table.rejected:
+                self._block_guest(guest, SILENT_BLOCK_S)
+            raise
+
+    async def _fetch_merge_parts(self, merged: FileRef, holders: Holders, guests: Collection[str]) -> None:
+        """Fetch the parts of a merged shard that are not here, because it is compared with them."""
+        here = {path.stem for path in await asyncio.to_thread(self._local_merge_parts, merged)}
+        lacking = {*merged.parts} - here
+        for ref in [it[0][1] for it in holders.values() if it[0][1].stem in lacking] if lacking else ():
+            if not ref.parts:
+                await self.fetch(ref, holders, guests)
+
+    def _local_merge_parts(self, merged: FileRef) -> tuple[Path, ...]:
+        paths = (find_local_file(self._node.folder, stem, "shard", merged.game) for stem in merged.parts)
+        return tuple(path for path in paths if path is not None)
+
+    async def _verify_and_count(self, guest: str, ref: FileRef, path: Path, manifest: bytes) -> None:
+        """Read a shard that has come from a guest, and count its games; FetchError if it must not be kept.
+
+        `path` is that of its arrays, with the manifest beside them.
+        """
+        parsed = ShardManifest.parse(manifest)
+        result = ShardReadResponse(problem=self._find_manifest_mismatch(ref, parsed))
+        if not result.problem:
+            result = await (
+                self._verify_merged_shard(guest, ref, path)
+                if ref.parts
+                else self._replay_and_audit(guest, parsed, path)
+            )
+        if result.is_false:
+            await self._withdraw_guest(guest, ref, result.problem)
+        if result.problem:
+            self._block_guest(guest, INVALID_BLOCK_S)
+            raise FetchError(
+                f"shard {ref.stem} of {guest} was discarded, and its other shards are ignored for an hour: "
+                f"{result.problem}"
+            )
+        made = DataCount()  # the games of a merged shard have counted
+        if not ref.parts:
+            found = self._compared[guest] + result.compared
+            if fault := CheatingTest().find_violation(found):
+                await self._withdraw_guest(guest, ref, fault)
+            self._compared[guest] = CheatingTest().reset_cleared_counts(found)
+            newest_at = min(ref.at, self._node.clock())
+            made = DataCount(games=result.games, rows=result.rows, evaluations=result.evaluations, newest_at=newest_at)
+        self._rejections.pop(guest, None)
+        known = self._node.state.learner(ref.game).data.get(guest, DataCount())
+        await asyncio.to_thread(self._files.table.guests.record_shard, ref, guest, made, known)
+
+    async def _withdraw_guest(self, guest: str, ref: FileRef, fault: str) -> NoReturn:
+        self._compared.pop(guest, None)
+        await asyncio.to_thread(self._files.withdrawn.set_withdrawal, guest, fault)
+        raise FetchError(f"discarded shard {ref.stem} and all other shards from {guest}: {fault}")
+
+    async def _replay_and_audit(self, guest: str, manifest: ShardManifest, path: Path) -> ShardReadResponse:
+        """Replay a shard, and search some of its games again: fewer as the guest's part of the budget runs out."""
+        if problem := self._files.requested_selfplay().mismatch_reason(guest, manifest):
+            self._reject_shard(guest, manifest.blob.sha256, problem)
+        player = await self._files.fetch_shard_player(manifest)
+        self._budgets = {name: it for name, it in self._budgets.items() if name in self._node.state.members}
+        budget = self._budgets.setdefault(guest, TokenBucket(OWN_DUTY, SEARCH_BURST_S))
+        budget.per_s = OWN_DUTY / len(self._budgets)
+        share = self._compared[guest].next_audit_share * budget.fill_level(self._node.clock())
+        query = ShardReadRequest(shard=path, replay=True, player=player, share=share, games_max=SCREENED_GAMES,
+                            limit_s=SEARCH_S)  # fmt: skip
+        result = await self._reader.query(query)
+        self._coverage[guest] = self._coverage[guest].add(result.games, result.auditable)
+        budget.spend(result.searched_s, self._node.clock())
+        return result
+
+    async def _verify_merged_shard(self, guest: str, ref: FileRef, path: Path) -> ShardReadResponse:
+        parts = await asyncio.to_thread(self._local_merge_parts, ref)
+        if len(set(parts)) < len(ref.parts):
+            self._reject_shard(guest, ref.sha256, "it was merged from shards that no node has checked")
+        result = await self._reader.query(ShardReadRequest(shard=path, replay=True, parts=parts))
+        if not result.problem and len(result.found) < len(parts):
+            return ShardReadResponse(problem="it is missing games from the shards that it was merged from")
+        return result
+
+    def _reject_shard(self, guest: str, sha256: str, reason: str) -> NoReturn:
+        """Never fetch a shard again. An honest guest may have such shards after a long absence."""
+        rejected = self._files.table.rejected
+        rejected[sha256], self._rejections[guest] = None, reason
+        if len(rejected) > REJECTED_MAX:
+            del rejected[next(iter(rejected))]
+        raise FetchError(f"shard {sha256[:16]} of {guest} was discarded: {reason}")
+
+    def _find_manifest_mismatch(self, ref: FileRef, manifest: ShardManifest) -> str:
+        """What is wrong with the manifest of a guest's shard; "" if nothing."""
+        if not matches_listing(ref, manifest):
+            return "it does not match its node's file list"
+        return "its date is in the future" if ref.at > self._node.clock() + AHEAD_S else ""
+
+    def _block_guest(self, guest: str, for_s: float) -> None:
+        """Fetch no shard of a guest for a while."""
+        now = self._node.clock()
+        self._until = {name: until for name, until in self._until.items() if until > now}
+        self._until[guest] = max(now + for_s, self._until.get(guest, 0.0))

@@ -1,0 +1,222 @@
+"""FileCatalogue: the files in this node's folders that other nodes may fetch, by SHA-256.
+
+These are the shards of the node's table, nets of the registry, matches, gauntlets and, unlisted, parts of gauntlets;
+never a `canonical_` file, which is a copy of a net. Nothing is copied or written. A shard is offered under the digest
+in its manifest, any other file under its computed digest, if that agrees with its name.
+"""
+
+import asyncio
+import os
+import threading
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from managers.files.file_ref import SIZE_MAX, FileKind, FileRef
+from managers.files.scanned_folder import SCAN_S, FileStamp, ScannedFolder, file_stamp
+from managers.files.shard_table import ShardTable
+from managers.machine.node_folder import NodeFolder
+from managers.runtime.condition import Condition, ConditionType, Severity
+from p2p.exchange.messages import NET_CHUNK_BYTES, ChunkList, ManifestChangeLog, compute_root_digest
+from ringrift_core.blob import CHUNK_BYTES, BlobRef, hash_file_chunks
+from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.game.config_key import CONFIG_KEYS
+from ringrift_core.registry import ModelRegistry
+from ringrift_core.selfplay.manifest import STEM, STEM_DIGITS
+from ringrift_core.storage import UnreadableError
+
+RECORD = ".json"  # suffix of matches, gauntlets and parts of them
+LISTS_MAX = 32  # chunk lists that are kept in memory
+UNLISTED_MAX = 100  # unlisted files that are served by digest; the oldest are dropped
+
+
+@dataclass(frozen=True, slots=True)
+class CatalogueSnapshot:
+    """The result of a scan."""
+
+    refs: tuple[FileRef, ...]  # newest first
+    paths: Mapping[str, Path]  # by digest; the table of shards has theirs
+    root: str
+
+    def filter_refs(self, kind: FileKind | None, game: str | None) -> tuple[FileRef, ...]:
+        """Return the references of a kind and a configuration, None for any."""
+        return tuple(ref for ref in self.refs if kind in {None, ref.kind} and game in {None, ref.game})
+
+
+class FileCatalogue:
+    """The files that this node offers. It reads the disk: for any number of threads, but not the event loop's."""
+
+    def __init__(
+        self,
+        folder: NodeFolder,
+        shards: ShardTable,
+        monotonic: Callable[[], float],
+        lists_copies: Callable[[], bool] = lambda: True,
+    ) -> None:
+        """Copied shards are always served, but listed only while `lists_copies`."""
+        self._lists_copies = lists_copies
+        self.folder = folder
+        self.shards = shards
+        self._listed_shards: tuple[FileRef, ...] = ()
+        self._monotonic = monotonic
+        self._registry = ModelRegistry(folder.models)
+        self._folders = tuple(self._build_folder_scanners(folder))
+        self._lock = threading.Lock()
+        self._thread = ThreadPoolExecutor(1, thread_name_prefix="catalogue")
+        self._scanned_at = -SCAN_S
+        self._contents = CatalogueSnapshot((), {}, compute_root_digest(()))
+        self._lists: dict[tuple[Path, int], tuple[FileStamp, tuple[str, ...]]] = {}
+        self._verified: dict[str, ChunkList] = {}  # of nets that came from other nodes, until they are found here
+        self.changes = ManifestChangeLog()
+        self.unlisted: dict[str, Path] = {}  # files that are served by digest but not listed
+
+    @property
+    def last_scan(self) -> CatalogueSnapshot:
+        """The result of the last scan; does not read the disk."""
+        return self._contents
+
+    def list_conditions(self, node: str) -> Iterator[Condition]:
+        """One condition if files cannot be listed, read or deleted; does not read the disk."""
+        errors = [*self.shards.io_errors, *(folder.problem or folder.read_error for folder in self._folders)]
+        if error := next(filter(None, errors), ""):
+            yield Condition(
+                type=ConditionType.FILES_INACCESSIBLE,
+                reason="IoError",
+                severity=Severity.WARNING,
+                message=f"Some files of this node are not accessible: {error}.",
+                remedy="Check the disk, and the owner and permissions of the data folder.",
+                node=node,
+            )
+
+    def read_contents(self) -> CatalogueSnapshot:
+        """Return the current files, as of a scan at most SCAN_S old. Files that cannot be read are left out."""
+        with self._lock:
+            shards = self.shards.list_shards_blocking()
+            if self._scan_folders() or shards is not self._listed_shards:
+                listed = shards if self._lists_copies() else [ref for ref in shards if ref.own]
+                before, self._contents, self._listed_shards = (
+                    self._contents,
+                    _build_snapshot(self._folders, listed),
+                    shards,
+                )
+                self.changes.add(before.root, before.refs, self._contents.refs)
+            return self._contents
+
+    async def contents(self) -> CatalogueSnapshot:
+        """`read_contents` for the event loop; it has a thread of its own, because the first scan may take long."""
+        return await asyncio.get_running_loop().run_in_executor(self._thread, self.read_contents)
+
+    def serve_unlisted(self, sha256: str, path: Path) -> None:
+        """Serve a file by its digest without listing it, in place of what its path held before."""
+        with self._lock:
+            self.unlisted = {digest: it for digest, it in self.unlisted.items() if it != path}
+            self.unlisted[sha256] = path
+            while len(self.unlisted) > UNLISTED_MAX:
+                del self.unlisted[next(iter(self.unlisted))]
+
+    def cache_verified_chunks(self, sha256: str, content: ChunkList) -> None:
+        """Remember the verified chunks of a net that is about to be registered, so that it is not read for them."""
+        self._verified[sha256] = content
+        while len(self._verified) > LISTS_MAX:
+            self._verified.pop(next(iter(self._verified)), None)  # the thread that scans takes them, too
+
+    def find_path(self, sha256: str) -> Path | None:
+        """Return the path of a file that other nodes may fetch; None when it is not here."""
+        if (
+            path := self.shards.find_path(sha256) or self.last_scan.paths.get(sha256) or self.unlisted.get(sha256)
+        ) is not None:
+            return path
+        if self._is_on_disk(sha256):  # the state may name a file that is newer than the last scan
+            with self._lock:
+                self._scanned_at = -SCAN_S
+        return self.read_contents().paths.get(sha256) or self.shards.find_path(sha256)
+
+    def read_chunk_digests(self, sha256: str, chunk_bytes: int = CHUNK_BYTES) -> tuple[int, tuple[str, ...]] | None:
+        """Return the size of a file and the digests of its chunks; None when it is missing or damaged."""
+        self.read_contents()
+        path = self.find_path(sha256)
+        stamp = None if path is None else file_stamp(path)
+        if path is None or stamp is None:
+            return None
+        with self._lock:
+            known = self._lists.get((path, chunk_bytes))
+        if known is None or known[0] != stamp:
+            try:
+                ref, chunks = hash_file_chunks(path, chunk_bytes)
+            except StorageError:
+                return None
+            if ref.sha256 != sha256:
+                return None
+            with self._lock:
+                self._cache_chunk_digests(path, chunk_bytes, stamp, chunks)
+            return stamp[0], chunks
+        return stamp[0], known[1]
+
+    def _is_on_disk(self, sha256: str) -> bool:
+        """Whether a net or record has the name for this digest; far cheaper than a scan."""
+        records = (scanned.folder / f"{sha256[:STEM_DIGITS]}{RECORD}" for scanned in self._folders)
+        return any(map(os.path.exists, (self.folder.net(sha256), *records)))
+
+    def _cache_chunk_digests(self, path: Path, chunk_bytes: int, stamp: FileStamp, chunks: tuple[str, ...]) -> None:
+        """Remember the digests of a file's chunks. The caller holds the lock."""
+        self._lists[path, chunk_bytes] = stamp, chunks
+        while len(self._lists) > LISTS_MAX:
+            del self._lists[next(iter(self._lists))]
+
+    def _scan_folders(self) -> bool:
+        """Scan all folders, if that is due; return whether anything has changed."""
+        if (now := self._monotonic()) - self._scanned_at < SCAN_S:
+            return False
+        changed = [scanned.scan(now) for scanned in self._folders]
+        self._scanned_at = self._monotonic()
+        return any(changed)
+
+    def _build_folder_scanners(self, folder: NodeFolder) -> Iterator[ScannedFolder]:
+        for game in map(str, CONFIG_KEYS):
+            yield ScannedFolder(folder.results(game), partial(self._read_result_ref, "match", game), RECORD)
+            yield ScannedFolder(folder.gauntlets(game), partial(self._read_result_ref, "gauntlet", game), RECORD)
+            yield ScannedFolder(folder.parts(game), partial(self._read_result_ref, "part", game), RECORD)
+        yield ScannedFolder(self._registry.files.versions, self._read_net_ref, "", is_index=True)
+
+    def _read_net_ref(self, path: Path) -> FileRef | None:
+        try:
+            game = str(self._registry.find(path.stem).key) if len(path.stem) == 64 else None
+        except (RulesError, StorageError):
+            return None
+        return None if game is None else self._compute_ref("net", game, path, NET_CHUNK_BYTES)
+
+    def _read_result_ref(self, kind: FileKind, game: str, path: Path) -> FileRef | None:
+        return self._compute_ref(kind, game, path, CHUNK_BYTES) if STEM.fullmatch(path.stem) else None
+
+    def _compute_ref(self, kind: FileKind, game: str, path: Path, chunk_bytes: int) -> FileRef | None:
+        """Return the reference of a file; None when it is missing, or its digest does not begin with its name."""
+        stamp, known = file_stamp(path), self._verified.pop(path.stem, None)
+        if stamp is None or not 0 < stamp[0] <= SIZE_MAX:
+            return None
+        if known is not None and (known.size_bytes, known.chunk_bytes) == (stamp[0], chunk_bytes):
+            blob, chunks = BlobRef(path.stem, stamp[0], known.digest), known.chunks
+        else:
+            try:
+                blob, chunks = hash_file_chunks(path, chunk_bytes)
+            except UnreadableError:
+                raise
+            except StorageError:
+                return None
+        if not blob.sha256.startswith(path.stem):
+            return None
+        if kind == "net":  # all nodes ask for its chunks as soon as it is champion
+            self._cache_chunk_digests(path, chunk_bytes, stamp, chunks)
+        at = max(0, stamp[1] // 10**9)
+        return FileRef(
+            kind=kind, game=game, sha256=blob.sha256, size_bytes=blob.size_bytes, chunks=blob.chunks, at=at, own=True
+        )
+
+
+def _build_snapshot(folders: Iterable[ScannedFolder], shards: Iterable[FileRef]) -> CatalogueSnapshot:
+    """Keep one reference for each digest."""
+    found = {ref.sha256: (ref, scanned.folder / name) for scanned in folders for name, ref in scanned}
+    listed = (ref for ref, _ in found.values() if ref.kind != "part")  # the state names the nodes that have parts
+    refs = tuple(sorted((*shards, *listed), key=lambda ref: ref.sort_key))
+    return CatalogueSnapshot(refs, {sha256: path for sha256, (_, path) in found.items()}, compute_root_digest(refs))

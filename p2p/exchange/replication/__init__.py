@@ -1,0 +1,4 @@
+"""Decides which nodes hold copies of shards, nets and results, and runs the services that fetch those copies.
+
+Open first: placement.py.
+"""

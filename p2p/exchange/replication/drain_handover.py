@@ -1,0 +1,120 @@
+"""HANDOVER: copies files from nodes that may soon be gone, because they are draining or spot instances.
+
+Shards are copied by SHARD_SYNC. This service does the same for nets, matches and gauntlets, of which other nodes fetch
+only what they need. It also finds out what a node has that no other node has, so that its machine can be switched off.
+Of a guest's files only those are copied that its jobs can have made, so it cannot add invented matches to the ratings.
+
+Of audited guests only results are copied, by the leader. MODEL_SYNC fetches the nets that it needs.
+"""
+
+import asyncio
+import logging
+from collections.abc import Collection, Iterator
+
+from managers.deciders.audit.trust import TrustPolicy
+from managers.files.file_ref import KINDS, FileRef
+from managers.files.scanned_folder import SCAN_S
+from managers.runtime.every import periodic_service
+from p2p.exchange.audits.guest_handover import GuestHandover
+from p2p.exchange.node_files import NodeFiles
+from p2p.exchange.replication.placement import LiveNodes, holder_names, shards_to_replicate
+from p2p.exchange.retention.net_eviction import unneeded_nets
+from p2p.exchange.transfer.parallel_download import FetchError
+from ringrift_core.errors import StorageError
+
+POLL_S = 5.0
+STEP_S = 900.0  # for one pass, its fetches included
+FETCHES_PER_PASS = 16  # then the newest manifests count
+FAILED_MAX = 10_000  # digests that are remembered
+
+logger = logging.getLogger(__name__)
+
+
+class DrainHandover:
+    """Fetches files that only such nodes hold, and finds what only one node has."""
+
+    def __init__(self, files: NodeFiles, guests: GuestHandover) -> None:
+        self._guests = guests
+        self._files, self._node = files, files.node
+        self._failed: dict[str, None] = {}  # files that could not be fetched; they are tried again after all others
+        self.service = periodic_service("HANDOVER", POLL_S, self.copy_at_risk_files, timeout_s=STEP_S)
+
+    async def copy_at_risk_files(self) -> int:
+        """Fetch what this node should copy, by the manifests that SHARD_SYNC has read; return how many files came."""
+        alive = self._files.live_nodes()
+        wanted = await self._find_at_risk_files(alive.without_audited)
+        if alive.audited:
+            wanted += await self._guests.find_uncopied_results(alive)
+        wanted.sort(key=lambda it: it[0].sha256 in self._failed)
+        return sum([await self._try_fetch(ref, holders) for ref, holders in wanted[:FETCHES_PER_PASS]])
+
+    async def _find_at_risk_files(self, alive: LiveNodes) -> list[tuple[FileRef, list[str]]]:
+        leaving = (alive.draining | alive.spot) - {alive.me}
+        if not leaving or alive.me not in alive.non_draining:
+            return []
+        mine = {ref.sha256 for ref in (await self._files.catalogue.contents()).refs} | unneeded_nets(self._node.state)
+        wanted = list[tuple[FileRef, list[str]]]()
+        for kind in (it for it in KINDS if it != "shard"):
+            holders = self._files.peers.holders_by_digest(kind, among=alive.neighbours)
+            at_risk = {
+                sha256: found
+                for sha256, found in holders.items()
+                if leaving.issuperset(holder_names(found)) and any(self._is_plausible_holder(*it) for it in found)
+            }
+            wanted += ((ref, holder_names(holders[ref.sha256])) for ref in shards_to_replicate(at_risk, mine, alive))
+        return wanted
+
+    async def list_unreplicated(self, node: str) -> tuple[FileRef, ...] | None:
+        """The files of a node of which no other node has a lasting copy; None if their list is not known."""
+        if self._files.policy.is_audited(node):
+            return await self._guests.list_unreplicated(node)
+        found: tuple[FileRef, ...] = ()
+        for pause_s in (0.0, SCAN_S):  # a manifest may be that old: then the next one has a file that is new
+            await asyncio.sleep(pause_s)
+            alive = self._files.live_nodes().without_audited
+            await self._files.peers.refresh(alive.nodes)
+            if node != alive.me and node not in self._files.peers.champions:
+                return None
+            mine = (await self._files.catalogue.contents()).refs
+            if found := tuple(self._find_sole_copies(node, mine, alive)):
+                break
+        return found
+
+    def _find_sole_copies(self, node: str, mine: Collection[FileRef], alive: LiveNodes) -> Iterator[FileRef]:
+        unneeded = unneeded_nets(self._node.state).union(self._files.table.rejected)
+        held = {
+            sha256: dict(found) for kind in KINDS for sha256, found in self._files.peers.holders_by_digest(kind).items()
+        }
+        for ref in mine:
+            held.setdefault(ref.sha256, {})[alive.me] = ref
+        others = alive.nodes - alive.draining - {node}
+        others = others - alive.guests or others
+        return (
+            refs[node]
+            for sha256, refs in held.items()
+            if node in refs
+            and sha256 not in unneeded
+            and not others & refs.keys()
+            and self._is_plausible_holder(node, refs[node])
+        )
+
+    async def _try_fetch(self, ref: FileRef, holders: list[str]) -> bool:
+        self._failed.pop(ref.sha256, None)
+        try:
+            await self._files.fetcher.fetch(ref.sha256, ref.kind, ref.game, holders, ref)
+        except (FetchError, StorageError) as error:
+            logger.warning("HANDOVER: %s", error)
+            if len(self._failed) < FAILED_MAX:
+                self._failed[ref.sha256] = None
+            return False
+        return True
+
+    def _is_plausible_holder(self, node: str, ref: FileRef) -> bool:
+        """Whether a node has a reason to hold a file: a guest only nets of the cluster, and results if it may judge."""
+        if not self._node.state.is_guest(node) or ref.kind == "shard":
+            return True
+        if ref.kind == "net":
+            return ref.sha256 in self._node.state.learner(ref.game).nets
+        return not TrustPolicy.from_settings(self._node.settings).refusal_reason(
+            self._node.state.origin(node), "gauntlet"
+        )

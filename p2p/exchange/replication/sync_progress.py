@@ -1,0 +1,59 @@
+"""The progress of a service that fetches files: its passes, and the files that it plans to fetch."""
+
+import asyncio
+from dataclasses import dataclass, field
+
+from managers.state.records.base import StateRecord
+
+PROBLEMS_MAX = 20
+
+
+@dataclass(slots=True)
+class SyncPassTracker:
+    """The passes of one service."""
+
+    wake: asyncio.Event = field(default_factory=asyncio.Event)  # requests a pass
+    started: int = 0
+    ended: int = 0  # the number of the latest pass that has ended
+    fetched: int = 0  # files fetched in all passes
+    problems: tuple[str, ...] = ()  # of the latest pass
+    _over: asyncio.Event = field(default_factory=asyncio.Event)  # set at the end of the present or the next pass
+
+    def start_pass(self) -> None:
+        """Record the start of a pass."""
+        self.started += 1
+        self.problems = ()
+
+    def record_problem(self, problem: str) -> None:
+        """Record a problem in the present pass."""
+        self.problems = (*self.problems, problem)[-PROBLEMS_MAX:]
+
+    def finish_pass(self, fetched: int) -> int:
+        """Record the end of a pass and the number of files it fetched; return that number."""
+        self.ended = self.started  # passes that were cancelled have ended too
+        self.fetched += fetched
+        self._over.set()
+        self._over = asyncio.Event()
+        return fetched
+
+    async def request_pass(self, timeout_s: float) -> bool:
+        """Request a pass and wait for the end of one that began after this call; False when it takes longer."""
+        wanted = self.started + 1
+        self.wake.set()
+        try:
+            async with asyncio.timeout(timeout_s):
+                while self.ended < wanted:
+                    await self._over.wait()
+        except TimeoutError:
+            return False
+        return True
+
+
+class PlannedFile(StateRecord):
+    """A file that is not here yet."""
+
+    kind: str  # net, shard or gauntlet
+    game: str
+    name: str  # its SHA-256, or the first digits
+    size_bytes: int | None = None  # None: not known yet
+    nodes: tuple[str, ...]  # that have it, as far as is known

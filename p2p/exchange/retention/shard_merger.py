@@ -1,0 +1,145 @@
+"""SHARD_MERGER: merges this node's shards, and deletes those whose games it has found in merged ones.
+
+Selfplay writes a shard every half minute or more often, so that no game is lost. After months they would be hundreds of
+thousands, which every node lists. A child process merges them, because it decompresses and packs games.
+
+Merged shards replace their parts at once, but a training that has begun before may have parts in its window. It needs
+them too if it moves to another node, so they are deleted when it has ended. What a merged shard says of its parts is
+only a claim of the node that made it, so it is first compared with the parts that are here.
+"""
+
+import asyncio
+import logging
+import sys
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from math import inf
+
+from managers.files.file_ref import FileRef
+from managers.runtime.condition import ConditionType
+from managers.runtime.duty import DutySpec
+from managers.runtime.every import periodic_service
+from p2p.exchange.audits.verifying_fetcher import VerifyingShardFetcher
+from p2p.exchange.node_files import NodeFiles
+from p2p.exchange.replication.placement import durable_merged_shards
+from p2p.exchange.shard_reader_process import ShardReaderProcess
+from p2p.exchange.transfer.download_installer import find_local_file
+from p2p.exchange.transfer.parallel_download import FetchError
+from ringrift_core.errors import StorageError
+from ringrift_core.selfplay.manifest import PARTS_MAX
+from ringrift_core.selfplay.merge_limits import is_merge_due
+from ringrift_core.selfplay.reading import ShardReadRequest
+
+COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay")
+POLL_S = 300.0
+AGE_S = 1800.0  # of shards that are merged; by then other nodes have copied them
+NEW_PART = 20  # with many shards a merge, which reads all their manifests, waits until a 20th of them can be merged
+MERGE_S = 3600.0  # for all shards of a configuration
+READ_MAX = 100  # merged shards that are compared with their parts in one pass
+BAD_MERGES_MAX = 10_000  # merged shards that are remembered because they lack games
+MERGING = DutySpec(
+    "merging",
+    ConditionType.CLEANUP_STALLED,
+    "Merging shards",
+    "Small files are piling up. Check this node's disk, and run `ringrift shards check` on its shards.",
+)
+
+logger = logging.getLogger(__name__)
+
+
+class ShardMerger:
+    """Keeps the number of shards on one node small."""
+
+    def __init__(self, files: NodeFiles, source: VerifyingShardFetcher, reader: ShardReaderProcess) -> None:
+        self._files, self._node = files, files.node
+        self._source = source
+        self._reader = reader
+        self._replaced_at: dict[str, float] = {}  # when this node has first seen that a shard is in a merged one
+        self._left: dict[str, int] = {}  # old shards that the last merge could not use, by configuration
+        self._duty = self._node.duties.register(MERGING, MERGE_S + 2 * POLL_S)
+        self.service = periodic_service("SHARD_MERGER", POLL_S, self.run_pass, timeout_s=2 * MERGE_S)
+
+    async def run_pass(self) -> None:
+        """Merge old shards where there are enough of them, and delete those that merged ones have replaced."""
+        with self._duty.attempt():
+            await self._merge_old_shards()
+
+    async def _merge_old_shards(self) -> None:
+        if self._files.policy.is_audited(self._node.name):  # its shards are packed when written, and soon deleted
+            return
+        mine = await self._files.table.list_shards()
+        before = self._node.clock() - AGE_S
+        alive = self._files.live_nodes().without_audited
+        holders = self._files.peers.holders_by_digest("shard", among=alive.neighbours)
+        merged = durable_merged_shards(mine, holders, alive, self._files.table.false_merges)
+        there = {stem for ref, _ in merged for stem in ref.parts}
+        for game in sorted({ref.game for ref in mine}):
+            own = [ref for ref in mine if ref.game == game and ref.own]
+            newest = max((ref.at for ref in own), default=0)
+            due = [ref for ref in own if not ref.parts and is_merge_due(ref.rows, ref.at, newest, before)]
+            count = sum(ref.stem not in there for ref in due)
+            has_enough = count >= self._left.get(game, 0) + max(PARTS_MAX, len(own) // NEW_PART)
+            if has_enough and (written := await self._run_merge_process(game, before)) is not None:
+                self._left[game] = count - PARTS_MAX * written
+        now = self._node.clock()
+        self._replaced_at = {stem: self._replaced_at.get(stem, now) for stem in there}
+        useless = {
+            it.stem: it for it in mine if self._replaced_at.get(it.stem, inf) < self._oldest_training_time(it.game)
+        }
+        found = list[FileRef]()
+        for ref, nodes in [it for it in merged if not useless.keys().isdisjoint(it[0].parts)][:READ_MAX]:
+            found += await self._verify_merged_parts(
+                ref, nodes, [useless[stem] for stem in ref.parts if stem in useless]
+            )
+        await asyncio.to_thread(self._files.table.delete, found)
+
+    def _oldest_training_time(self, game: str) -> float:
+        """When the oldest training that has not ended was queued; infinity if there is none."""
+        jobs = (*self._node.state.jobs.for_game(game, "training"), *self._node.jobs.training_jobs)
+        return min((job.queued_at for job in jobs if job.game == game), default=inf)
+
+    async def _verify_merged_parts(
+        self, merged: FileRef, nodes: list[str], parts: Sequence[FileRef]
+    ) -> Sequence[FileRef]:
+        """Return the parts whose games are all in a merged shard, which is fetched from `nodes` if it is not here."""
+        is_here = (
+            await asyncio.to_thread(find_local_file, self._node.folder, merged.sha256, "shard", merged.game) is not None
+        )
+        paths = tuple(path for it in parts if (path := self._files.table.find_path(it.sha256)) is not None)
+        try:
+            path = await self._source.fetch(merged, {merged.sha256: [(node, merged) for node in nodes]}, ())
+            response = await self._reader.query(ShardReadRequest(shard=path, parts=paths))
+        except (FetchError, StorageError) as error:
+            logger.info("SHARD_MERGER: keeping the parts of merged shard %s for now: %s", merged.stem, error)
+            return ()
+        if not is_here:
+            await asyncio.to_thread(self._files.table.delete, [merged])
+        found = [part for part in parts if part.stem in response.found]
+        if len(found) < len(parts):
+            if len(self._files.table.false_merges) < BAD_MERGES_MAX:
+                self._files.table.false_merges.add(merged.sha256)
+            logger.warning(
+                "SHARD_MERGER: merged shard %s of %s is missing games from %d shards that it lists; keeping "
+                "those shards: %s",
+                *(merged.stem, ", ".join(nodes), len(parts) - len(found), response.problem or "they differ"),
+            )
+        return found
+
+    async def _run_merge_process(self, game: str, before: float) -> int | None:
+        """Merge a game's shards from before a time; return the number of merged shards, or None after a failure."""
+        process = await asyncio.create_subprocess_exec(
+            *COMMAND, str(self._node.folder.shards(game)), datetime.fromtimestamp(before, UTC).isoformat(),
+            stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE,
+        )  # fmt: skip
+        try:
+            async with asyncio.timeout(MERGE_S):
+                out, errors = await process.communicate()
+        finally:
+            if process.returncode is None:
+                process.kill()
+        if process.returncode:
+            output = errors.decode(errors="replace").strip() or f"exit code {process.returncode}"
+            logger.warning("SHARD_MERGER: %s: %s", game, output[-500:])
+            self._duty.record_failure(output.splitlines()[-1])
+            return None
+        return int(out)

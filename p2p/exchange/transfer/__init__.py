@@ -1,0 +1,5 @@
+"""Moves one file between nodes: serves blobs, downloads and verifies chunks, relays nets along a chain, and limits
+bandwidth.
+
+Open first: fetcher.py.
+"""

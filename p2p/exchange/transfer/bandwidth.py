@@ -1,0 +1,127 @@
+"""Shares a node's bandwidth among transfers: a rate limit, slots by priority, and the measured upload speed.
+
+Nets are the most urgent, because nodes play with old ones until a new one is here. Results come next, since decisions
+wait for them, and so do the weights of a shared run. Shards and copies of training runs come last.
+"""
+
+import asyncio
+import heapq
+import math
+from collections import Counter, deque
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
+
+from managers.files.file_ref import FileKind
+from p2p.exchange.transfer.relay_chain import DEFAULT_MBIT
+
+MBIT_BYTES = 125_000
+MIN_BYTES_S = 1_000_000  # a slower download would exceed the time limits for a holder
+BURST_S = 1.0
+MEASURED_BYTES_MIN = 4 << 20  # fewer fit into the buffers of the system, so that sending them seems to take no time
+MBIT_MAX = 1 << 20
+MEASUREMENTS_MAX = 8  # latest measurements
+# The lowest comes first.
+URGENCY: dict[FileKind, int] = {"net": 0, "gauntlet": 1, "part": 1, "match": 2, "weights": 2, "shard": 3, "run": 3}
+YIELD_S = 0.5  # longest pause after each piece of data, while a more urgent file is fetched
+
+
+class BandwidthLimiter:
+    """Called with the number of bytes received; returns when more may come. At 0 bytes a second there is no limit."""
+
+    def __init__(self, bytes_s: float) -> None:
+        self._bytes_s = max(bytes_s, MIN_BYTES_S) if bytes_s > 0 else 0.0
+        self._free_at = -math.inf  # time from which the bytes received so far fit the limit
+
+    async def __call__(self, size: int) -> None:
+        """Wait as long as this many bytes take."""
+        wait_s = self.reserve_delay_s(size, asyncio.get_running_loop().time())
+        if wait_s > 0:
+            await asyncio.sleep(wait_s)
+
+    def reserve_delay_s(self, size: int, now: float) -> float:
+        """Return how long to wait after this many bytes."""
+        if self._bytes_s == 0:
+            return 0.0
+        self._free_at = max(self._free_at, now - BURST_S) + size / self._bytes_s
+        return max(0.0, self._free_at - now)
+
+
+class UploadSpeedMeter:
+    """The speed of the latest transfers; the fastest counts, because another one may have had a slow receiver."""
+
+    def __init__(self) -> None:
+        self._measured: deque[int] = deque(maxlen=MEASUREMENTS_MAX)
+
+    def record_transfer(self, size_bytes: int, writing_s: float) -> None:
+        """Note a transfer; `writing_s` is the time for which the connection took no more data."""
+        if size_bytes >= MEASURED_BYTES_MIN:
+            self._measured.append(max(1, min(MBIT_MAX, int(size_bytes * 8 / 1e6 / max(writing_s, 1e-6)))))
+
+    @property
+    def mbit(self) -> int:
+        """Megabits per second."""
+        return max(self._measured, default=DEFAULT_MBIT)
+
+
+class TransferSlots:
+    """Places for a number of transfers at once; for the event loop's thread."""
+
+    def __init__(self, count: int) -> None:
+        self._free = count
+        self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
+        self._number = 0
+        self._active: Counter[int] = Counter()  # transfers by urgency
+        self._changed = asyncio.Event()  # set when the next transfer ends
+
+    @asynccontextmanager
+    async def acquire(self, kind: FileKind) -> AsyncIterator[None]:
+        """Wait for a place, and hold it within the block."""
+        urgency = URGENCY[kind]
+        if self._free:
+            self._free -= 1
+        else:
+            await self._wait_for_slot(urgency)
+        try:
+            with self.prioritize(kind):
+                yield
+        finally:
+            self._release()
+
+    @contextmanager
+    def prioritize(self, kind: FileKind) -> Iterator[None]:
+        """Make less urgent transfers give way within the block, without taking a place."""
+        urgency = URGENCY[kind]
+        self._active[urgency] += 1
+        try:
+            yield
+        finally:
+            self._active[urgency] -= 1
+            self._changed.set()
+            self._changed = asyncio.Event()
+
+    async def yield_to_urgent(self, kind: FileKind) -> None:
+        """Pause briefly while a more urgent file is fetched."""
+        if any(count and urgency < URGENCY[kind] for urgency, count in self._active.items()):
+            with suppress(TimeoutError):
+                async with asyncio.timeout(YIELD_S):
+                    await self._changed.wait()
+
+    async def _wait_for_slot(self, urgency: int) -> None:
+        self._number += 1
+        turn = asyncio.get_running_loop().create_future()
+        heapq.heappush(self._waiting, (urgency, self._number, turn))
+        try:
+            await turn
+        except asyncio.CancelledError:
+            if turn.done() and not turn.cancelled():  # it got the place in the same moment
+                self._release()
+            raise
+
+    def _release(self) -> None:
+        """Give a place that has become free to the most urgent transfer that waits."""
+        while self._waiting:
+            _, _, turn = heapq.heappop(self._waiting)
+            if not turn.done():
+                turn.set_result(None)
+                return
+        self._free += 1

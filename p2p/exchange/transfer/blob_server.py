@@ -1,0 +1,270 @@
+"""HTTP handlers that serve files by digest, whole or in byte ranges, their chunk lists, and the manifest.
+
+Files are read in threads, piece by piece; the limits of the connection end a client that does not read. Of a file that
+is still being fetched, only clients that say `Prefer: wait=SECONDS` (RFC 7240) get chunks. Clients that accept byte
+planes (weight_compression.py) get them; a range always refers to the file itself.
+"""
+
+import asyncio
+import os
+import re
+from collections.abc import Callable, Mapping
+from functools import partial
+from pathlib import Path
+from time import monotonic
+
+from aiohttp import web
+
+from managers.cluster.net_reports import PendingNetDownload, Receipts
+from managers.files.file_ref import KINDS, FileKind
+from p2p.exchange.file_catalogue import FileCatalogue
+from p2p.exchange.messages import CHUNK_BYTES_MIN, ChunkList, GuestWithdrawal, ManifestPage, paginate_refs
+from p2p.exchange.transfer.bandwidth import UploadSpeedMeter
+from p2p.exchange.transfer.incoming_files import IncomingFile, IncomingFiles
+from p2p.exchange.transfer.weight_compression import ENCODING, encode_frame
+from p2p.net.errors import RequestError
+from p2p.net.json_answer import Handlers, get_query_param, parse_int_param, raw_json_response
+from ringrift_core.blob import CHUNK_BYTES
+from ringrift_core.errors import RulesError
+from ringrift_core.game.config_key import ConfigKey
+
+HEADER_CHARS_MAX = 100
+RANGE = re.compile(r"bytes=[ \t]*(\d{0,18})-(\d{0,18})[ \t]*", re.ASCII)
+PIECE_BYTES = 1 << 18  # per read
+PREFER_WAIT = re.compile(r"\s*wait=(\d{1,3})\s*", re.ASCII)
+WAIT_MAX_S = 10
+NOT_HERE_YET = "not_here_yet"  # error code: the chunk is still being fetched
+
+
+class UnsatisfiableRangeError(ValueError):  # noqa: N818 - the RFC's word
+    """The range lies outside the file."""
+
+
+def parse_range_header(header: str | None, size: int) -> range | None:
+    """Return the requested bytes, at least one, or None for the whole file; Unsatisfiable when it has none of them.
+
+    An invalid header, and one with several ranges, are ignored, as the RFC allows.
+    """
+    found = None if header is None or len(header) > HEADER_CHARS_MAX else RANGE.fullmatch(header)
+    if found is None or not (found[1] or found[2]):
+        return None
+    first, last = found[1], found[2]
+    if not first:  # the last bytes, as many as `last` says
+        if int(last) == 0 or size == 0:
+            raise UnsatisfiableRangeError
+        return range(max(0, size - int(last)), size)
+    if last and int(last) < int(first):
+        return None
+    if int(first) >= size:
+        raise UnsatisfiableRangeError
+    return range(int(first), min(int(last) + 1, size) if last else size)
+
+
+def blob_handlers(
+    catalogue: FileCatalogue,
+    champions: Callable[[], Mapping[str, str]],
+    awaited: Callable[[], Mapping[str, PendingNetDownload]],
+    withdrawn: Callable[[], Mapping[str, GuestWithdrawal]],
+    incoming: IncomingFiles,
+    speed: UploadSpeedMeter,
+    get_receipts: Callable[[], Receipts] = dict,
+) -> Handlers:
+    """Return the handlers; `champions` returns the digests of the verified canonical files here, by configuration.
+
+    `awaited` returns the champions that are not installed here yet, by digest.
+    `withdrawn` returns the guests whose games are not used.
+    `incoming` has the files that this node is fetching; `speed` learns how fast it sends.
+    """
+
+    async def manifest(request: web.Request) -> web.Response:
+        kind, game = _parse_kind(get_query_param(request, "kind")), _parse_game(get_query_param(request, "game"))
+        contents = await catalogue.contents()
+        refs, cursor = contents.filter_refs(kind, game), get_query_param(request, "cursor")
+        unchanged = request.query.get("unless") == contents.root
+        change = None if unchanged or kind or game else catalogue.changes.delta_since(request.query.get("since", ""))
+        try:
+            page, more = (
+                ((), None) if unchanged else paginate_refs(refs, cursor) if change is None else (change.new, None)
+            )
+        except ValueError:
+            raise RequestError(f"invalid cursor {str(cursor)[:20]!r}; use `next` from an earlier response") from None
+        response = ManifestPage(
+            root=contents.root,
+            total=len(refs),
+            refs=page,
+            next=more,
+            champions=dict(champions()),
+            awaited=dict(awaited()),
+            withdrawn=dict(withdrawn()),
+            receipts=dict(get_receipts()) if parse_int_param(request, "receipts", 0, 1, 0) else {},
+            since=None if change is None else change.before,
+            gone=() if change is None else change.gone,
+        )
+        return raw_json_response(await asyncio.to_thread(response.model_dump_json))
+
+    async def chunks(request: web.Request) -> web.Response:
+        await catalogue.contents()
+        found = await asyncio.to_thread(
+            catalogue.read_chunk_digests, parse_path_digest(request), chunk_bytes := _parse_chunk_bytes(request)
+        )
+        if found is None:
+            raise _blob_not_found_error(request)
+        return raw_json_response(
+            ChunkList(size_bytes=found[0], chunks=found[1], chunk_bytes=chunk_bytes).model_dump_json()
+        )
+
+    async def blob(request: web.Request) -> web.StreamResponse:
+        sha256, wait_s = parse_path_digest(request), _parse_prefer_wait_s(request)
+        if wait_s and (file := incoming.get(sha256)) is not None:
+            return await _relay_incoming_file(request, file, wait_s, speed)
+        await catalogue.contents()
+        path = await asyncio.to_thread(catalogue.find_path, sha256)
+        if path is None:
+            raise _blob_not_found_error(request)
+        return await send_file(request, path, sha256, speed)
+
+    return {"GET /manifest": manifest, "GET /blobs/{sha256}": blob, "GET /blobs/{sha256}/chunks": chunks}
+
+
+async def send_file(
+    request: web.Request,
+    path: Path,
+    sha256: str,
+    speed: UploadSpeedMeter,
+    extra_headers: Mapping[str, str] | None = None,
+) -> web.StreamResponse:
+    """Send a file, or the requested range of it."""
+    try:
+        handle = await asyncio.to_thread(os.open, path, os.O_RDONLY | os.O_CLOEXEC)
+    except OSError:
+        raise _blob_not_found_error(request) from None
+    try:
+        size = os.fstat(handle).st_size
+        headers = {"Accept-Ranges": "bytes", "ETag": f'"{sha256}"', "Content-Type": "application/octet-stream"}
+        headers.update(extra_headers or {})
+        try:
+            requested = parse_range_header(request.headers.get("Range"), size)
+        except UnsatisfiableRangeError:
+            return web.Response(status=416, headers={**headers, "Content-Range": f"bytes */{size}"})
+        part = range(size) if requested is None else requested
+        if requested is not None:
+            headers["Content-Range"] = f"bytes {part.start}-{part.stop - 1}/{size}"
+        response = web.StreamResponse(status=200 if requested is None else 206, headers=headers)
+        read = _negotiate_encoding(request, response)
+        if "Content-Encoding" not in response.headers:
+            response.content_length = len(part)
+        await response.prepare(request)
+        if request.method != "HEAD":
+            await _stream_range(response, partial(read, handle), part, speed)
+        return response
+    finally:
+        await asyncio.to_thread(os.close, handle)
+
+
+async def _relay_incoming_file(
+    request: web.Request, file: IncomingFile, wait_s: float, speed: UploadSpeedMeter
+) -> web.StreamResponse:
+    """Send the requested chunks of a file that is being fetched, each as soon as it is here.
+
+    The response ends early when a chunk does not come in `wait_s`.
+    """
+    size, chunk_bytes = file.content.size_bytes, file.content.chunk_bytes
+    try:
+        part = parse_range_header(request.headers.get("Range"), size)
+    except UnsatisfiableRangeError:
+        part = None
+    if part is None or part.start % chunk_bytes:
+        raise RequestError("for a file that is still being fetched, request a range that starts at a chunk boundary")
+    handle = file.open_reader()  # at once, because the file may be forgotten while this waits
+    try:
+        if not await file.wait_for_chunk(part.start // chunk_bytes, wait_s):
+            raise RequestError("this node does not have that chunk yet", 503, code=NOT_HERE_YET)
+        response = web.StreamResponse(status=206, headers={"Content-Type": "application/octet-stream"})
+        response.headers["Content-Range"] = f"bytes {part.start}-{part.stop - 1}/{size}"
+        read = _negotiate_encoding(request, response)
+        response.enable_chunked_encoding()
+        await response.prepare(request)
+        sent, writing_s = 0, 0.0
+        for start in range(part.start, part.stop, chunk_bytes):
+            if not await file.wait_for_chunk(start // chunk_bytes, wait_s):
+                break
+            chunk = await asyncio.to_thread(read, handle, min(chunk_bytes, part.stop - start), start)
+            started = monotonic()
+            await response.write(chunk)
+            sent, writing_s = sent + len(chunk), writing_s + monotonic() - started
+        speed.record_transfer(sent, writing_s)
+        await response.write_eof()
+        return response
+    finally:
+        await asyncio.to_thread(os.close, handle)
+
+
+def _negotiate_encoding(request: web.Request, response: web.StreamResponse) -> Callable[[int, int, int], bytes]:
+    """Set the encoding of a response; return a function like `os.pread` that reads in that encoding."""
+    is_encoded = request.headers.get("Accept-Encoding") == ENCODING
+    if is_encoded:
+        response.headers.update({"Content-Encoding": ENCODING, "Vary": "Accept-Encoding"})
+
+    def read(handle: int, size: int, offset: int) -> bytes:
+        piece = os.pread(handle, size, offset)
+        if len(piece) < size:
+            return b""
+        return encode_frame(piece) if is_encoded else piece
+
+    return read
+
+
+async def _stream_range(
+    response: web.StreamResponse, read: Callable[[int, int], bytes], part: range, speed: UploadSpeedMeter
+) -> None:
+    sent, writing_s = 0, 0.0
+    for at in part[::PIECE_BYTES]:
+        piece = await asyncio.to_thread(read, min(PIECE_BYTES, part.stop - at), at)
+        if not piece:  # the file has become shorter
+            response.force_close()
+            return
+        started = monotonic()
+        await response.write(piece)
+        sent, writing_s = sent + len(piece), writing_s + monotonic() - started
+    speed.record_transfer(sent, writing_s)
+    await response.write_eof()
+
+
+def parse_path_digest(request: web.Request) -> str:
+    """Return the digest in the path of a request; RequestError if it is none."""
+    sha256 = request.match_info["sha256"]
+    if len(sha256) != 64 or not set(sha256) <= set("0123456789abcdef"):
+        raise RequestError("a blob is identified by its SHA-256: 64 lowercase hex digits")
+    return sha256
+
+
+def _parse_chunk_bytes(request: web.Request) -> int:
+    """Return the size of the chunks that a client asks for."""
+    chunk_bytes = parse_int_param(request, "bytes", CHUNK_BYTES_MIN, CHUNK_BYTES, CHUNK_BYTES)
+    if chunk_bytes & (chunk_bytes - 1):
+        raise RequestError(f"the chunk size (`bytes`) is {chunk_bytes}; use a power of two")
+    return chunk_bytes
+
+
+def _parse_prefer_wait_s(request: web.Request) -> int:
+    """Return how long the client waits for a chunk; 0 if it does not."""
+    found = PREFER_WAIT.fullmatch(request.headers.get("Prefer", "")[:20])
+    return 0 if found is None else min(WAIT_MAX_S, int(found[1]))
+
+
+def _blob_not_found_error(request: web.Request) -> RequestError:
+    return RequestError(f"{request.match_info['sha256']} is missing or incomplete on this node", 404)
+
+
+def _parse_kind(text: str | None) -> FileKind | None:
+    found = next((kind for kind in KINDS if kind == (text or "").lower()), None)
+    if text is not None and found is None:
+        raise RequestError(f"kind is {text[:20]!r}; use {', '.join(KINDS)}")
+    return found
+
+
+def _parse_game(text: str | None) -> str | None:
+    try:
+        return None if text is None else str(ConfigKey.parse_typed(text))
+    except RulesError as error:
+        raise RequestError(str(error)) from None

@@ -1,0 +1,181 @@
+"""DownloadInstaller: verifies a finished download and moves it into place."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from managers.files.file_ref import FileKind
+from managers.files.shard_table import remove_shard, shard_path
+from managers.machine.node_folder import NodeFolder
+from p2p.exchange.transfer.incoming_files import PartialFile
+from p2p.exchange.transfer.parallel_download import FetchError
+from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.evaluation.gauntlet_result import read_gauntlet
+from ringrift_core.evaluation.stored_match import read_match
+from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.registry.admission import AdmittedNet
+from ringrift_core.selfplay.manifest import MANIFEST_SUFFIX, STEM_DIGITS, ShardManifest
+from ringrift_core.storage import fsync_folder, make_folder, move_atomic, write_atomic
+from ringrift_core.training.run_copy import read_archive_header
+
+RUN_COPY = ".zip"  # suffix
+AdmitNet = Callable[[str, ConfigKey], Awaitable[AdmittedNet]]  # NetImporter.admit
+# Reads a shard and its manifest before they are put in place; FetchError when it must not be kept.
+ShardValidator = Callable[[Path, bytes], Awaitable[None]]
+
+
+class DownloadInstaller:
+    """Checks finished downloads by their kind and moves them into place; one that is invalid is removed."""
+
+    def __init__(self, folder: NodeFolder, admit: AdmitNet) -> None:
+        self._folder = folder
+        self._admit = admit
+
+    async def install(
+        self,
+        file: PartialFile,
+        sha256: str,
+        kind: FileKind,
+        game: str,
+        manifest: bytes | None,
+        validate: ShardValidator | None = None,
+    ) -> Path:
+        """Check a file, move it into place and return its path; `manifest` is the manifest of a shard.
+
+        FetchError when the file is invalid for its kind, StorageError when the disk fails.
+        """
+        if kind == "net":
+            return await self._install_net(file, sha256, game)
+        if manifest is not None and validate is not None:
+            return await self._validate_and_install(
+                file, destination_path(self._folder, sha256, kind, game), manifest, validate
+            )
+        return await asyncio.to_thread(self._move_into_place, file, sha256, kind, game, manifest)
+
+    async def _install_net(self, file: PartialFile, sha256: str, game: str) -> Path:
+        """Admit a net through the intake, which reads it in a separate process."""
+        staged = self._folder.incoming_nets / f"{sha256}.pth"
+        await asyncio.to_thread(file.move_to, staged)
+        try:
+            with _as_fetch_errors(sha256, "net"):
+                await self._admit(str(staged), ConfigKey.parse(game))
+        except FetchError:
+            await asyncio.to_thread(staged.unlink, missing_ok=True)
+            raise
+        await asyncio.to_thread(staged.unlink, missing_ok=True)  # not when cancelled: a process still reads it then
+        return self._folder.net(sha256)
+
+    async def _validate_and_install(
+        self, file: PartialFile, target: Path, manifest: bytes, validate: ShardValidator
+    ) -> Path:
+        staged = self._folder.incoming / target.name
+
+        def put_aside() -> None:
+            file.move_to(staged)
+            write_atomic(staged.with_suffix(MANIFEST_SUFFIX), manifest)
+
+        def put_in_place() -> None:
+            make_folder(target.parent)
+            move_atomic(staged, target)
+            move_atomic(
+                staged.with_suffix(MANIFEST_SUFFIX), target.with_suffix(MANIFEST_SUFFIX)
+            )  # last, as in `_move_into_place`
+
+        try:
+            await asyncio.to_thread(put_aside)
+            await validate(staged, manifest)
+            await asyncio.to_thread(put_in_place)
+        finally:
+            await asyncio.to_thread(remove_shard, staged)
+        return target
+
+    def _move_into_place(
+        self, file: PartialFile, sha256: str, kind: FileKind, game: str, manifest: bytes | None
+    ) -> Path:
+        target = destination_path(self._folder, sha256, kind, game)
+        if kind == "weights":  # the training process checks them
+            file.move_to(target)
+            return target
+        if manifest is not None:
+            file.move_to(target)
+            write_atomic(
+                target.with_suffix(MANIFEST_SUFFIX), manifest
+            )  # last: a shard is complete once it has a manifest
+            fsync_folder(target.parent)
+            return target
+        staged = self._folder.incoming / target.name  # the file is checked under its final name
+        file.move_to(staged)
+        try:
+            with _as_fetch_errors(sha256, kind):
+                found = _read_config_key(staged, kind)
+                if found != game:
+                    raise StorageError(f"it belongs to {found}")
+            make_folder(target.parent)
+            move_atomic(staged, target)
+        finally:
+            staged.unlink(missing_ok=True)
+        return target
+
+
+def destination_path(folder: NodeFolder, sha256: str, kind: FileKind, game: str) -> Path:
+    """Return the path of a file, present or not; a shard that was made here keeps its own path."""
+    stem = sha256[:STEM_DIGITS]
+    match kind:
+        case "net":
+            return folder.net(sha256)
+        case "shard":
+            return shard_path(folder, game, stem)
+        case "match":
+            return folder.results(game) / f"{stem}.json"
+        case "part":
+            return folder.parts(game) / f"{stem}.json"
+        case "run":
+            return folder.run_copies / f"{sha256}{RUN_COPY}"
+        case "weights":
+            return folder.incoming / f"{sha256}.weights"  # until it is moved to the folder of a job
+        case "gauntlet":
+            return folder.gauntlet(game, stem)
+
+
+def _read_config_key(path: Path, kind: FileKind) -> str:
+    """Return the configuration of a file that is neither a net nor a shard; StorageError when it is invalid."""
+    match kind:
+        case "run":
+            return read_archive_header(path).game
+        case "gauntlet":
+            return read_gauntlet(path).config_key
+        case _:
+            return read_match(path).config_key
+
+
+def find_local_file(folder: NodeFolder, sha256: str, kind: FileKind, game: str) -> Path | None:
+    """Return the path of a file; None when it is missing or incomplete."""
+    path = destination_path(folder, sha256, kind, game)
+    complete = path.exists() and (kind != "shard" or path.with_suffix(MANIFEST_SUFFIX).exists())
+    return path if complete else None
+
+
+def validate_manifest(content: bytes, sha256: str, game: str) -> None:
+    """Raise FetchError when a manifest describes another shard, or one that this node would not train on."""
+    with _as_fetch_errors(sha256, "shard"):
+        manifest = ShardManifest.parse(content)
+        if manifest.blob.sha256 != sha256:
+            raise StorageError("its manifest is for a different shard")
+        if str(manifest.header.config_key) != game:
+            raise StorageError(f"it belongs to {manifest.header.config_key}")
+        if manifest.rules_digest != RULES_DIGEST:
+            raise StorageError(
+                f"its games were played under rules {manifest.rules_digest[:16]}, but this version uses rules "
+                f"{RULES_DIGEST[:16]}"
+            )
+
+
+@contextmanager
+def _as_fetch_errors(sha256: str, kind: FileKind) -> Iterator[None]:
+    """Raise errors about the content of a file as FetchError: the file is to blame, not the disk."""
+    try:
+        yield
+    except (StorageError, RulesError) as error:
+        raise FetchError(f"{kind} {sha256[:16]} was discarded: {error}") from error

@@ -1,0 +1,171 @@
+"""ParallelDownload: fetches one file from several holders at once and verifies each chunk as it arrives.
+
+Up to SEATS holders are asked at a time, each for a run of chunks. A holder that is silent, slow, refuses or sends a
+wrong chunk is not asked again for this file: the next holder takes its place, and its chunks are requested from the
+others. So when this process or a holder dies, at most one unfinished chunk per holder is lost.
+"""
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from dataclasses import dataclass
+
+from p2p.exchange.transfer.chunk_queue import ChunkQueue
+from p2p.exchange.transfer.incoming_files import IncomingFile
+from p2p.exchange.transfer.weight_compression import ENCODING, InvalidFrameError, decode_frames
+from p2p.net.node_calls import CallError, ContentEncoding, SignedClient
+from ringrift_core.blob import CHUNK_BYTES
+from ringrift_core.errors import RingriftError
+
+BYTE_PLANES = ContentEncoding(ENCODING, decode_frames)
+HOLDERS_AT_ONCE = 4  # holders that are asked at once
+
+logger = logging.getLogger(__name__)
+Throttle = Callable[[int], Awaitable[None]]  # called with the number of bytes received; returns when more may come
+
+
+class FetchError(RingriftError):
+    """A file cannot be fetched now; the message names it and what was wrong with each holder."""
+
+
+class BadChunkError(RingriftError):  # noqa: N818 - what came
+    """A holder has sent something other than the requested chunk."""
+
+
+@dataclass(frozen=True, slots=True)
+class DownloadTimeouts:
+    """Time limits for a holder."""
+
+    silence_s: float = 10.0  # longest pause between two pieces of data
+    start_s: float = 10.0  # allowed per run, in addition to the time for its bytes
+    min_bytes_s: int = 64 << 10  # slowest speed of a run
+    run_chunks: int = 8  # of 1 MiB, in one request
+
+    def range_timeout_s(self, size_bytes: int) -> float:
+        """Return the time limit for a run of this size."""
+        return self.start_s + size_bytes / self.min_bytes_s
+
+
+async def no_throttle(_size: int) -> None:
+    """Return at once: no speed limit."""
+
+
+class ParallelDownload:
+    """Fetches the missing chunks of a file."""
+
+    def __init__(
+        self, calls: SignedClient, incoming: IncomingFile, limits: DownloadTimeouts, throttle: Throttle
+    ) -> None:
+        """`incoming` knows which chunks are here, and learns of each that comes."""
+        self._calls = calls
+        self._sha256 = incoming.file.sha256
+        self._content = incoming.content
+        self._incoming = incoming
+        self._limits = limits
+        self._throttle = throttle
+        self._queue = ChunkQueue(0, (), 1)
+        self._holders = 1
+        self._progress = asyncio.Condition()
+        self.failed: dict[str, str] = {}  # holders that are no longer asked, and why
+
+    async def run(self, holders: Sequence[str]) -> bool:
+        """Fetch what is missing; False when all holders failed before that. StorageError when the disk fails."""
+        run_max = self._limits.run_chunks * CHUNK_BYTES // self._content.chunk_bytes
+        self._queue = ChunkQueue(len(self._content.chunks), self._incoming.received, run_max)
+        waiting = [*dict.fromkeys(holders)]
+        self._holders = min(HOLDERS_AT_ONCE, len(waiting))
+        workers = [asyncio.ensure_future(self._run_worker(waiting)) for _ in range(self._holders)]
+        done = asyncio.ensure_future(self._wait_until_complete())
+        try:
+            rest = {*workers}
+            while rest and not self._queue.is_complete:
+                ended, _ = await asyncio.wait({done, *rest}, return_when=asyncio.FIRST_COMPLETED)
+                for task in ended - {done}:
+                    task.result()
+                rest -= ended
+        finally:
+            for task in (*workers, done):
+                task.cancel()
+            await asyncio.gather(*workers, done, return_exceptions=True)
+        return self._queue.is_complete
+
+    async def _wait_until_complete(self) -> None:
+        async with self._progress:
+            await self._progress.wait_for(lambda: self._queue.is_complete)
+
+    async def _run_worker(self, waiting: list[str]) -> None:
+        """Ask one holder after the other, each until it fails or the file is complete."""
+        while waiting and not self._queue.is_complete:
+            holder = waiting.pop(0)
+            try:
+                await self._download_from(holder)
+            except (CallError, InvalidFrameError, BadChunkError) as error:
+                self.failed[holder] = str(error)
+                logger.warning("blob %s: no longer asking %s: %s", self._sha256[:16], holder, error)
+            finally:
+                self._queue.requeue_undelivered(holder)
+                async with self._progress:
+                    self._progress.notify_all()
+
+    async def _download_from(self, holder: str) -> None:
+        while (run := await self._wait_for_assignment(holder)) is not None:
+            await self._download_range(holder, run)
+            self._queue.requeue_undelivered(holder)
+
+    async def _wait_for_assignment(self, holder: str) -> range | None:
+        """Wait until there is a run for a holder and return it; None when the file is complete."""
+        async with self._progress:
+            while not self._queue.is_complete:
+                run = self._queue.assign_chunks(holder, self._holders)
+                if run is not None:
+                    return run
+                await self._progress.wait()  # until another holder delivers or fails; time limits ensure one of them
+        return None
+
+    async def _download_range(self, holder: str, run: range) -> None:
+        """Fetch a run and store each chunk as soon as it is complete."""
+        size = self._content.chunk_bytes
+        first, stop = run.start * size, min(run.stop * size, self._content.size_bytes)
+        limit_s = self._limits.range_timeout_s(stop - first)
+        path = f"/blobs/{self._sha256}"
+        async with self._calls.fetch_range(
+            holder, path, first, stop, timeout_s=limit_s, silence_s=self._limits.silence_s, encoding=BYTE_PLANES
+        ) as parts:
+            count = 0
+            async for index in verify_and_store_chunks(holder, parts, run.start, self._incoming, self._throttle):
+                self._queue.mark_received(index)
+                async with self._progress:
+                    self._progress.notify_all()
+                count += 1
+            if count < len(run):
+                raise BadChunkError(f"it sent {count} of {len(run)} chunks")
+
+
+async def verify_and_store_chunks(
+    sender: str, parts: AsyncIterator[bytes], first: int, incoming: IncomingFile, throttle: Throttle
+) -> AsyncIterator[int]:
+    """Verify and store the chunks that come, from number `first` on; yield the number of each.
+
+    BadChunkError when one has not the digest that it should have.
+    """
+    index = first
+    async for chunk in assemble_chunks(parts, incoming.content.chunk_bytes, throttle):
+        if not await asyncio.to_thread(incoming.file.write_chunk, index, chunk):
+            raise BadChunkError(f"chunk {index} does not match its digest")
+        incoming.mark_received(index)
+        incoming.bytes_from[sender] += len(chunk)
+        yield index
+        index += 1
+
+
+async def assemble_chunks(parts: AsyncIterator[bytes], chunk_bytes: int, throttle: Throttle) -> AsyncIterator[bytes]:
+    """Join pieces of data into chunks; the last one may be shorter."""
+    buffer = bytearray()
+    async for part in parts:
+        await throttle(len(part))
+        buffer += part
+        while len(buffer) >= chunk_bytes:
+            yield bytes(buffer[:chunk_bytes])
+            del buffer[:chunk_bytes]
+    if buffer:
+        yield bytes(buffer)

@@ -1,0 +1,5 @@
+"""Assembles a node's file services from p2p/exchange and p2p/training, and moves the inputs, logs and unfinished games
+of its jobs.
+
+Open first: file_exchange.py.
+"""

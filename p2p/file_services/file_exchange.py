@@ -1,0 +1,146 @@
+"""PeerFileExchange: the files of a node, and the services that move them between nodes."""
+
+import time
+from collections.abc import Callable, Iterator, Mapping, Set
+
+from managers.cluster.net_reports import PendingNetDownload, Receipts
+from managers.deciders.learning.transfer_budgets import should_install_champions
+from managers.jobs.game_counter import GameCounter
+from managers.local_node import LocalNode
+from managers.runtime.condition import Condition
+from p2p.exchange.audits.auditor import Auditor
+from p2p.exchange.audits.coordinator import AuditCoordinator
+from p2p.exchange.audits.guest_handover import GuestHandover
+from p2p.exchange.audits.guest_replicator import GuestReplicator
+from p2p.exchange.audits.guest_shards import GuestShardSource
+from p2p.exchange.audits.verifying_fetcher import VerifyingShardFetcher
+from p2p.exchange.node_files import NodeFiles, champion_digests
+from p2p.exchange.replication.drain_handover import DrainHandover
+from p2p.exchange.replication.gauntlet_parts import GauntletPartFetcher
+from p2p.exchange.replication.model_replicator import ChampionInstallMonitor, ModelReplicator
+from p2p.exchange.replication.new_shard_pusher import NewShardPusher
+from p2p.exchange.replication.shard_replicator import ShardReplicator
+from p2p.exchange.retention.net_retention import NetRetention
+from p2p.exchange.retention.shard_merger import ShardMerger
+from p2p.exchange.retention.shard_retention import ShardRetention
+from p2p.exchange.shard_reader_process import ShardReaderProcess
+from p2p.exchange.transfer.blob_server import blob_handlers
+from p2p.exchange.transfer.download_installer import AdmitNet
+from p2p.file_services.job_inputs import JobInputFetcher
+from p2p.file_services.unfinished_games import UnfinishedGameTransfer
+from p2p.net.json_answer import Handlers
+from p2p.net.node_calls import SignedClient
+from p2p.training.diloco_helper import DilocoHelper
+from p2p.training.run_replicator import RunReplicator
+from p2p.training.run_restorer import RunRestorer
+from p2p.training.shared_runs import SharedRunCoordinator
+from p2p.training.trusted_network import TrustedAddressReporter
+
+
+class PeerFileExchange(NodeFiles):
+    """Serves the files of this node to others and fetches those that it should have."""
+
+    def __init__(
+        self, node: LocalNode, calls: SignedClient, admit: AdmitNet, monotonic: Callable[[], float] = time.monotonic
+    ) -> None:
+        super().__init__(node, calls, admit, monotonic)
+        self.counter = GameCounter(node.name, node.folder, self.table, self.policy.may_report_games)
+        self.reader = ShardReaderProcess()
+        self._source = source = VerifyingShardFetcher(self, self.reader)
+        self.guest_shards, self.replicator = GuestShardSource(self), GuestReplicator(self, self.counter)
+        self.auditor = Auditor(self, self.guest_shards)
+        self.audits = AuditCoordinator(self, self.auditor)
+        self.shards = ShardReplicator(self, source, self.guest_shards)
+        self.new_shards = NewShardPusher(self, self.replicator.wake)
+        self.merger = ShardMerger(self, source, self.reader)
+        self.models = ModelReplicator(self)
+        node.duties.add_observer(ChampionInstallMonitor(node, self.awaited_champions).record_progress)
+        self.parts = GauntletPartFetcher(self)
+        self.handover = DrainHandover(self, GuestHandover(self, self.guest_shards, self.replicator))
+        self.runs = RunReplicator(self)
+        self.inputs = JobInputFetcher(self, RunRestorer(self, self.runs.store), self.guest_shards)
+        self.shared_runs, self.helper = SharedRunCoordinator(self), DilocoHelper(self)
+        self.network = TrustedAddressReporter(node)
+        self.unfinished = UnfinishedGameTransfer(self)
+        self.replicators = self.shards, self.models  # whose passes people can request
+        shards = (
+            self.shards,
+            self.new_shards,
+            self.merger,
+            ShardRetention(self),
+            self.policy,
+            self.replicator,
+            self.audits,
+        )
+        others = self.models, NetRetention(node), self.parts, self.handover, self.runs, self.reader
+        self.services = tuple(part.service for part in (*shards, *others, self.shared_runs, self.network))
+
+    @property
+    def handlers(self) -> Handlers:
+        """The HTTP handlers through which other nodes list and download the files of this node."""
+        return blob_handlers(
+            self.catalogue,
+            lambda: self.node.installer.installed,
+            self.awaited_champions,
+            lambda: self.withdrawn.known,
+            self.fetcher.incoming,
+            self.speed,
+            self._get_receipts,
+        )
+
+    @property
+    def manifest_root(self) -> str:
+        """The digest over the list of files that this node holds, as of the last scan; for heartbeats."""
+        return self.catalogue.last_scan.root
+
+    def awaited_champions(self) -> dict[str, PendingNetDownload]:
+        """The champions that are not installed here yet, by digest."""
+        if not should_install_champions(self.node.state, self.node.name):
+            return {}
+        installed, champions = self.node.installer.installed, champion_digests(self.node.state)
+        return {
+            sha256: self.models.download_progress(sha256)
+            for game, sha256 in champions.items()
+            if installed.get(game) != sha256
+        }
+
+    def _get_receipts(self) -> Receipts:
+        receipts = self.fetcher.receipts
+        return {sha256: receipts[sha256] for sha256 in self.node.installer.installed.values() if sha256 in receipts}
+
+    # ---- for the pipeline: FileExchange ----
+
+    @property
+    def accused(self) -> Mapping[str, str]:
+        """Guests that have not played as they say, and what is wrong."""
+        return self.withdrawn.member_reasons
+
+    @property
+    def champions(self) -> Mapping[str, Mapping[str, str]]:
+        """Digests of the champions that other nodes have installed, by node and configuration."""
+        return self.peers.champions
+
+    @property
+    def awaited_nets(self) -> Mapping[str, Mapping[str, PendingNetDownload]]:
+        """Champions that are not installed yet, by node and digest."""
+        return {**self.peers.awaited_champions, self.node.name: self.awaited_champions()}
+
+    @property
+    def all_receipts(self) -> Mapping[str, Receipts]:
+        """How this node and its neighbours have downloaded their champions, by node."""
+        return {self.node.name: self._get_receipts(), **self.peers.receipts}
+
+    @property
+    def conditions(self) -> Iterator[Condition]:
+        """What is wrong with the verification of games, and with shared runs."""
+        for part in (self.policy, self.audits, self._source, self.shared_runs, self.network):
+            yield from part.conditions
+
+    @property
+    def lost(self) -> Set[str]:
+        """Nets that no node can send."""
+        return self.models.lost_nets
+
+    def withdrawn_since(self) -> Mapping[str, float]:
+        """Guests whose results are no longer used, and since when."""
+        return self.withdrawn.withdrawal_times

@@ -1,0 +1,214 @@
+"""JobInputFetcher: fetches the nets and shards that a job needs and this node lacks, before the job starts.
+
+A job cannot start without its nets. A training that started elsewhere continues from its last copied state
+(run_restorer.py) and gets the shards of its window; if one of them is lost it starts over. A new training gets the shards
+that it will choose (`ringrift_core/training/shard_choice.py`); one that no node can send is left out with a line in the
+log, and the training takes another. With too few games it does not start (`managers/jobs/lost_training_data.py`).
+"""
+
+import asyncio
+import logging
+from collections import defaultdict
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+from pathlib import Path
+
+from managers.files.file_ref import FileRef
+from managers.files.shard_table import shard_path
+from managers.jobs.distillation import JOB_PREFIX as DISTILLATION
+from managers.jobs.job_manager import LOCAL_JOB_PREFIX
+from managers.jobs.lost_training_data import GamesLostError, count_required_samples
+from managers.state.cluster_state import is_large_cluster
+from managers.state.ports import LaunchError
+from managers.state.records.jobs import Job
+from managers.state.records.learners import DataCount
+from managers.state.records.tasks import HelperTask, TrainingTask, effective_task, required_nets
+from p2p.exchange.audits.guest_shards import GuestShardSource
+from p2p.exchange.node_files import NodeFiles
+from p2p.exchange.replication.placement import Holders, holder_names
+from p2p.exchange.transfer.download_installer import find_local_file
+from p2p.exchange.transfer.parallel_download import FetchError
+from p2p.training.ddp_invitation import fetch_invitation
+from p2p.training.run_restorer import RunRestorer
+from ringrift_core.errors import StorageError
+from ringrift_core.storage import UnreadableError
+from ringrift_core.training.run_folder import WINDOW_FILE, read_window_digests
+from ringrift_core.training.shard_choice import ShardSelector
+
+READY_S = 1800.0  # for all inputs of a job
+REFRESH_S = 5.0  # for the manifests of the other nodes
+REFRESH_EACH_S = 0.05  # more for each of them
+AT_ONCE = 32  # shards: a large fleet has thousands in a window, each two round trips away
+AT_ONCE_EACH = 4  # from one node; more would time out while they wait for a connection
+
+logger = logging.getLogger(__name__)
+
+
+class JobInputFetcher:
+    """Implements JobInputs with the exchange."""
+
+    def __init__(self, files: NodeFiles, runs: RunRestorer, guest_shards: GuestShardSource) -> None:
+        self._files, self._node = files, files.node
+        self._runs, self._guest_shards = runs, guest_shards
+
+    async def fetch(self, job: Job) -> None:
+        """Fetch the inputs that are not here; LaunchError says what cannot be fetched, and from whom."""
+        is_alone = not self._files.live_peers()
+        try:
+            async with asyncio.timeout(READY_S):
+                for sha256 in () if is_alone else required_nets(job.task):
+                    await self._fetch_job_net(job, sha256)
+                if isinstance(job.task, HelperTask) and job.task.engine == "ddp":
+                    await self._fetch_ddp_window(job, await fetch_invitation(self._files, job, job.task))
+                elif isinstance(task := effective_task(job.task), TrainingTask):
+                    if job.kind == "training" and not job.id.startswith(LOCAL_JOB_PREFIX):  # only these runs are copied
+                        await self._runs.restore_newest(job)
+                    if await self._prepare_resume(job):
+                        return
+                    if not is_alone:
+                        await self._fetch_training_shards(task, await self._find_shard_holders(job.game, job.id))
+                    await self._require_enough_games(job, task)
+        except TimeoutError:
+            raise LaunchError(f"{job.id}: its input files did not arrive within {READY_S:g} s") from None
+        except (FetchError, StorageError) as error:
+            raise LaunchError(f"{job.id} cannot start here: {error}") from error
+
+    async def fetch_net(self, game: str, sha256: str, holder: str | None = None) -> None:
+        """Fetch a net that is not here, first from `holder`; FetchError when no node sends it."""
+        await self._files.fetch_net(game, sha256, holder)
+
+    async def _fetch_job_net(self, job: Job, sha256: str) -> None:
+        """Fetch a net of a job; in a large cluster, ask all nodes who has it if the usual ones do not."""
+        try:
+            await self.fetch_net(job.game, sha256)
+        except FetchError:
+            if job.kind == "selfplay" or not is_large_cluster(self._node.state):  # all nodes play, and must not all ask
+                raise
+            await self._refresh_manifests(self._files.live_peers())
+            await self.fetch_net(job.game, sha256)
+
+    async def _prepare_resume(self, job: Job) -> bool:
+        """Fetch the shards in the window of a run that has begun; False if none has, or one is lost.
+
+        Without all its shards a run cannot continue, so it is removed.
+        """
+        lost = list[str]()
+        try:
+            missing = await asyncio.to_thread(self._list_missing_shards, self._node.folder.run(job.id), job.game)
+        except UnreadableError:  # the run may be intact, so it must not be removed
+            raise
+        except StorageError as error:
+            missing, lost = [], [str(error)]
+        if missing:
+            lost = await self._fetch_shards(job.game, missing, await self._find_shard_holders(job.game, job.id))
+        if lost:
+            logger.warning(
+                "%s is starting over, because the games in its training window can no longer be read: %s",
+                job.id,
+                lost[0],
+            )
+            await self._runs.discard_run(job)
+        return missing is not None and not lost
+
+    async def _fetch_ddp_window(self, job: Job, host: str) -> None:
+        """Fetch all shards of the run that a DDP helper joins, preferably from its node, which is nearby."""
+        missing = await asyncio.to_thread(self._list_missing_shards, self._node.folder.run(job.id), job.game)
+        if not missing:
+            return
+        await self._refresh_manifests([host])
+        locations: Holders = self._files.peers.holders_by_digest("shard", job.game, among={host})
+        if not locations.keys() >= {*missing}:
+            locations = {**await self._find_shard_holders(job.game, job.id), **locations}
+        if errors := await self._fetch_shards(job.game, missing, locations):
+            raise FetchError(errors[0])
+
+    def _list_missing_shards(self, run: Path, game: str) -> list[str] | None:
+        """Return the shards that a run reads and that are not here; None if no run has begun in this folder."""
+        named = dict.fromkeys(it for path in run.rglob(WINDOW_FILE) for it in read_window_digests(path.parent))
+        return [it for it in named if find_local_file(self._node.folder, it, "shard", game) is None] if named else None
+
+    async def _find_shard_holders(self, game: str, job_id: str = "") -> Holders:
+        """Return the shards of other nodes that a training may read, by digest."""
+        await self._files.policy.poll_leader()
+        alive = self._files.live_nodes()
+        await self._refresh_manifests(others := alive.nodes - alive.audited - {alive.me})
+        listed = self._files.peers.holders_by_digest("shard", game, among=others)
+        # Those that only unaudited guests hold have not been read yet.
+        read = {sha256: found for sha256, found in listed.items() if not self._node.state.is_guest(found[0][0])}
+        read = {sha256: found for sha256, found in read.items() if found[0][1].guest not in self._files.withdrawn}
+        if job_id.startswith(DISTILLATION):  # it runs on an own node, and would download the whole window
+            return read
+        return read | await self._guest_shards.list_replay_window(game)  # from the players rather than from the archive
+
+    async def _fetch_training_shards(self, task: TrainingTask, locations: Holders) -> None:
+        """Fetch the shards that a new training will choose and that are not here."""
+        _, errors = await self._fetch_chosen_shards(task.game, ShardSelector.from_run(task), locations)
+        for error in errors:
+            logger.warning("skipping a shard and continuing training: %s", error)
+
+    async def fetch_replay_window(self, game: str) -> tuple[list[FileRef], list[str]]:
+        """Fetch a configuration's whole replay window; return its shards, and the errors of those that did not come."""
+        locations = await self._find_shard_holders(game) if self._files.live_peers() else {}
+        return await self._fetch_chosen_shards(
+            game, ShardSelector(self._node.state.learner(game).total_data.rows), locations
+        )
+
+    async def _fetch_chosen_shards(
+        self, game: str, choice: ShardSelector, locations: Holders
+    ) -> tuple[list[FileRef], list[str]]:
+        mine = {ref.sha256: ref for ref in await self._files.purge_withdrawn_shards() if ref.game == game}
+        known = {**{sha256: found[0][1] for sha256, found in locations.items()}, **mine}
+        chosen = await asyncio.to_thread(
+            lambda: choice.select_shards(choice.order_by_priority(known.values()))
+        )  # of 100,000 or more
+        wanted = [it.sha256 for it in chosen if it.sha256 not in mine]
+        return chosen, await self._fetch_shards(game, wanted, locations)
+
+    async def _require_enough_games(self, job: Job, task: TrainingTask) -> None:
+        """Raise GamesLostError if too few of the games that a new run was queued for are here."""
+        if required := count_required_samples(self._node.state, job):
+            refs = await self._files.table.list_shards(at_once=True)
+            available = await asyncio.to_thread(self._count_local_games, task, refs)
+            if available.rows < required:
+                if errors := self._files.table.io_errors:  # unreadable games are not lost
+                    raise StorageError(errors[0])
+                raise GamesLostError(available)
+
+    def _count_local_games(self, task: TrainingTask, refs: Iterable[FileRef]) -> DataCount:
+        def exists(ref: FileRef) -> bool:  # the table notices only that a manifest is deleted
+            return shard_path(self._node.folder, ref.game, ref.stem).exists()
+
+        choice = ShardSelector.from_run(task)
+        chosen = choice.select_shards(choice.order_by_priority([ref for ref in refs if ref.game == task.game]), exists)
+        return DataCount(games=sum(ref.games for ref in chosen), rows=sum(ref.rows for ref in chosen))
+
+    async def _refresh_manifests(self, nodes: Collection[str]) -> None:
+        """Ask other nodes what they hold; a slow one does not delay a training: its last manifest is used."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(REFRESH_S + REFRESH_EACH_S * len(nodes)):
+                await self._files.peers.refresh(nodes)
+
+    async def _fetch_shards(self, game: str, wanted: Iterable[str], locations: Holders) -> list[str]:
+        """Fetch shards by their digests; return what was wrong with those that do not come."""
+        gate, failures = asyncio.Semaphore(AT_ONCE), list[str]()
+        by_holder = defaultdict[str, asyncio.Semaphore](lambda: asyncio.Semaphore(AT_ONCE_EACH))
+
+        async def fetch(sha256: str) -> None:
+            found = locations.get(sha256, [])
+            holders, ref = holder_names(found), found[0][1] if found else None
+            async with by_holder[holders[0] if holders else ""], gate:
+                try:
+                    if ref is not None and self._files.policy.is_audited(holders[0]):
+                        await self._guest_shards.fetch(ref, holders)
+                    else:
+                        await self._files.fetcher.fetch(sha256, "shard", game, holders, ref)
+                except FetchError as error:
+                    failures.append(str(error))
+
+        try:
+            async with asyncio.TaskGroup() as group:
+                for sha256 in wanted:
+                    group.create_task(fetch(sha256))
+        except* StorageError as errors:
+            raise errors.exceptions[0] from None
+        return failures

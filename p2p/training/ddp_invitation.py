@@ -1,0 +1,66 @@
+"""Carries the endpoint and the window of a run to its DDP helpers, over the nodes' authenticated connections.
+
+Everything else happens between the job processes (ringrift_core/jobs/ddp).
+"""
+
+import asyncio
+
+from pydantic import ValidationError
+
+from managers.files.file_ref import PeerMessage
+from managers.state.ports import LaunchError
+from managers.state.records.jobs import Job
+from managers.state.records.tasks import HelperTask
+from p2p.exchange.node_files import RESPONSE_BYTES_MAX, NodeFiles
+from p2p.net.node_calls import CallError
+from p2p.training.weight_transfer import WeightsRef, fetch_weights, serve_weights
+from ringrift_core.config.addresses import is_in_network
+from ringrift_core.errors import StorageError
+from ringrift_core.jobs.ddp.protocol import ENDPOINT_FILE, GroupEndpoint
+from ringrift_core.storage import make_folder, write_atomic
+from ringrift_core.training.run_folder import WINDOW_FILE
+
+CALL_S = 20.0
+
+
+class GroupInvitation(PeerMessage):
+    """What a helper needs to join a run."""
+
+    endpoint: GroupEndpoint
+    window: WeightsRef  # the run's window.json
+
+
+async def build_invitation(files: NodeFiles, run: Job, endpoint: GroupEndpoint) -> GroupInvitation:
+    """Offer the window of a run on this node, which both nets of a contest share; StorageError if it has none."""
+    path = await asyncio.to_thread(lambda: next(files.node.folder.run(run.id).rglob(WINDOW_FILE), None))
+    if path is None:
+        raise StorageError(f"{run.id} has no training window")
+    return GroupInvitation(endpoint=endpoint, window=await serve_weights(files, path))
+
+
+async def fetch_invitation(files: NodeFiles, job: Job, task: HelperTask) -> str:
+    """Store the run's endpoint and window in the folder of a helper job; returns the run's node.
+
+    LaunchError unless the endpoint is that node's address in the trusted network.
+    """
+    node = files.node
+    run = node.state.jobs.active.get(task.run)
+    if run is None or run.node is None:
+        raise LaunchError(f"{task.run} is no longer running")
+    host, route = node.state.members[run.node], f"/cluster/runs/{run.id}/group"
+    try:
+        response = await files.calls.request(host.node, "GET", route, timeout_s=CALL_S, bytes_max=RESPONSE_BYTES_MAX)
+        invitation = GroupInvitation.model_validate_json(response)
+    except (CallError, ValidationError) as error:
+        raise LaunchError(f"cannot join {run.id} on {host.node}: {error}") from error
+    address = invitation.endpoint.address
+    if address != host.trusted_address or not is_in_network(address, node.jobs.host.trusted_network):
+        raise LaunchError(
+            f"refusing to join {run.id} at {address!r}: that is not the address of {host.node} in "
+            "training.trusted_network"
+        )
+    await asyncio.to_thread(make_folder, node.folder.run(job.id))
+    content = invitation.endpoint.model_dump_json().encode()
+    await asyncio.to_thread(write_atomic, node.folder.job(job.id) / ENDPOINT_FILE, content)
+    await fetch_weights(files, invitation.window, job.game, host.node, node.folder.run(job.id) / WINDOW_FILE)
+    return host.node
