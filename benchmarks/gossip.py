@@ -16,8 +16,8 @@ from time import perf_counter
 
 from benchmarks.gossip_world import GossipSim, SimNode
 from p2p.gossip.events import GossipEffect, MemberChanged
-from p2p.gossip.member import MemberStatus
-from p2p.gossip.profile import INTERNET, LAN, GossipProfile
+from p2p.gossip.member_record import MemberStatus
+from p2p.gossip.timing_profile import INTERNET, LAN, GossipProfile
 
 IDLE_S = 120.0
 WAIT_S = 120.0  # for a verdict

@@ -30,10 +30,17 @@ from p2p.gossip.events import (
     SessionSuperseded,
     TimerTick,
 )
-from p2p.gossip.gossip import GossipProtocol, RecordSigner
-from p2p.gossip.member import SIGNATURE_BYTES, Dialability, MemberStatus, NodeMetadata, RecordVersion, sign_record
-from p2p.gossip.profile import LAN, GossipProfile
-from p2p.gossip.view import MemberState, MemberTable
+from p2p.gossip.member_record import (
+    SIGNATURE_BYTES,
+    Dialability,
+    MemberStatus,
+    NodeMetadata,
+    RecordVersion,
+    sign_record,
+)
+from p2p.gossip.member_table import MemberState, MemberTable
+from p2p.gossip.protocol import GossipProtocol, RecordSigner
+from p2p.gossip.timing_profile import LAN, GossipProfile
 
 DIAL_LIMIT_S = 3.0  # a driver gives up
 BREAK_S = 20.0  # without progress a connection breaks (TCP_USER_TIMEOUT)

@@ -3,5 +3,5 @@
 Pure code: `GossipProtocol.step(now, event)` returns effects, and a driver carries them out. It opens connections, keeps the
 node's key and tells the time; docs/design/gossip.md has the contract. Nothing here does I/O or reads a clock.
 
-Open first: events.py (what goes in and out), gossip.py, profile.py (the parameters).
+Open first: events.py (what goes in and out), protocol.py, timing_profile.py (the parameters).
 """

@@ -45,10 +45,10 @@ from p2p.gossip.events import (
     SessionSuperseded,
     TimerTick,
 )
-from p2p.gossip.frame import FRAME_BYTES_MAX
-from p2p.gossip.gossip import GossipProtocol, RecordSigner
-from p2p.gossip.member import MemberStatus, NodeMetadata, RecordVersion, SignedRecord, sign_record
-from p2p.gossip.profile import LAN, GossipProfile
+from p2p.gossip.member_record import MemberStatus, NodeMetadata, RecordVersion, SignedRecord, sign_record
+from p2p.gossip.messages import FRAME_BYTES_MAX
+from p2p.gossip.protocol import GossipProtocol, RecordSigner
+from p2p.gossip.timing_profile import LAN, GossipProfile
 from p2p.net.member_keys import MemberKeys
 from p2p.net.member_socket import (
     TAG_BYTES,

@@ -8,7 +8,20 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from p2p.gossip.events import FrameReceived, FrameRejected
-from p2p.gossip.frame import (
+from p2p.gossip.hash_rings import POSITION_MAX, ring_key
+from p2p.gossip.member_record import (
+    NUMBER_MAX,
+    RECORD_BYTES_MAX,
+    Dialability,
+    FrameError,
+    MemberHealth,
+    MemberStatus,
+    NodeMetadata,
+    RecordVersion,
+    parse_record,
+    sign_record,
+)
+from p2p.gossip.messages import (
     FRAME_BYTES_MAX,
     Ack,
     BucketDigests,
@@ -25,19 +38,6 @@ from p2p.gossip.frame import (
     encode_updates,
     encode_versions,
 )
-from p2p.gossip.member import (
-    NUMBER_MAX,
-    RECORD_BYTES_MAX,
-    Dialability,
-    FrameError,
-    MemberHealth,
-    MemberStatus,
-    NodeMetadata,
-    RecordVersion,
-    parse_record,
-    sign_record,
-)
-from p2p.gossip.neighbours import POSITION_MAX, ring_key
 from tests.property import SCALE
 from tests.unit.gossip.hand import GossipHarness
 

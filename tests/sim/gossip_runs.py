@@ -15,8 +15,8 @@ from math import inf
 
 from benchmarks.gossip_world import GossipSim, SimNode
 from p2p.gossip.events import FrameRejected, GossipEffect, IsolationChanged, MemberChanged, SessionSuperseded
-from p2p.gossip.member import Dialability, MemberHealth, MemberStatus, RecordVersion
-from p2p.gossip.profile import INTERNET, LAN
+from p2p.gossip.member_record import Dialability, MemberHealth, MemberStatus, RecordVersion
+from p2p.gossip.timing_profile import INTERNET, LAN
 
 NODES_MAX = 33
 FAULTS_S = 60.0  # so long faults happen

@@ -5,8 +5,8 @@ import pytest
 from benchmarks.gossip_world import GossipSim
 from p2p.consensus.raft import timing
 from p2p.consensus.raft.messages import PreVote
-from p2p.gossip.member import MemberStatus
-from p2p.gossip.profile import INTERNET, LAN
+from p2p.gossip.member_record import MemberStatus
+from p2p.gossip.timing_profile import INTERNET, LAN
 from tests.unit.p2p.consensus.hand import RaftHarness
 
 

@@ -13,11 +13,11 @@ from p2p.gossip.events import (
     SendFrame,
     TimerTick,
 )
-from p2p.gossip.frame import MemberUpdate, Message, UpdateBatch, decode_frame, encode_updates
-from p2p.gossip.gossip import GossipProtocol, RecordSigner
-from p2p.gossip.member import Dialability, MemberStatus, NodeMetadata, RecordVersion, SignedRecord, sign_record
-from p2p.gossip.profile import LAN
-from p2p.gossip.view import MemberState, MemberTable
+from p2p.gossip.member_record import Dialability, MemberStatus, NodeMetadata, RecordVersion, SignedRecord, sign_record
+from p2p.gossip.member_table import MemberState, MemberTable
+from p2p.gossip.messages import MemberUpdate, Message, UpdateBatch, decode_frame, encode_updates
+from p2p.gossip.protocol import GossipProtocol, RecordSigner
+from p2p.gossip.timing_profile import LAN
 
 
 def record(node: str, epoch: int = 1, incarnation: int = 0, *, left: bool = False, **about: object) -> SignedRecord:

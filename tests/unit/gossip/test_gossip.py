@@ -14,9 +14,9 @@ from p2p.gossip.events import (
     SessionSuperseded,
     TimerTick,
 )
-from p2p.gossip.frame import Ack, Ping, PingReq, PingReqResult, encode_probe
-from p2p.gossip.member import Dialability, MemberHealth, MemberStatus, NodeMetadata, RecordVersion
-from p2p.gossip.profile import LAN
+from p2p.gossip.member_record import Dialability, MemberHealth, MemberStatus, NodeMetadata, RecordVersion
+from p2p.gossip.messages import Ack, Ping, PingReq, PingReqResult, encode_probe
+from p2p.gossip.timing_profile import LAN
 from tests.unit.gossip.hand import GossipHarness, changes, record, rumour, sent, told
 
 SIX = [f"n{at}" for at in range(6)]

@@ -2,11 +2,11 @@
 
 import pytest
 
-from p2p.gossip.member import Dialability, MemberStatus
-from p2p.gossip.neighbours import ANCHORS, RINGS, HashRings
+from p2p.gossip.hash_rings import ANCHORS, RINGS, HashRings
+from p2p.gossip.member_record import Dialability, MemberStatus
+from p2p.gossip.member_table import MemberState, MemberTable
 from p2p.gossip.suspicion import SuspicionTimer
-from p2p.gossip.timetable import TimerQueue
-from p2p.gossip.view import MemberState, MemberTable
+from p2p.gossip.timer_queue import TimerQueue
 from tests.unit.gossip.hand import record
 
 

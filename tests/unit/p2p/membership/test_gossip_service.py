@@ -11,8 +11,8 @@ from managers.events.event_router import EventRouter
 from managers.jobs.job_manager import NodeIdentity
 from managers.state.commands import Leave
 from p2p.api.peer.heartbeat_and_gossip import gossip_handlers
-from p2p.gossip.member import MemberHealth, NodeMetadata
-from p2p.gossip.profile import LAN
+from p2p.gossip.member_record import MemberHealth, NodeMetadata
+from p2p.gossip.timing_profile import LAN
 from p2p.membership.event_seal import EventSigner
 from p2p.membership.event_spread import EventBroadcaster
 from p2p.membership.gossip_service import GossipService, dial_probability

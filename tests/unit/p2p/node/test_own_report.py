@@ -4,7 +4,7 @@ import asyncio
 from pathlib import Path
 from types import SimpleNamespace
 
-from p2p.gossip.member import MemberHealth, NodeMetadata
+from p2p.gossip.member_record import MemberHealth, NodeMetadata
 from p2p.membership.heartbeat import HeartbeatTimes
 from p2p.node.own_report import SelfReporter
 from tests.commanded import StateBuilder

@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from random import Random  # noqa: TID251 - as a type; the driver gives a seeded one
 from types import MappingProxyType
 
-from p2p.gossip.comparison import AntiEntropy
+from p2p.gossip.anti_entropy import AntiEntropy
+from p2p.gossip.connections import GossipLink, GossipLinks
 from p2p.gossip.events import (
     DialFailed,
     FrameReceived,
@@ -26,7 +27,22 @@ from p2p.gossip.events import (
     SessionSuperseded,
     TimerTick,
 )
-from p2p.gossip.frame import (
+from p2p.gossip.failure_detector import IsolationDetector, Prober
+from p2p.gossip.hash_rings import ring_key
+from p2p.gossip.member_record import (
+    FrameError,
+    MemberStatus,
+    NodeMetadata,
+    RecordVersion,
+    Sign,
+    SignedRecord,
+    Verify,
+    has_valid_signature,
+    parse_record,
+    sign_record,
+)
+from p2p.gossip.member_table import MEMBERS_MAX, RETENTION_S, MemberState, MemberTable
+from p2p.gossip.messages import (
     Ack,
     BucketDigests,
     MemberUpdate,
@@ -39,26 +55,9 @@ from p2p.gossip.frame import (
     decode_frame,
     encode_probe,
 )
-from p2p.gossip.isolation import IsolationDetector
-from p2p.gossip.links import GossipLink, GossipLinks
-from p2p.gossip.member import (
-    FrameError,
-    MemberStatus,
-    NodeMetadata,
-    RecordVersion,
-    Sign,
-    SignedRecord,
-    Verify,
-    has_valid_signature,
-    parse_record,
-    sign_record,
-)
-from p2p.gossip.neighbours import ring_key
-from p2p.gossip.probing import Prober
-from p2p.gossip.profile import LAN, GossipProfile
 from p2p.gossip.suspicion import SuspicionTimer
-from p2p.gossip.timetable import TimerQueue
-from p2p.gossip.view import MEMBERS_MAX, RETENTION_S, MemberState, MemberTable
+from p2p.gossip.timer_queue import TimerQueue
+from p2p.gossip.timing_profile import LAN, GossipProfile
 from ringrift_core.backoff import backoff_s
 
 SUSPECT_OR_DEAD = {MemberStatus.SUSPECT, MemberStatus.DEAD}

@@ -4,8 +4,8 @@ Each ping and each ack has a digest over all members. If it differs from a node'
 The other one answers with a `VersionRange` for each part that differs. Then each sends what the other lacks.
 """
 
-from p2p.gossip.frame import BucketDigests, MemberVersion, VersionRange, encode_summary, encode_versions
-from p2p.gossip.links import GossipLink, GossipLinks
+from p2p.gossip.connections import GossipLink, GossipLinks
+from p2p.gossip.messages import BucketDigests, MemberVersion, VersionRange, encode_summary, encode_versions
 
 
 class AntiEntropy:

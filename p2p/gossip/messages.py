@@ -8,7 +8,8 @@ from typing import NamedTuple, TypeAlias
 
 import msgpack
 
-from p2p.gossip.member import (
+from p2p.gossip.hash_rings import POSITION_MAX, ring_key
+from p2p.gossip.member_record import (
     NODE_BYTES_MAX,
     RECORD_BYTES_MAX,
     FrameError,
@@ -21,7 +22,6 @@ from p2p.gossip.member import (
     expect_uint,
     unpack_array,
 )
-from p2p.gossip.neighbours import POSITION_MAX, ring_key
 
 FRAME_BYTES_MAX = 1200
 HEADER_BYTES = 32  # of a frame with a list: its number, its other fields and the headers

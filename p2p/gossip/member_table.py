@@ -8,9 +8,9 @@ from hashlib import blake2b
 from itertools import groupby
 from typing import NamedTuple
 
-from p2p.gossip.frame import BUCKET_BYTES, BUCKETS, MemberUpdate, MemberVersion
-from p2p.gossip.member import MemberStatus, RecordVersion, SignedRecord
-from p2p.gossip.neighbours import POSITION_MAX, HashRings, ring_key
+from p2p.gossip.hash_rings import POSITION_MAX, HashRings, ring_key
+from p2p.gossip.member_record import MemberStatus, RecordVersion, SignedRecord
+from p2p.gossip.messages import BUCKET_BYTES, BUCKETS, MemberUpdate, MemberVersion
 from p2p.gossip.suspicion import SuspicionTimer
 
 MEMBERS_MAX = 10_000

@@ -10,11 +10,11 @@ from math import inf
 from random import Random  # noqa: TID251 - as a type; the driver gives a seeded one
 
 from p2p.gossip.events import DialPeer, DisconnectPeer, GossipEffect, SendFrame
-from p2p.gossip.frame import encode_updates
-from p2p.gossip.member import Dialability
-from p2p.gossip.profile import GossipProfile, choose_profile
-from p2p.gossip.timetable import TimerQueue
-from p2p.gossip.view import MemberTable
+from p2p.gossip.member_record import Dialability
+from p2p.gossip.member_table import MemberTable
+from p2p.gossip.messages import encode_updates
+from p2p.gossip.timer_queue import TimerQueue
+from p2p.gossip.timing_profile import GossipProfile, choose_profile
 from ringrift_core.backoff import backoff_s
 
 BATCH_UPDATES_MAX = 100  # members that one batch tells a peer of; the rest follows in the next
