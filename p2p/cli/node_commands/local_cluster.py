@@ -12,8 +12,8 @@ import typer
 from p2p.cli.options import ProfileOption, SetOption
 
 if TYPE_CHECKING:
-    from p2p.local_cluster.nodes import LocalClusterResult, LocalClusterSpec
     from p2p.local_cluster.plan import NodePlan, SharedOptions
+    from p2p.local_cluster.runner import LocalClusterResult, LocalClusterSpec
     from ringrift_core.config.loading import LoadedSettings
     from ringrift_core.config.node_section import NodeSettings
     from ringrift_core.config.readers.yaml_file import Plain
@@ -172,9 +172,9 @@ def build_cluster_spec(
     until_champion: bool,
 ) -> "LocalClusterSpec":
     """Put together what `run` needs."""
-    from p2p.local_cluster.child import node_environment
-    from p2p.local_cluster.nodes import LocalClusterSpec
+    from p2p.local_cluster.child_process import node_environment
     from p2p.local_cluster.plan import build_node_arguments
+    from p2p.local_cluster.runner import LocalClusterSpec
     from p2p.net.tls import create_client_context
     from ringrift_core.config.environment import process_environment
     from ringrift_core.kernel_cache import KernelSet, can_cache, is_compiled
@@ -205,7 +205,7 @@ def run_and_display(spec: "LocalClusterSpec", folder: Path, *, plain: bool, as_j
 
     from p2p.cli.views.displays import choose_display
     from p2p.cli.views.local_cluster import CLUSTER_RENDERER, FinalJsonLine, JsonClusterDisplay
-    from p2p.local_cluster.nodes import run_cluster
+    from p2p.local_cluster.runner import run_cluster
     from p2p.node.coordination_log import log_to_folder
 
     with ExitStack() as stack:

@@ -13,7 +13,7 @@ def guard(context: typer.Context) -> None:
     """Run a node, and restart it when it exits or hangs; takes all options of ringrift-p2p."""
     import asyncio
 
-    from p2p.local_cluster.guard import run_with_watchdog as keep_running
+    from p2p.local_cluster.watchdog import run_with_watchdog as keep_running
     from ringrift_core.config.environment import ensure_temporary_folder, process_environment
 
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)

@@ -16,8 +16,8 @@ from p2p.cli.node_commands.local_cluster import (
     require_free_ports,
 )
 from p2p.local_cluster.cluster_view import LocalClusterView
-from p2p.local_cluster.nodes import LocalClusterResult
 from p2p.local_cluster.plan import NodePlan, plan_nodes
+from p2p.local_cluster.runner import LocalClusterResult
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.errors import RingriftError

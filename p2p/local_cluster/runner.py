@@ -21,7 +21,7 @@ from managers.events.transition_text import ActivityLine
 from managers.runtime.every import every
 from managers.runtime.service import Beat, RestartBudget, Service, ServiceState, ServiceStatus
 from managers.runtime.supervisor import Supervisor
-from p2p.local_cluster.child import ClusterProcess, ProcessExitedError, describe_exit_code
+from p2p.local_cluster.child_process import ClusterProcess, ProcessExitedError, describe_exit_code
 from p2p.local_cluster.cluster_view import LocalClusterView, NodeView, OutcomeDeduplicator, describe_missing_champions
 from p2p.local_cluster.plan import NodePlan
 from p2p.local_cluster.status_poller import POLL_S, TIMEOUT_S, StatusPoller
