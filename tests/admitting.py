@@ -4,7 +4,7 @@ from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
-from p2p.membership.admission import JoinAdmission
+from p2p.membership.join.admission import JoinAdmission
 from tests.lone_node import StubNode
 
 

@@ -1,6 +1,6 @@
 """EventRouter: delivers typed events to subscribers that are isolated from each other (docs/design/runtime.md).
 
-Events that programs publish are passed on to the other nodes (p2p/membership/event_spread.py). Events inform people and
+Events that programs publish are passed on to the other nodes (p2p/membership/liveness/event_broadcast.py). Events inform people and
 subscribers; nothing that must happen depends on them.
 """
 

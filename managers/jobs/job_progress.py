@@ -42,7 +42,7 @@ class JobProgress(StateRecord):
 
     progress: Annotated[str, Field(max_length=TEXT_CHARS_MAX)] = ""
     silent_s: Annotated[float, Field(ge=0, le=SILENT_S_MAX)] | None = None  # since its last sign of work
-    # Older nodes refuse this field, so it is sent only to those that ask for it (p2p/membership/heartbeat.py)
+    # Older nodes refuse this field, so it is sent only to those that ask for it (p2p/membership/liveness/heartbeat.py)
     gauge: ProgressMetrics | None = Field(default=None, exclude_if=lambda it: it is None)
 
 

@@ -68,7 +68,7 @@ class GameResumeTracker:
 
 
 class VoterSource(Protocol):
-    """The voters as this node sees them (p2p/membership/voter_view.py)."""
+    """The voters as this node sees them (p2p/membership/voters/monitor.py)."""
 
     @property
     def voting(self) -> tuple[str, ...]:

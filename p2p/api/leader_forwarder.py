@@ -32,7 +32,7 @@ from managers.state.printable_line import one_line
 from managers.state.records.members import Member
 from p2p.api.auth_middleware import GRANT, NO_CREDENTIAL, PEER, PRINCIPAL, SAFE_METHODS
 from p2p.api.routes import ROUTES
-from p2p.membership.voter_view import VoterMonitor
+from p2p.membership.voters.monitor import VoterMonitor
 from p2p.net.cluster_tokens import ClusterTokenVerifier
 from p2p.net.credentials import Credentials, parse_bearer_token
 from p2p.net.errors import Handler, RequestError

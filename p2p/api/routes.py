@@ -37,16 +37,16 @@ from p2p.exchange.audits.guest_shards import ShardListing
 from p2p.exchange.audits.policy import AuditPolicy
 from p2p.exchange.messages import ChunkList, ManifestPage, RunCopyRef
 from p2p.exchange.transfer.chain_planner import ChainParentRequest, ChainParentResponse
-from p2p.membership.admission import JoinRequest, JoinResponse
-from p2p.membership.bootstrap import AdoptedClusterId, NodeInfo
-from p2p.membership.event_seal import BroadcastEvent
-from p2p.membership.heartbeat import HeartbeatResponse
-from p2p.membership.invitation import CreateTokensRequest, TokensResponse
-from p2p.membership.member_orders import MemberResponse, PauseRequest, SetPausedRequest
-from p2p.membership.reach import DialBackRequest, DialBackResponse, KeyProof, KeyProofRequest
-from p2p.membership.state_check import StateDigests
+from p2p.membership.addresses.reachability import DialBackRequest, DialBackResponse, KeyProof, KeyProofRequest
+from p2p.membership.join.admission import JoinRequest, JoinResponse
+from p2p.membership.join.bootstrap import AdoptedClusterId, NodeInfo
+from p2p.membership.join.guest_tokens import CreateTokensRequest, TokensResponse
+from p2p.membership.liveness.event_signing import BroadcastEvent
+from p2p.membership.liveness.heartbeat import HeartbeatResponse
+from p2p.membership.member_admin import MemberResponse, PauseRequest, SetPausedRequest
 from p2p.membership.upgrade_status import FinalizeRequest, FinalizeResponse, SupportedSchema, UpgradeStatus
-from p2p.membership.voter_report import VoterReport, VotersResponse
+from p2p.membership.voters.divergence_check import StateDigests
+from p2p.membership.voters.reports import VoterReport, VotersResponse
 from p2p.net.principals import ADMINS, EVERYBODY, FETCHERS, NODES, READERS, VIEWERS, WATCHERS, Principal
 from p2p.notify.records import LOGS_BYTES_MAX, DeliveryReport, NotificationLogs
 from p2p.training.ddp_invitation import GroupInvitation

@@ -22,8 +22,7 @@ from managers.state.schema_detection import read_snapshot_schema
 from p2p.backup.data_files import DataFile, list_subfolders
 from p2p.backup.header import read_backup_header
 from p2p.backup.verify import PREVIOUS, read_verified_contents
-from p2p.membership.lineage import read_predecessors, write_lineage
-from p2p.membership.recovery import ID_BYTES, SEQ_LEAP
+from p2p.membership.repair.quorum_recovery import ID_BYTES, SEQ_LEAP, read_predecessors, write_lineage
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.selfplay.fault import ShardError
 from ringrift_core.selfplay.merged_parts import find_merged_parts

@@ -109,7 +109,7 @@ def read_stored_state(paths: "NodeFolder") -> "tuple[ClusterState, int, tuple[st
     from managers.state.machine import StateMachine  # noqa: PLC0415
     from p2p.consensus.nonvoter.state_copy import read_state_copy  # noqa: PLC0415
     from p2p.consensus.raft.log_store import RaftStore  # noqa: PLC0415
-    from p2p.membership.recovery import replay_log  # noqa: PLC0415
+    from p2p.membership.repair.quorum_recovery import replay_log  # noqa: PLC0415
 
     machine, store = StateMachine(), RaftStore(DiskFolder(paths.group))
     if paths.group.exists():

@@ -11,7 +11,7 @@ from pydantic import ValidationError
 
 from managers.state.printable_line import one_line
 from p2p.doctor.facts import PeerFacts
-from p2p.membership.bootstrap import NodeInfo
+from p2p.membership.join.bootstrap import NodeInfo
 from p2p.net.http_client import HttpClient
 from p2p.net.node_errors import describe_connect_error, parse_error_body
 from p2p.net.path_probe import PathMtuProbe

@@ -1,5 +1,5 @@
 """How a node joins a cluster, and how the leader knows that it is online.
 
-A node that is not in a cluster joins one or founds one with its peers. bootstrap.py decides, without I/O;
-join_service.py listens and asks. Open first: bootstrap.py, admission.py.
+A node that is not in a cluster joins one or founds one with its peers. join/bootstrap.py decides, without I/O;
+join/service.py listens and asks. Open first: join/bootstrap.py, join/admission.py.
 """

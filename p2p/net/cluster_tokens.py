@@ -1,7 +1,7 @@
 """ClusterTokenVerifier: checks tokens against the replicated state, so that every node of a cluster can verify them.
 
 There are view tokens (view_token.py), and the admin token of the cluster. The state holds a slow, salted digest of it
-(p2p/membership/admin_token.py). Where the state has one, orders to the cluster need this token, even at nodes that have
+(p2p/membership/admin_token_sync.py). Where the state has one, orders to the cluster need this token, even at nodes that have
 a different token or none.
 """
 

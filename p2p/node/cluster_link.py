@@ -20,11 +20,11 @@ from p2p.consensus.engine_switch import ConsensusEngine, ConsensusSwitch
 from p2p.consensus.nonvoter.replica import NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus, VoterConfig
 from p2p.exchange.transfer.bandwidth import MBIT_BYTES, BandwidthLimiter
-from p2p.membership.bootstrap import CONTACTS_MAX, NodeContact
-from p2p.membership.gossip_service import GossipService
-from p2p.membership.peer_calls import KeyProofClient
-from p2p.membership.peer_finder import MovedVoterFinder
-from p2p.membership.reach import is_member_at_address
+from p2p.membership.addresses.moved_voters import MovedVoterFinder
+from p2p.membership.addresses.reachability import is_member_at_address
+from p2p.membership.join.bootstrap import CONTACTS_MAX, NodeContact
+from p2p.membership.join.peer_client import KeyProofClient
+from p2p.membership.liveness.gossip_service import GossipService
 from p2p.net.address_proofs import AddressVerifier
 from p2p.net.key_pins import KeyPin
 from p2p.net.lanes import Lane

@@ -18,8 +18,8 @@ from managers.runtime.steady_clock import SteadyClock
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.machine import StateMachine
 from p2p.consensus.raft.log_store import RaftStore
-from p2p.membership.recovery import RECOVERED
-from p2p.membership.resting import NON_VOTER_FACT
+from p2p.membership.repair.quorum_recovery import RECOVERED
+from p2p.membership.repair.stopped_node import NON_VOTER_FACT
 from p2p.net.node_key import NodeKey
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.schema import Settings

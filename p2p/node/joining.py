@@ -28,7 +28,7 @@ from p2p.api.peer.join import reachability_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerDependencies, open_listeners
 from p2p.consensus.nonvoter.replica import NoVoterError
-from p2p.membership.addresses import (
+from p2p.membership.addresses.advertised import (
     advertised_addresses,
     candidate_addresses,
     configured_address,
@@ -36,8 +36,9 @@ from p2p.membership.addresses import (
     own_addresses,
     own_raft_address,
 )
-from p2p.membership.adoption import CLUSTER_ID_FACT
-from p2p.membership.bootstrap import (
+from p2p.membership.addresses.monitor import unreachable_condition
+from p2p.membership.addresses.reachability import DialBackRequest, DialBackService, gather_reached_addresses
+from p2p.membership.join.bootstrap import (
     PROCESS_ID_BYTES,
     AdoptedClusterId,
     BootstrapInput,
@@ -46,8 +47,10 @@ from p2p.membership.bootstrap import (
     ClusterBootstrap,
     NodeContact,
 )
-from p2p.membership.join_service import JoiningNode, JoinService
-from p2p.membership.kept import (
+from p2p.membership.join.peer_client import KeyProofClient, PreJoinClient
+from p2p.membership.join.service import JoiningNode, JoinService
+from p2p.membership.join.stored_membership import (
+    CLUSTER_ID_FACT,
     FactStore,
     load_adoption,
     load_contacts,
@@ -57,11 +60,8 @@ from p2p.membership.kept import (
     save_contacts,
     save_own_addresses,
 )
-from p2p.membership.membership_watch import UNKNOWN, describe_removed_guest
-from p2p.membership.peer_calls import KeyProofClient, PreJoinClient
-from p2p.membership.reach import DialBackRequest, DialBackService, gather_reached_addresses
-from p2p.membership.resting import NON_VOTER_FACT
-from p2p.membership.whereabouts import unreachable_condition
+from p2p.membership.liveness.removal_detector import UNKNOWN, describe_removed_guest
+from p2p.membership.repair.stopped_node import NON_VOTER_FACT
 from p2p.net.envelope import NONCE_BYTES
 from p2p.net.node_key import NodeKey
 from p2p.node.cluster_link import ClusterEngine, ClusterLink

@@ -1,6 +1,6 @@
 """MemberLifecycle: this node pauses, hands over its work, or leaves its cluster; as the leader it does the same to others.
 
-It connects p2p/membership/membership_watch.py with the parts of a node.
+It connects p2p/membership/liveness/removal_detector.py with the parts of a node.
 """
 
 import asyncio
@@ -18,18 +18,24 @@ from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
 from p2p.file_services.file_exchange import PeerFileExchange
-from p2p.membership.heartbeat import HeartbeatSender
-from p2p.membership.member_orders import MemberResponse, SetPausedRequest
-from p2p.membership.membership_watch import (
+from p2p.membership.addresses.clone_check import (
+    ADDRESSES_FACT,
+    CLONE_ADVICE,
+    CLONE_CODE,
+    last_run_addresses,
+    require_no_running_clone,
+)
+from p2p.membership.addresses.monitor import AddressMonitor
+from p2p.membership.join.peer_client import KeyProofClient
+from p2p.membership.liveness.heartbeat import HeartbeatSender
+from p2p.membership.liveness.removal_detector import (
     MembershipStatus,
     RemovalDetector,
     describe_removed_guest,
     describe_removed_node,
 )
-from p2p.membership.peer_calls import KeyProofClient
-from p2p.membership.resting import REMOVED_FACT
-from p2p.membership.twin import ADDRESSES_FACT, CLONE_ADVICE, CLONE_CODE, last_run_addresses, require_no_running_clone
-from p2p.membership.whereabouts import AddressMonitor
+from p2p.membership.member_admin import MemberResponse, SetPausedRequest
+from p2p.membership.repair.stopped_node import REMOVED_FACT
 from p2p.net.key_pins import KeyPin
 from p2p.node.cluster_link import ClusterLink, wall_clock
 from ringrift_core.errors import RingriftError, StorageError

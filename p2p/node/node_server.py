@@ -62,10 +62,10 @@ from p2p.api.server import ServerDependencies, open_listeners, openapi_handlers
 from p2p.client.attached import attach, detach
 from p2p.consensus.nonvoter.watch_feed import WatchFeed
 from p2p.file_services.log_shipper import LogShipper
-from p2p.membership.admin_token import AdminTokenSync
-from p2p.membership.heartbeat import Clocks
-from p2p.membership.peer_calls import KeyProofClient, PreJoinClient
-from p2p.membership.reach import DialBackService
+from p2p.membership.addresses.reachability import DialBackService
+from p2p.membership.admin_token_sync import AdminTokenSync
+from p2p.membership.join.peer_client import KeyProofClient, PreJoinClient
+from p2p.membership.liveness.heartbeat import Clocks
 from p2p.net.cluster_tokens import ClusterTokenVerifier
 from p2p.net.envelope import RequestVerifier
 from p2p.net.expiry import check_token_expiry

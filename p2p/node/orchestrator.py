@@ -36,27 +36,31 @@ from managers.state.records.members import EXTERNAL_SYNC_LEADER, next_session
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.backup.scheduler import BackupScheduler
 from p2p.file_services.file_exchange import PeerFileExchange
-from p2p.membership.addresses import exclude_own_addresses, own_addresses
-from p2p.membership.admission import JoinAdmission
-from p2p.membership.adoption import CLUSTER_ID_FACT, load_or_found_cluster
-from p2p.membership.bootstrap import NodeContact, list_voter_contacts
-from p2p.membership.event_seal import EventSigner
-from p2p.membership.event_spread import EventBroadcaster
-from p2p.membership.heartbeat import Clocks, HeartbeatSender
-from p2p.membership.invitation import collect_pins
-from p2p.membership.kept import add_own_addresses, save_contacts
-from p2p.membership.member_orders import MemberAdmin
-from p2p.membership.membership_watch import require_not_removed
-from p2p.membership.peer_calls import KeyProofClient
-from p2p.membership.peer_watch import ForeignPeerMonitor
-from p2p.membership.removal import DemotionDetector
-from p2p.membership.resting import GUEST_FACT, NAME_FACT, SCHEMA_FACT
-from p2p.membership.state_check import DivergenceChecker
-from p2p.membership.state_dangers import find_state_risks
-from p2p.membership.twin import last_run_addresses, require_no_running_clone
+from p2p.membership.addresses.advertised import exclude_own_addresses, own_addresses
+from p2p.membership.addresses.clone_check import last_run_addresses, require_no_running_clone
+from p2p.membership.addresses.monitor import POLL_S, POLL_TIMEOUT_S, AddressMonitor
+from p2p.membership.join.admission import JoinAdmission
+from p2p.membership.join.bootstrap import NodeContact, list_voter_contacts
+from p2p.membership.join.foreign_peers import ForeignPeerMonitor
+from p2p.membership.join.guest_tokens import collect_pins
+from p2p.membership.join.peer_client import KeyProofClient
+from p2p.membership.join.stored_membership import (
+    CLUSTER_ID_FACT,
+    add_own_addresses,
+    load_or_found_cluster,
+    save_contacts,
+)
+from p2p.membership.liveness.event_broadcast import EventBroadcaster
+from p2p.membership.liveness.event_signing import EventSigner
+from p2p.membership.liveness.heartbeat import Clocks, HeartbeatSender
+from p2p.membership.liveness.removal_detector import require_not_removed
+from p2p.membership.member_admin import MemberAdmin
+from p2p.membership.repair.stopped_node import GUEST_FACT, NAME_FACT, SCHEMA_FACT
 from p2p.membership.upgrade import ClusterUpgrade
-from p2p.membership.voter_view import VoterMonitor
-from p2p.membership.whereabouts import POLL_S, POLL_TIMEOUT_S, AddressMonitor
+from p2p.membership.voters.demotion_detector import DemotionDetector
+from p2p.membership.voters.divergence_check import DivergenceChecker
+from p2p.membership.voters.monitor import VoterMonitor
+from p2p.membership.voters.state_risks import find_state_risks
 from p2p.net.key_pins import KeyPin
 from p2p.net.node_key import load_or_create_key
 from p2p.net.pin_file import load_pins, save_pins

@@ -14,7 +14,7 @@ from managers.state.ports import JobMessage
 from managers.state.records.jobs import Job
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.gossip.member_record import ADDRESSES_MAX, Dialability, MemberHealth, NodeMetadata
-from p2p.membership.heartbeat import HeartbeatTimes
+from p2p.membership.liveness.heartbeat import HeartbeatTimes
 
 ROOT_CHANGE_S = 0.2  # per member: least time between two new manifest roots, because each one travels to all members
 

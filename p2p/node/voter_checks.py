@@ -14,9 +14,9 @@ from managers.state.cluster_state import ClusterState, CommandResult
 from p2p.consensus.engine_switch import ConsensusSwitch
 from p2p.consensus.nonvoter.replica import NodeRequester, NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
-from p2p.membership.heartbeat import BEATS_PER_LEASE, HeartbeatSender
-from p2p.membership.voter_report import VoterReport
-from p2p.membership.voter_view import fetch_voter_reports
+from p2p.membership.liveness.heartbeat import BEATS_PER_LEASE, HeartbeatSender
+from p2p.membership.voters.monitor import fetch_voter_reports
+from p2p.membership.voters.reports import VoterReport
 from p2p.net.envelope import SKEW_S
 from p2p.net.node_calls import CallError
 from p2p.net.unreached import EXPIRED, TLS_ERROR_CODES

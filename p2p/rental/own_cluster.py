@@ -12,9 +12,9 @@ from managers.rental.cluster_view import ClusterView
 from managers.rental.cluster_view_builder import RenterObservations, build_cluster_view
 from managers.state.commands import CommandPayload, Drain
 from managers.state.records.members import RENTER
-from p2p.membership.bootstrap import NodeContact, list_voter_contacts
-from p2p.membership.invitation import create_join_token
-from p2p.membership.member_orders import MemberAdmin
+from p2p.membership.join.bootstrap import NodeContact, list_voter_contacts
+from p2p.membership.join.guest_tokens import create_join_token
+from p2p.membership.member_admin import MemberAdmin
 from p2p.net.errors import RequestError
 from p2p.rental.own_package import SourcePackage
 from p2p.rental.reachability import is_reachable

@@ -35,7 +35,7 @@ from managers.runtime.service import Beat, Service
 from managers.state.exclusive_role import ExclusiveRole
 from managers.state.records.members import RENTER, RoleLease
 from p2p.consensus.nonvoter.replica import NodeRequester
-from p2p.membership.member_orders import MemberAdmin
+from p2p.membership.member_admin import MemberAdmin
 from p2p.net.credentials import SecretToken
 from p2p.net.node_calls import CallError
 from p2p.rental.accounts import URLS, open_account

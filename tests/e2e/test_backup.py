@@ -16,8 +16,8 @@ from p2p.backup.header import read_backup_header
 from p2p.backup.restore import restore
 from p2p.backup.verify import verify_backup
 from p2p.consensus.nonvoter.state_copy import write_state_copy
-from p2p.membership.recovery import prepare_recovery, recover_as_new_cluster
-from p2p.membership.resting import NON_VOTER_FACT, write_node_facts
+from p2p.membership.repair.quorum_recovery import prepare_recovery, recover_as_new_cluster
+from p2p.membership.repair.stopped_node import NON_VOTER_FACT, write_node_facts
 from p2p.node.running import running_node
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings

@@ -27,7 +27,7 @@ from p2p.api.auth_middleware import AuthContext
 from p2p.api.peer.join import reachability_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import build_node_app
-from p2p.membership.invitation import redeem_join_token
+from p2p.membership.join.guest_tokens import redeem_join_token
 from p2p.net.credentials import Credentials
 from p2p.net.envelope import RequestVerifier
 from p2p.net.member_keys import MemberKeys

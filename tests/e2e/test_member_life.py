@@ -6,7 +6,7 @@ from time import monotonic, sleep
 
 import pytest
 
-from p2p.membership.invitation import redeem_join_token
+from p2p.membership.join.guest_tokens import redeem_join_token
 from tests.e2e.test_faulty_nodes import COMPUTES, ODD, processes_of
 from tests.mesh_cluster import SETTINGS, WAIT_S, JsonResponse, ProcessCluster, is_converged
 

@@ -15,7 +15,7 @@ from time import monotonic
 import psutil
 import pytest
 
-from p2p.membership.invitation import redeem_join_token
+from p2p.membership.join.guest_tokens import redeem_join_token
 from p2p.net.expiry import DAY_S
 from tests.certificates import IssuedCertificate, mount_secret
 from tests.e2e.test_tokens import FAR, ask

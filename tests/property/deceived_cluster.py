@@ -43,10 +43,10 @@ from p2p.api.peer.consensus import non_voter_handlers
 from p2p.api.peer.heartbeat_and_gossip import gossip_handlers, heartbeat_handlers
 from p2p.api.request_metrics import NO_REQUESTS
 from p2p.api.routes import find_route
-from p2p.membership.admission import JoinAdmission, JoinRefusedError, sign_join_request
-from p2p.membership.event_seal import EventSigner
-from p2p.membership.event_spread import EventBroadcaster
-from p2p.membership.heartbeat import Clocks
+from p2p.membership.join.admission import JoinAdmission, JoinRefusedError, sign_join_request
+from p2p.membership.liveness.event_broadcast import EventBroadcaster
+from p2p.membership.liveness.event_signing import EventSigner
+from p2p.membership.liveness.heartbeat import Clocks
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import UnreachableError
 from ringrift_core.config.node_section import NodeSettings

@@ -29,7 +29,7 @@ from managers.state.records.learners import DataCount
 from managers.state.records.members import RENTER, NodeOrigin
 from managers.state.records.tasks import GauntletPartOutcome, JobOutcome, TrainingOutcome
 from managers.state.schema import SCHEMA_NEWEST
-from p2p.membership.event_spread import BroadcastEvent
+from p2p.membership.liveness.event_broadcast import BroadcastEvent
 from tests.commanded import canary_outcome, digest, gauntlet_outcome, rating, selfplay_outcome
 from tests.mesh_nodes import node_key
 from tests.property.deceived_cluster import GAME, SESSION, STEP_S, InMemoryLeader

@@ -19,7 +19,7 @@ from typing import Any
 import psutil
 
 from managers.machine.node_folder import NodeFolder
-from p2p.membership.invitation import redeem_join_token
+from p2p.membership.join.guest_tokens import redeem_join_token
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net_path
 from tests.mesh_cluster import SETTINGS, ProcessCluster, is_converged

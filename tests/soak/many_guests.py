@@ -38,8 +38,8 @@ from managers.state.records.learners import DataCount
 from managers.state.records.members import NodeOrigin
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.consensus.nonvoter.replica import NonVoterConsensus, NonVoterTiming
-from p2p.membership.heartbeat import BEATS_PER_LEASE, Clocks, HeartbeatSender
-from p2p.membership.invitation import JoinTokenContent
+from p2p.membership.join.guest_tokens import JoinTokenContent
+from p2p.membership.liveness.heartbeat import BEATS_PER_LEASE, Clocks, HeartbeatSender
 from p2p.net.envelope import ENVELOPE_HEADER, Recipient, SignedRequestParts, sign_request
 from p2p.net.http_client import HEADERS
 from p2p.net.node_calls import CallError

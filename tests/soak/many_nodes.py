@@ -25,7 +25,7 @@ from typing import Any
 
 import psutil
 
-from p2p.membership.heartbeat import UNHEARD
+from p2p.membership.liveness.heartbeat import UNHEARD
 from tests.exchange_files import GAME
 from tests.soak.pretending_node import GO, SHARD_GAMES, SHARD_S
 

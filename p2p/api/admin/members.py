@@ -22,9 +22,15 @@ from aiohttp import web
 from managers.state.commands import AddViewToken
 from p2p.api.node_facade import NodeFacade
 from p2p.api.schemas.requests import EmptyBody
-from p2p.membership.bootstrap import list_voter_contacts
-from p2p.membership.invitation import CreateTokensRequest, TokenRow, TokensResponse, create_join_token, list_tokens
-from p2p.membership.member_orders import (
+from p2p.membership.join.bootstrap import list_voter_contacts
+from p2p.membership.join.guest_tokens import (
+    CreateTokensRequest,
+    TokenRow,
+    TokensResponse,
+    create_join_token,
+    list_tokens,
+)
+from p2p.membership.member_admin import (
     MemberAdmin,
     MemberResponse,
     PauseRequest,

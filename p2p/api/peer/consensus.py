@@ -22,8 +22,8 @@ from p2p.api.node_facade import NodeFacade
 from p2p.consensus.nonvoter.replica import ProposeResponse
 from p2p.consensus.nonvoter.watch_codec import compress_response
 from p2p.consensus.nonvoter.watch_feed import FRAMES_MAX, WatchFeed, WatchRequest
-from p2p.membership.state_check import DivergenceChecker
-from p2p.membership.voter_view import VoterMonitor
+from p2p.membership.voters.divergence_check import DivergenceChecker
+from p2p.membership.voters.monitor import VoterMonitor
 from p2p.net.command_rights import authorize_command
 from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response

@@ -11,9 +11,15 @@ POST /cluster/reach    takes a node's public key and port; gives the addresses a
 from aiohttp import web
 
 from p2p.api.auth_middleware import PEER, RequestRefusedError
-from p2p.membership.admission import JoinAdmission, JoinRefusedError, JoinRequest
-from p2p.membership.bootstrap import AdoptedClusterId
-from p2p.membership.reach import OWN_NONCE_PREFIX, DialBackRequest, DialBackService, KeyProofRequest, sign_key_proof
+from p2p.membership.addresses.reachability import (
+    OWN_NONCE_PREFIX,
+    DialBackRequest,
+    DialBackService,
+    KeyProofRequest,
+    sign_key_proof,
+)
+from p2p.membership.join.admission import JoinAdmission, JoinRefusedError, JoinRequest
+from p2p.membership.join.bootstrap import AdoptedClusterId
 from p2p.net.errors import RequestError, parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 from p2p.net.node_key import NodeKey

@@ -37,7 +37,7 @@ def create(
     as_json: RawJsonOption = False,
 ) -> None:
     """Print a new token, and the name of the node that will join with it. Anyone with the token can use it."""
-    from p2p.membership.invitation import FOR_S_MAX, FOR_S_MIN
+    from p2p.membership.join.guest_tokens import FOR_S_MAX, FOR_S_MIN
 
     for_s = parse_duration(for_time)
     if not FOR_S_MIN <= for_s <= FOR_S_MAX:
@@ -74,7 +74,7 @@ def use(
     data_dir: NewFolderOption = Path(),
 ) -> None:
     """Prepare a data folder for a node that joins with a token."""
-    from p2p.membership.invitation import redeem_join_token
+    from p2p.membership.join.guest_tokens import redeem_join_token
 
     root = data_dir.absolute()
     node = redeem_join_token(root, token, datetime.now(UTC).timestamp(), typer.echo)

@@ -39,8 +39,8 @@ def list_voters(url: UrlOption = None, data_dir: FolderOption = None, as_json: R
 @voters.command()
 def recover(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> None:
     """Start a new cluster from the state of this stopped node, when most voters are permanently lost."""
-    from p2p.membership.recovery import prepare_recovery
-    from p2p.membership.recovery import recover_as_new_cluster as go_on
+    from p2p.membership.repair.quorum_recovery import prepare_recovery
+    from p2p.membership.repair.quorum_recovery import recover_as_new_cluster as go_on
 
     root = data_dir.absolute()
     with prepare_recovery(root) as found:
@@ -60,8 +60,8 @@ def recover(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> Non
 @voters.command()
 def leave(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> None:
     """Take a stopped node out of its cluster and set its log aside; it can then join a cluster with --peers."""
-    from p2p.membership.leaving import leave_cluster as forget
-    from p2p.membership.leaving import prepare_leave
+    from p2p.membership.repair.leave_cluster import leave_cluster as forget
+    from p2p.membership.repair.leave_cluster import prepare_leave
 
     with prepare_leave(data_dir.absolute()) as found:
         typer.echo("\n".join(found.summary_lines()))
@@ -75,7 +75,7 @@ def leave(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> None:
 @voters.command("forget-id")
 def forget_id(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> None:
     """Make a stopped node forget a cluster id that it adopted and that was never founded; refused if it has a log."""
-    from p2p.membership.forgetting import forget_cluster_id, lock_pending_adoption
+    from p2p.membership.repair.leave_cluster import forget_cluster_id, lock_pending_adoption
 
     with lock_pending_adoption(data_dir.absolute()) as found:
         if found is None:
@@ -93,7 +93,7 @@ def forget_id(data_dir: StoppedNodeOption = Path(), yes: YesOption = False) -> N
 def _print_voters(url: str | None, data_dir: Path | None, *, as_json: bool) -> None:
     from p2p.cli.node_commands.status import make_console
     from p2p.cli.views.cluster_tables import format_voters_summary, voters_table
-    from p2p.membership.voter_report import VotersResponse
+    from p2p.membership.voters.reports import VotersResponse
 
     content = call_node(choose_node(url, data_dir), "/cluster/voters")
     if as_json:

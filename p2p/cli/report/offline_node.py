@@ -23,8 +23,8 @@ from managers.state.cluster_state import ClusterState
 from p2p.api.schemas.responses import JobsResponse, LineageResponse, ModelsResponse
 from p2p.cli.commands.loop import load_cli_settings, read_stored_status, require_data_dir, run_coroutine
 from p2p.cli.options import compile_kernels, now_s
-from p2p.membership.recovery import prepare_recovery
-from p2p.membership.resting import read_node_facts
+from p2p.membership.repair.quorum_recovery import prepare_recovery
+from p2p.membership.repair.stopped_node import read_node_facts
 from p2p.node.data_folder import ConsensusMode, apply_stored_node_id, detect_consensus_mode, open_stopped_state
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError

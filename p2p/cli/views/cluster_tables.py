@@ -14,7 +14,7 @@ from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow, Nod
 from managers.state.printable_line import one_line
 from p2p.api.schemas.responses import NodeUsageRow
 from p2p.cli.views.table import TerminalTable
-from p2p.membership.voter_report import VoterRow, VotersResponse
+from p2p.membership.voters.reports import VoterRow, VotersResponse
 
 UNKNOWN = "unknown"
 DIGEST_CHARS = 10

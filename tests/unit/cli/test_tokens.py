@@ -6,7 +6,7 @@ from typer.testing import CliRunner
 
 from p2p.cli.node import app
 from p2p.cli.node_commands.tokens import create, use
-from p2p.membership.invitation import create_join_token
+from p2p.membership.join.guest_tokens import create_join_token
 from ringrift_core.errors import RingriftError
 from tests.commanded import StateBuilder
 from tests.recorded_node import RecordedNode

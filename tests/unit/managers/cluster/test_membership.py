@@ -11,7 +11,7 @@ from managers.cluster.machine_reports import OWN_VERSIONS
 from managers.jobs.job_progress import JobProgress, build_job_progress
 from managers.state.commands import ExpireLeases, Join, TakeRole
 from managers.state.records.members import LEADER
-from p2p.membership.heartbeat import RESPONSE_BYTES_MAX, HeartbeatResponse
+from p2p.membership.liveness.heartbeat import RESPONSE_BYTES_MAX, HeartbeatResponse
 from tests.commanded import GAME, StateBuilder, digest, selfplay
 from tests.unit.managers.cluster.test_silence import FakeGossip
 from tests.unit.managers.test_pipeline import FakeLeadership, pipeline_of

@@ -8,7 +8,7 @@ from managers.deciders.scheduling.node_selector import OTHER_NODE_WAIT_S, NodeSe
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import AddNet, Assign, Complete
 from managers.state.records.tasks import GateOptions, TrainingOutcome
-from p2p.membership.invitation import create_join_token
+from p2p.membership.join.guest_tokens import create_join_token
 from tests.commanded import A, B, StateBuilder, selfplay, training
 from tests.game_settings import build_settings
 

@@ -11,7 +11,7 @@ from managers.state.bounds import BOUNDS, COUNT_MAX, find_violation
 from managers.state.commands import Command, Join, ReportDataCount
 from managers.state.records.learners import DataCount, Learner
 from managers.state.records.tasks import GauntletOutcome
-from p2p.membership.heartbeat import HeartbeatResponse
+from p2p.membership.liveness.heartbeat import HeartbeatResponse
 from p2p.net.command_rights import RIGHTS
 from tests.commanded import GAME, StateBuilder, digest, gauntlet_outcome, training_outcome
 

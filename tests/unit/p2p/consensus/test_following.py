@@ -33,7 +33,7 @@ from p2p.consensus.nonvoter.state_copy import read_state_copy
 from p2p.consensus.nonvoter.watch_codec import RecordBatch, WatchSnapshotChunk, decode_response
 from p2p.consensus.nonvoter.watch_codec import encode_response as form_of
 from p2p.consensus.nonvoter.watch_feed import WatchFeed, WatchFeedLimits, WatchRequest
-from p2p.membership.voter_view import VoterMonitor
+from p2p.membership.voters.monitor import VoterMonitor
 from p2p.net.node_calls import CallRefusedError, UnreachableError
 from ringrift_core.errors import StorageError
 

@@ -2,7 +2,12 @@
 
 import pytest
 
-from p2p.membership.addresses import advertised_addresses, candidate_addresses, own_addresses, own_raft_address
+from p2p.membership.addresses.advertised import (
+    advertised_addresses,
+    candidate_addresses,
+    own_addresses,
+    own_raft_address,
+)
 from ringrift_core.config.node_section import NodeSettings, default_node_id
 
 IP, OTHER = "198.51.100.11:8770", "10.0.0.1:8770"

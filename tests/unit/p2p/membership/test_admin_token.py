@@ -4,7 +4,7 @@ import asyncio
 from types import SimpleNamespace
 
 from managers.state.commands import FoundCluster, Join, Leave
-from p2p.membership.admin_token import AdminTokenSync
+from p2p.membership.admin_token_sync import AdminTokenSync
 from p2p.net.cluster_tokens import ClusterTokenVerifier
 from p2p.net.credentials import Credentials, SecretToken
 from p2p.net.principals import Principal

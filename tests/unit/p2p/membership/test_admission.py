@@ -8,8 +8,8 @@ import pytest
 
 from managers.cluster.machine_reports import OWN_VERSIONS, PROTOCOL
 from managers.state.commands import FoundCluster, Join, SetVoters
-from p2p.membership.admission import PEER_RATE, JoinRefusedError, JoinRequest, JoinResponse, sign_join_request
-from p2p.membership.bootstrap import NodeContact
+from p2p.membership.join.admission import PEER_RATE, JoinRefusedError, JoinRequest, JoinResponse, sign_join_request
+from p2p.membership.join.bootstrap import NodeContact
 from p2p.net.node_key import NodeKey
 from p2p.net.refusal import Refusal
 from tests.admitting import build_admission

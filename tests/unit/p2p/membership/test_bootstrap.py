@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from p2p.membership.bootstrap import (
+from p2p.membership.join.bootstrap import (
     NOBODY_REACHED,
     AdoptedClusterId,
     AdoptionSaved,

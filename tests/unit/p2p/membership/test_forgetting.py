@@ -10,10 +10,9 @@ from typer.testing import CliRunner, Result
 from managers.machine.node_folder import NodeFolder
 from managers.machine.state_manager import StateManager
 from p2p.cli.node import app
-from p2p.membership.adoption import CLUSTER_ID_FACT
-from p2p.membership.bootstrap import AdoptedClusterId
-from p2p.membership.forgetting import lock_pending_adoption
-from p2p.membership.kept import save_adoption
+from p2p.membership.join.bootstrap import AdoptedClusterId
+from p2p.membership.join.stored_membership import CLUSTER_ID_FACT, save_adoption
+from p2p.membership.repair.leave_cluster import lock_pending_adoption
 from ringrift_core.errors import RingriftError
 
 ADOPTION = AdoptedClusterId(cluster_id="d" * 32, proposer="p")

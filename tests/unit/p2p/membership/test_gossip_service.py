@@ -13,9 +13,9 @@ from managers.state.commands import Leave
 from p2p.api.peer.heartbeat_and_gossip import gossip_handlers
 from p2p.gossip.member_record import MemberHealth, NodeMetadata
 from p2p.gossip.timing_profile import LAN
-from p2p.membership.event_seal import EventSigner
-from p2p.membership.event_spread import EventBroadcaster
-from p2p.membership.gossip_service import GossipService, dial_probability
+from p2p.membership.liveness.event_broadcast import EventBroadcaster
+from p2p.membership.liveness.event_signing import EventSigner
+from p2p.membership.liveness.gossip_service import GossipService, dial_probability
 from tests import waiting
 from tests.mesh_nodes import InProcessMesh, node_key
 

@@ -20,7 +20,7 @@ from managers.state.machine import StateMachine
 from managers.state.records.members import LEADER
 from managers.state.records.settings import ClusterSettings
 from p2p.api.peer.heartbeat_and_gossip import heartbeat_handlers
-from p2p.membership.heartbeat import BAD_BODY, PATH, Clocks, HeartbeatResponse, HeartbeatSender, HeartbeatTimes
+from p2p.membership.liveness.heartbeat import BAD_BODY, PATH, Clocks, HeartbeatResponse, HeartbeatSender, HeartbeatTimes
 from p2p.net.node_calls import CallRefusedError, UnreachableError
 from tests.lone_node import StubNode
 from tests.mesh_nodes import WALL, InProcessMesh

@@ -7,11 +7,11 @@ import pytest
 from managers.log.log_files import FolderInUseError
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import FoundCluster
-from p2p.membership.bootstrap import NodeContact
-from p2p.membership.invitation import create_join_token, list_tokens, redeem_join_token
-from p2p.membership.kept import CONTACTS_FACT
-from p2p.membership.leaving import prepare_leave
-from p2p.membership.resting import (
+from p2p.membership.join.bootstrap import NodeContact
+from p2p.membership.join.guest_tokens import create_join_token, list_tokens, redeem_join_token
+from p2p.membership.join.stored_membership import CONTACTS_FACT
+from p2p.membership.repair.leave_cluster import prepare_leave
+from p2p.membership.repair.stopped_node import (
     GUEST_FACT,
     NAME_FACT,
     REMOVED_FACT,

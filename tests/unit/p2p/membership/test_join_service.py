@@ -8,8 +8,8 @@ import pytest
 
 from managers.cluster.machine_reports import OWN_VERSIONS, PROTOCOL
 from managers.state.commands import FoundCluster, Join
-from p2p.membership.admission import JoinAdmission, JoinRefusedError, JoinRequest, JoinResponse
-from p2p.membership.bootstrap import (
+from p2p.membership.join.admission import JoinAdmission, JoinRefusedError, JoinRequest, JoinResponse
+from p2p.membership.join.bootstrap import (
     AdoptedClusterId,
     BootstrapInput,
     BootstrapResult,
@@ -19,8 +19,8 @@ from p2p.membership.bootstrap import (
     NodeContact,
     NodeInfo,
 )
-from p2p.membership.join_service import RETRY_AFTER_FAILURE_S, JoiningNode, JoinService
-from p2p.membership.peer_calls import PeerError
+from p2p.membership.join.peer_client import PeerError
+from p2p.membership.join.service import RETRY_AFTER_FAILURE_S, JoiningNode, JoinService
 from p2p.net.node_key import NodeKey
 from p2p.net.refusal import Refusal
 from ringrift_core.errors import StorageError

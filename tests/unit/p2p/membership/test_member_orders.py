@@ -14,7 +14,7 @@ from managers.state.cluster_state import CommandResult
 from managers.state.commands import CommandPayload, Complete, ReportDataCount, SetVoters, TakeRole
 from managers.state.records.learners import DataCount
 from managers.state.records.members import LEADER
-from p2p.membership.member_orders import MemberAdmin, MemberResponse
+from p2p.membership.member_admin import MemberAdmin, MemberResponse
 from p2p.net.errors import RequestError
 from p2p.net.node_calls import CallRefusedError, UnreachableError
 from tests.commanded import GAME, StateBuilder, training, training_outcome

@@ -3,9 +3,9 @@
 import asyncio
 
 from managers.state.commands import Join
-from p2p.membership.peer_calls import PeerError
-from p2p.membership.peer_finder import MovedVoterFinder
-from p2p.membership.reach import KeyProof, KeyProofRequest, sign_key_proof
+from p2p.membership.addresses.moved_voters import MovedVoterFinder
+from p2p.membership.addresses.reachability import KeyProof, KeyProofRequest, sign_key_proof
+from p2p.membership.join.peer_client import PeerError
 from p2p.node.voter_sync import build_raft_peers
 from tests.commanded import StateBuilder
 from tests.mesh_nodes import node_key

@@ -4,8 +4,8 @@ import asyncio
 from types import SimpleNamespace
 
 from managers.state.cluster_state import ClusterState
-from p2p.membership.bootstrap import NodeInfo
-from p2p.membership.peer_watch import SETTLED_POLLS, ForeignPeerMonitor
+from p2p.membership.join.bootstrap import NodeInfo
+from p2p.membership.join.foreign_peers import SETTLED_POLLS, ForeignPeerMonitor
 
 OWN, OTHER = "a" * 32, "b" * 32
 

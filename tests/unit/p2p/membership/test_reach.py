@@ -5,8 +5,7 @@ import asyncio
 import pytest
 
 from managers.state.ports import BusyError
-from p2p.membership.peer_calls import PeerError
-from p2p.membership.reach import (
+from p2p.membership.addresses.reachability import (
     PEER_RATE,
     DialBackRequest,
     DialBackResponse,
@@ -19,6 +18,7 @@ from p2p.membership.reach import (
     rank_by_frequency,
     sign_key_proof,
 )
+from p2p.membership.join.peer_client import PeerError
 from tests.mesh_nodes import node_key
 
 NONCE = KeyProofRequest(nonce="ab" * 16)

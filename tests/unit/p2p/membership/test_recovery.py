@@ -29,12 +29,11 @@ from p2p.consensus.nonvoter.state_copy import write_state_copy
 from p2p.consensus.process.pending_requests import TAG_BYTES
 from p2p.consensus.raft.log_codec import NO_OP, encode_payloads
 from p2p.consensus.raft.log_store import RaftStore
-from p2p.membership import recovery
-from p2p.membership.adoption import CLUSTER_ID_FACT
-from p2p.membership.kept import ADOPTED_FACT, CONTACTS_FACT
-from p2p.membership.leaving import prepare_leave
-from p2p.membership.recovery import LOST, SEQ_LEAP, prepare_recovery, recover_as_new_cluster, replay_log
-from p2p.membership.resting import NAME_FACT, NON_VOTER_FACT, read_node_facts, write_node_facts
+from p2p.membership.join.stored_membership import ADOPTED_FACT, CLUSTER_ID_FACT, CONTACTS_FACT
+from p2p.membership.repair import quorum_recovery
+from p2p.membership.repair.leave_cluster import prepare_leave
+from p2p.membership.repair.quorum_recovery import LOST, SEQ_LEAP, prepare_recovery, recover_as_new_cluster, replay_log
+from p2p.membership.repair.stopped_node import NAME_FACT, NON_VOTER_FACT, read_node_facts, write_node_facts
 from p2p.node.data_folder import ConsensusMode, detect_consensus_mode
 from ringrift_core.errors import RingriftError, StorageError
 from tests.commanded import GAME, StateBuilder, digest
@@ -134,7 +133,7 @@ def test_a_recovery_that_was_cut_off_is_finished_by_the_next_one(
         raise StorageError("cut")
 
     with monkeypatch.context() as patch, prepare_recovery(tmp_path) as found:
-        patch.setattr(recovery, step, cut)
+        patch.setattr(quorum_recovery, step, cut)
         with pytest.raises(StorageError, match="cut"):
             recover_as_new_cluster(found, AT)
     if step == "write_node_facts":

@@ -9,9 +9,9 @@ import pytest
 
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import SetVoters
-from p2p.membership.bootstrap import NodeContact
-from p2p.membership.removal import LEADERLESS_S, PAUSE_S, DemotionDetector, proves_demotion
-from p2p.membership.voter_report import VoterReport, merge_voter_reports
+from p2p.membership.join.bootstrap import NodeContact
+from p2p.membership.voters.demotion_detector import LEADERLESS_S, PAUSE_S, DemotionDetector, proves_demotion
+from p2p.membership.voters.reports import VoterReport, merge_voter_reports
 from p2p.net.node_calls import UnreachableError
 from tests.commanded import StateBuilder
 

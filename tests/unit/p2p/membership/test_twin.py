@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from p2p.api.peer.join import reachability_handlers
-from p2p.membership import twin
-from p2p.membership.peer_calls import KeyProofClient
-from p2p.membership.reach import DialBackService
-from p2p.membership.twin import ADDRESSES_FACT, last_run_addresses, require_no_running_clone
+from p2p.membership.addresses import clone_check
+from p2p.membership.addresses.clone_check import ADDRESSES_FACT, last_run_addresses, require_no_running_clone
+from p2p.membership.addresses.reachability import DialBackService
+from p2p.membership.join.peer_client import KeyProofClient
 from ringrift_core.errors import RingriftError
 from tests.mesh_nodes import InProcessMesh, node_key
 from tests.unit.p2p.membership.test_reach import KEY, Network
@@ -40,6 +40,6 @@ def test_a_node_that_calls_itself_is_no_twin(monkeypatch: pytest.MonkeyPatch):
             await require_no_running_clone([f"127.0.0.1:{server.port}"], key.text, KeyProofClient(), Path("/data"))
 
     asyncio.run(look())
-    monkeypatch.setattr(twin, "OWN_NONCE_PREFIX", "")
+    monkeypatch.setattr(clone_check, "OWN_NONCE_PREFIX", "")
     with pytest.raises(RingriftError, match="is a copy"):
         asyncio.run(look())

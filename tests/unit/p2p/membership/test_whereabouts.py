@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from types import SimpleNamespace
 
 from managers.state.commands import Join
-from p2p.membership.reach import DialBackRequest, DialBackResponse
-from p2p.membership.whereabouts import FAILURES_NEEDED, HEALTHY_SKIPS, AddressMonitor
+from p2p.membership.addresses.monitor import FAILURES_NEEDED, HEALTHY_SKIPS, AddressMonitor
+from p2p.membership.addresses.reachability import DialBackRequest, DialBackResponse
 from p2p.net.node_calls import CallRefusedError, UnreachableError
 from ringrift_core.config.node_section import NodeSettings
 from tests.commanded import StateBuilder

@@ -12,8 +12,8 @@ from aiohttp.test_utils import TestServer
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.records.members import CLOCK_SESSION_MIN, Member
 from p2p.api.peer.join import reachability_handlers
-from p2p.membership.peer_calls import KeyProofClient
-from p2p.membership.reach import DialBackService, is_member_at_address
+from p2p.membership.addresses.reachability import DialBackService, is_member_at_address
+from p2p.membership.join.peer_client import KeyProofClient
 from p2p.net.address_proofs import PAUSE_MAX_S, TRIES_MAX, AddressVerifier
 from p2p.net.node_calls import CallerIdentity, SignedClient, UnreachableError
 from tests.commanded import origin_from_name

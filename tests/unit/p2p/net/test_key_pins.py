@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from p2p.api.listener_security import load_listener_security
-from p2p.membership.bootstrap import NodeContact
-from p2p.membership.invitation import JOIN_TOKEN_PREFIX, create_join_token, redeem_join_token
+from p2p.membership.join.bootstrap import NodeContact
+from p2p.membership.join.guest_tokens import JOIN_TOKEN_PREFIX, create_join_token, redeem_join_token
 from p2p.net import key_pins
 from p2p.net.key_pins import KeyPin, create_node_key_context
 from p2p.net.node_calls import UnreachableError

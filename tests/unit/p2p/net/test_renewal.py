@@ -14,7 +14,7 @@ from p2p.api.auth_middleware import authenticate_token
 from p2p.api.listener_security import load_listener_security
 from p2p.doctor.node_checks import check_tls
 from p2p.doctor.node_probe import probe_host_and_tls
-from p2p.membership.invitation import create_join_token
+from p2p.membership.join.guest_tokens import create_join_token
 from p2p.net.expiry import DAY_S, check_token_expiry
 from p2p.net.key_pins import SERVER_NAME, unverified_tls_context
 from p2p.net.reloader import STALLED_S, SecretReloader

@@ -10,8 +10,8 @@ import pytest
 from managers.cluster.health_check_orchestrator import ProbeError
 from managers.state.cluster_state import ClusterState
 from p2p.api.health_probe import HttpNodeProbe
-from p2p.membership.peer_calls import PeerError, PreJoinClient
-from p2p.membership.peer_watch import ForeignPeerMonitor
+from p2p.membership.join.foreign_peers import ForeignPeerMonitor
+from p2p.membership.join.peer_client import PeerError, PreJoinClient
 from p2p.net.tls import create_client_context, create_server_context
 from p2p.net.unreached import TLS_ERROR_CODES
 from tests.certificates import write_certificate

@@ -2,7 +2,7 @@
 
 from managers.machine.node_folder import NodeFolder
 from managers.machine.node_store import NodeStore, put_metadata
-from p2p.membership.resting import SCHEMA_FACT
+from p2p.membership.repair.stopped_node import SCHEMA_FACT
 from p2p.rollout.rollback_check import read_needed_schema
 
 

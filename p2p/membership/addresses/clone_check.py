@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from managers.machine.node_store import Json
-from p2p.membership.reach import OWN_NONCE_PREFIX, KeyProver, find_proven_addresses
+from p2p.membership.addresses.reachability import OWN_NONCE_PREFIX, KeyProver, find_proven_addresses
 from ringrift_core.errors import RingriftError
 
 ADDRESSES_FACT = "addresses"  # at which others reached the node in its last run

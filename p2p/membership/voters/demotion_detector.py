@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterable, Mapping
 
 from managers.state.cluster_state import ClusterState
 from p2p.consensus.nonvoter.replica import NodeRequester
-from p2p.membership.bootstrap import CONTACTS_MAX, NodeContact
-from p2p.membership.voter_report import VoterReport
-from p2p.membership.voter_view import QUERIED_MAX, VoterMonitor, fetch_voter_reports
+from p2p.membership.join.bootstrap import CONTACTS_MAX, NodeContact
+from p2p.membership.voters.monitor import QUERIED_MAX, VoterMonitor, fetch_voter_reports
+from p2p.membership.voters.reports import VoterReport
 from p2p.net.node_calls import CallError
 
 LEADERLESS_S = 3.0  # without a leader; an election is over before that

@@ -20,8 +20,8 @@ from managers.state.codec import is_listed_as_guest
 from managers.state.commands import Join
 from managers.state.ports import BusyError
 from managers.state.records.base import StateRecord
-from p2p.membership.admission import TEMPORARY_CODES, JoinRequest, JoinResponse, sign_join_request
-from p2p.membership.bootstrap import (
+from p2p.membership.join.admission import TEMPORARY_CODES, JoinRequest, JoinResponse, sign_join_request
+from p2p.membership.join.bootstrap import (
     CONTACTS_MAX,
     AdoptedClusterId,
     AdoptionSaved,
@@ -42,7 +42,7 @@ from p2p.membership.bootstrap import (
     SaveAdoption,
     SendNodeInfo,
 )
-from p2p.membership.peer_calls import PeerError
+from p2p.membership.join.peer_client import PeerError
 from p2p.net.errors import parse_request_body
 from p2p.net.json_answer import Handlers, json_response
 from p2p.net.node_key import NodeKey
@@ -64,7 +64,7 @@ logger = logging.getLogger(__name__)
 
 
 class BootstrapClient(Protocol):
-    """Calls by address (peer_calls.py)."""
+    """Calls by address (peer_client.py)."""
 
     async def fetch_node_info(self, address: str) -> NodeInfo:
         """Request a peer's card; PeerError if it does not respond."""

@@ -13,8 +13,8 @@ from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import every
 from managers.runtime.service import Beat
 from managers.state.ports import StateSource
-from p2p.membership.bootstrap import NodeInfo
-from p2p.membership.peer_calls import PeerError
+from p2p.membership.join.bootstrap import NodeInfo
+from p2p.membership.join.peer_client import PeerError
 from p2p.net.unreached import TLS_ERROR_CODES
 
 POLL_S = 20.0
@@ -27,7 +27,7 @@ logger = logging.getLogger(__name__)
 
 
 class NodeInfoClient(Protocol):
-    """Calls by address (peer_calls.py)."""
+    """Calls by address (peer_client.py)."""
 
     async def fetch_node_info(self, address: str) -> NodeInfo:
         """Request a peer's card; PeerError if it does not respond."""

@@ -24,7 +24,7 @@ from p2p.net.node_calls import CallError, CallRefusedError
 if TYPE_CHECKING:  # commands import the records of this file, and must start quickly
     from managers.local_node import LocalNode
     from p2p.file_services.file_exchange import PeerFileExchange
-    from p2p.membership.voter_view import VoterMonitor
+    from p2p.membership.voters.monitor import VoterMonitor
 
 PAUSE_S_MAX = 365 * 86_400.0
 PAUSE_ROUTE = "/cluster/pause"  # the leader's call to the node that is paused

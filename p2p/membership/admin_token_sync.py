@@ -13,7 +13,7 @@ from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandPayload, RevokeAdminToken, SetAdminToken
-from p2p.membership.voter_view import VoterMonitor
+from p2p.membership.voters.monitor import VoterMonitor
 from p2p.net.cluster_tokens import ClusterTokenVerifier
 from ringrift_core.errors import StorageError
 

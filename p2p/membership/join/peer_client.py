@@ -12,9 +12,9 @@ import aiohttp
 from pydantic import BaseModel, ValidationError
 
 from managers.state.printable_line import one_line
-from p2p.membership.admission import JoinRequest, JoinResponse
-from p2p.membership.bootstrap import AdoptedClusterId, NodeInfo
-from p2p.membership.reach import DialBackRequest, DialBackResponse, KeyProof, KeyProofRequest
+from p2p.membership.addresses.reachability import DialBackRequest, DialBackResponse, KeyProof, KeyProofRequest
+from p2p.membership.join.admission import JoinRequest, JoinResponse
+from p2p.membership.join.bootstrap import AdoptedClusterId, NodeInfo
 from p2p.net.credentials import CLUSTER_VARIABLE, Credentials
 from p2p.net.http_client import HttpClient
 from p2p.net.key_pins import FindPin, KeyPin, no_pin

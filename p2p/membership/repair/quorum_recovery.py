@@ -1,4 +1,4 @@
-"""Recovers from a lost quorum (`ringrift-p2p voters recover`): one stopped node continues alone with its state.
+"""Continues a cluster that lost its quorum as a new one (`voters recover`), and records its lineage.
 
 A voter has the state that its log leads to, any other node the latest copy that it made while it followed the voters.
 
@@ -13,11 +13,14 @@ If the process is interrupted, running the command again finishes the recovery. 
 
 import secrets
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
+from typing import Literal
+
+from pydantic import BaseModel, ValidationError
 
 from managers.log.log_files import DiskFolder
 from managers.machine.node_folder import NodeFolder
@@ -26,10 +29,8 @@ from managers.state.machine import StateMachine
 from p2p.consensus.nonvoter.state_copy import read_state_copy
 from p2p.consensus.raft.log_codec import TAG_BYTES, decode_payloads
 from p2p.consensus.raft.log_store import RaftStore
-from p2p.membership.adoption import CLUSTER_ID_FACT
-from p2p.membership.kept import ADOPTED_FACT, CONTACTS_FACT
-from p2p.membership.lineage import write_lineage
-from p2p.membership.resting import (
+from p2p.membership.join.stored_membership import ADOPTED_FACT, CLUSTER_ID_FACT, CONTACTS_FACT
+from p2p.membership.repair.stopped_node import (
     NAME_FACT,
     NON_VOTER_FACT,
     archive_folder,
@@ -37,15 +38,42 @@ from p2p.membership.resting import (
     read_node_facts,
     write_node_facts,
 )
-from ringrift_core.errors import RingriftError
-from ringrift_core.storage import fsync_folder
+from ringrift_core.errors import RingriftError, StorageError
+from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, write_atomic
 
+LINEAGE_BYTES_MAX = 1 << 20
 SEQ_LEAP = 1_000_000  # more commands than the others can have agreed on since they were heard
 ID_BYTES = 16
 NAMED_MAX = 50  # members that are named
 DIGEST_CHARS = 10
 RECOVERED = "group.recovered"
 LOST = "lost"  # in the name under which the old group is kept
+
+
+class ClusterLineage(BaseModel):
+    """The file data/lineage.json."""
+
+    format: Literal["ringrift.lineage/1"] = "ringrift.lineage/1"
+    cluster_id: str
+    predecessors: tuple[str, ...]
+
+
+def write_lineage(folder: NodeFolder, cluster_id: str, predecessors: Iterable[str]) -> None:
+    """Record the ids of the clusters that a new one continues; StorageError if the disk fails."""
+    lineage = ClusterLineage(cluster_id=cluster_id, predecessors=tuple(sorted(predecessors)))
+    make_folder(folder.cluster_lineage.parent)
+    write_atomic(folder.cluster_lineage, lineage.model_dump_json().encode())
+
+
+def read_predecessors(folder: NodeFolder, cluster_id: str) -> tuple[str, ...]:
+    """The ids of the clusters that a cluster continues, if it was founded in this folder; StorageError if damaged."""
+    if not exists(folder.cluster_lineage):
+        return ()
+    try:
+        lineage = ClusterLineage.model_validate_json(read_bounded(folder.cluster_lineage, LINEAGE_BYTES_MAX))
+    except ValidationError:
+        raise StorageError(f"{folder.cluster_lineage}: damaged, or written by a newer version; delete it") from None
+    return lineage.predecessors if lineage.cluster_id == cluster_id else ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,7 @@
 Each node tells the members that it gossips with, and they tell theirs. Event ids are delivered once, so no node passes
 an event on twice. Nodes that are away miss it: events inform, and nothing that must happen depends on them.
 
-A node speaks only for itself: an event counts if the node in its id has signed it (event_seal.py), names no other node
+A node speaks only for itself: an event counts if the node in its id has signed it (event_signing.py), names no other node
 as its source, and has a current timestamp. The number of events per node is limited, so that one node cannot crowd out
 the others.
 """
@@ -25,10 +25,10 @@ from managers.runtime.service import Beat
 from managers.state.ports import BusyError, StateSource
 from managers.state.records.base import StateRecord
 from p2p.consensus.nonvoter.replica import NodeRequester
-from p2p.membership.budget import PeerRateLimiter, RateLimit
-from p2p.membership.event_seal import BroadcastEvent, EventSigner
-from p2p.membership.gossip_service import GossipService
+from p2p.membership.liveness.event_signing import BroadcastEvent, EventSigner
+from p2p.membership.liveness.gossip_service import GossipService
 from p2p.net.node_calls import CallError
+from p2p.transport.server.rate_limiter import PeerRateLimiter, RateLimit
 from ringrift_core.errors import InvalidPeerDataError, PreconditionError
 
 ROUTE = "/cluster/event"

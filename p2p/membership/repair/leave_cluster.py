@@ -1,4 +1,4 @@
-"""Makes a stopped node leave its cluster (`ringrift-p2p voters leave`), so that its next start can join another one.
+"""Makes a stopped node leave its cluster, or forget an adopted id (`voters leave`, `voters forget-id`).
 
 Cluster id and contacts are deleted; name, key, nets and games stay. The log is renamed and never deleted, because it
 may be the last copy of the cluster's state.
@@ -11,9 +11,9 @@ from datetime import datetime
 from pathlib import Path
 
 from managers.machine.node_folder import NodeFolder
-from p2p.membership.adoption import CLUSTER_ID_FACT
-from p2p.membership.kept import ADOPTED_FACT, CONTACTS_FACT
-from p2p.membership.resting import (
+from p2p.membership.join.bootstrap import AdoptedClusterId
+from p2p.membership.join.stored_membership import ADOPTED_FACT, CLUSTER_ID_FACT, CONTACTS_FACT, parse_adoption
+from p2p.membership.repair.stopped_node import (
     GUEST_FACT,
     NAME_FACT,
     NON_VOTER_FACT,
@@ -24,9 +24,43 @@ from p2p.membership.resting import (
     read_node_facts,
     write_node_facts,
 )
+from p2p.net.node_socket import read_socket_record
 from ringrift_core.errors import RingriftError
 
 CLUSTER_FACTS = (CLUSTER_ID_FACT, NON_VOTER_FACT, ADOPTED_FACT, CONTACTS_FACT, REMOVED_FACT, GUEST_FACT, SCHEMA_FACT)
+
+
+@dataclass(frozen=True, slots=True)
+class PendingAdoption:
+    """A cluster id that can be forgotten, and the folder that holds it."""
+
+    folder: NodeFolder
+    adoption: AdoptedClusterId
+
+
+@contextmanager
+def lock_pending_adoption(root: Path) -> Iterator[PendingAdoption | None]:
+    """The cluster id that a node has adopted, None without one; no node starts in the folder until the block ends.
+
+    RingriftError if a node is running there, if none ever ran there, or if the cluster was founded: then its id is
+    final.
+    """
+    if read_socket_record(root) is not None:
+        raise RingriftError(f"a node is running in {root}: stop it first")
+    with lock_stopped_node(root) as folder:
+        facts = read_node_facts(folder)
+        if CLUSTER_ID_FACT in facts or (folder.log.exists() and any(folder.log.iterdir())):
+            raise RingriftError(
+                f"{folder.log} holds the log of a cluster that has already started, so its id cannot be "
+                f"forgotten; to leave that cluster permanently: ringrift-p2p voters leave --data-dir {folder.root}"
+            )
+        found = parse_adoption(facts)
+        yield None if found is None else PendingAdoption(folder, found)
+
+
+def forget_cluster_id(found: PendingAdoption) -> None:
+    """Remove the adopted id and the stored contacts; durable when this returns."""
+    write_node_facts(found.folder, {ADOPTED_FACT: None, CONTACTS_FACT: None})
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,9 +18,9 @@ from pydantic import Field
 from managers.state.ports import BusyError
 from managers.state.records.base import Address, PublicKey, StateRecord
 from managers.state.records.members import Member
-from p2p.membership.budget import PeerRateLimiter, RateLimit
 from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url, verify_signature
 from p2p.net.peer import is_loopback, normalize_address
+from p2p.transport.server.rate_limiter import PeerRateLimiter, RateLimit
 from ringrift_core.errors import RingriftError
 
 DOMAIN = b"ringrift-reach/1"  # no signature for anything else is a proof of an address
@@ -63,7 +63,7 @@ class KeyProof(StateRecord):
 
 
 class KeyProver(Protocol):
-    """Calls by address without a credential (peer_calls.py)."""
+    """Calls by address without a credential (join/peer_client.py)."""
 
     async def request_key_proof(self, address: str, request: KeyProofRequest, public_key: str = "") -> KeyProof:
         """Ask the node at an address, which should have this key, to sign a nonce; PeerError without a valid answer."""

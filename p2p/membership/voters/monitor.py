@@ -15,8 +15,8 @@ from managers.state.records.members import LEADER, Member
 from p2p.consensus.engine_switch import ConsensusSwitch
 from p2p.consensus.nonvoter.replica import NodeRequester, NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
-from p2p.membership.bootstrap import list_voter_contacts
-from p2p.membership.voter_report import VOTERS_MAX, VoterReport, VotersResponse, merge_voter_reports
+from p2p.membership.join.bootstrap import list_voter_contacts
+from p2p.membership.voters.reports import VOTERS_MAX, VoterReport, VotersResponse, merge_voter_reports
 from p2p.net.member_keys import is_acting_voter
 from p2p.net.node_calls import CallError
 

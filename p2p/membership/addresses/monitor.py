@@ -14,8 +14,8 @@ from pydantic import ValidationError
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.ports import StateSource
 from p2p.consensus.nonvoter.replica import NodeRequester
-from p2p.membership.addresses import candidate_addresses
-from p2p.membership.reach import NAMED_MAX, DialBackRequest, DialBackResponse, gather_reached_addresses
+from p2p.membership.addresses.advertised import candidate_addresses
+from p2p.membership.addresses.reachability import NAMED_MAX, DialBackRequest, DialBackResponse, gather_reached_addresses
 from p2p.net.node_calls import CallError
 from p2p.net.relays import RelayClient
 from ringrift_core.config.node_section import NodeSettings

@@ -19,10 +19,9 @@ from managers.state.commands import Invite
 from managers.state.records.base import ClusterId, Name, PublicKey, StateRecord, Text, Time
 from managers.state.records.members import NodeOrigin
 from managers.state.records.tokens import Expiry, GuestOrigin
-from p2p.membership.adoption import CLUSTER_ID_FACT
-from p2p.membership.bootstrap import CONTACTS_MAX, NodeContact, NodeName
-from p2p.membership.kept import CONTACTS_FACT
-from p2p.membership.resting import (
+from p2p.membership.join.bootstrap import CONTACTS_MAX, NodeContact, NodeName
+from p2p.membership.join.stored_membership import CLUSTER_ID_FACT, CONTACTS_FACT
+from p2p.membership.repair.stopped_node import (
     GUEST_FACT,
     NAME_FACT,
     NON_VOTER_FACT,

@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from managers.state.ports import StateSource
 from managers.state.records.members import Member
-from p2p.membership.reach import NONCE_BYTES, KeyProofRequest, KeyProver, is_valid_proof
+from p2p.membership.addresses.reachability import NONCE_BYTES, KeyProofRequest, KeyProver, is_valid_proof
 from ringrift_core.errors import RingriftError
 
 CONCURRENCY_MAX = 16  # addresses that are asked at once

@@ -4,7 +4,7 @@ Either a user has removed it, or the leader has forgotten it after a long silenc
 that. A node that was cut off at that moment never gets this state, because the voters no longer know its key. So a node
 without a leader asks the voters, and has left the cluster if a majority does not know it.
 
-A removed node stops, and joins no cluster until the user makes it leave this one (leaving.py). A forgotten one joins
+A removed node stops, and joins no cluster until the user makes it leave this one (repair/leave_cluster.py). A forgotten one joins
 again.
 """
 
@@ -16,8 +16,8 @@ from managers.machine.node_store import Json
 from managers.state.cluster_state import ClusterState
 from managers.state.records.members import LEADER
 from p2p.consensus.nonvoter.replica import NodeRequester
-from p2p.membership.resting import GUEST_FACT, NAME_FACT, REMOVED_FACT
-from p2p.membership.voter_view import fetch_voter_reports
+from p2p.membership.repair.stopped_node import GUEST_FACT, NAME_FACT, REMOVED_FACT
+from p2p.membership.voters.monitor import fetch_voter_reports
 from p2p.net.node_calls import CallError
 from ringrift_core.errors import RingriftError
 
