@@ -39,8 +39,8 @@ from time import sleep
 import psutil
 
 from managers.machine.node_folder import NodeFolder
-from p2p.net.errors import RequestError
-from p2p.net.node_client import NodeNotRunningError, fetch_blocking
+from p2p.transport.client.local_node import NodeNotRunningError, fetch_blocking
+from p2p.transport.server.error_responses import RequestError
 from ringrift_core.commands.bench_engine import cpu_name
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey

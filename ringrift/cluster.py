@@ -10,7 +10,7 @@ from p2p.api.schemas.manual_steps import ExportResponse
 from p2p.cli.node_target import TOKEN, call_node, choose_node, parse_json
 from p2p.client.experiments import ExperimentClient
 from p2p.client.pipeline_actions import EXPORT_S
-from p2p.net.node_client import fetch_blocking
+from p2p.transport.client.local_node import fetch_blocking
 from ringrift_core.config.environment import process_environment
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey

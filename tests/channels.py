@@ -3,8 +3,8 @@
 import random
 from collections.abc import Mapping
 
+from p2p.auth.node_key import NodeKey
 from p2p.consensus.process.secure_channel import LocalIdentity, SecureChannel
-from p2p.net.node_key import NodeKey
 from tests.guarded_node import CLUSTER, node_key
 
 A, B = "voter-a", "voter-b"

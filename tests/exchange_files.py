@@ -20,8 +20,8 @@ from p2p.exchange.transfer.download_installer import AdmitNet
 from p2p.exchange.transfer.fetcher import FileFetcher
 from p2p.exchange.transfer.incoming_files import IncomingFiles
 from p2p.exchange.transfer.parallel_download import DownloadTimeouts
-from p2p.net.errors import Handler
-from p2p.net.node_calls import SignedClient
+from p2p.transport.client.signed_calls import SignedClient
+from p2p.transport.server.error_responses import Handler
 from ringrift_core.blob import CHUNK_BYTES, BlobRef, hash_file_chunks
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST

@@ -14,7 +14,7 @@ from aiohttp.test_utils import TestClient, TestServer
 from p2p.api.listener_security import load_listener_security
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import build_node_app
-from p2p.net.credentials import ADMIN_VARIABLE
+from p2p.auth.credentials import ADMIN_VARIABLE
 from p2p.node.node_server import NodeServer
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings

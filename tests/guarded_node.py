@@ -17,11 +17,10 @@ from p2p.api.listener_security import list_allowed_hosts
 from p2p.api.public.sessions import session_handlers
 from p2p.api.schemas.requests import EmptyBody
 from p2p.api.server import build_route_defs
-from p2p.net.cluster_tokens import ClusterTokenVerifier
-from p2p.net.connection_limits import ConnectionAcceptor, ConnectionHandler, create_limited_runner
-from p2p.net.connection_places import ConnectionLimits
-from p2p.net.credentials import Credentials, SecretToken
-from p2p.net.envelope import (
+from p2p.auth.browser_sessions import BrowserSessions
+from p2p.auth.cluster_tokens import ClusterTokenVerifier
+from p2p.auth.credentials import Credentials, SecretToken
+from p2p.auth.envelope import (
     ENVELOPE_HEADER,
     NONCE_BYTES,
     MemberIdentity,
@@ -30,11 +29,12 @@ from p2p.net.envelope import (
     SignedRequestParts,
     sign_request,
 )
-from p2p.net.errors import error_middleware, parse_request_body
-from p2p.net.node_key import NodeKey
-from p2p.net.principals import Principal
-from p2p.net.refusal_log import RefusalLog
-from p2p.net.sessions import BrowserSessions
+from p2p.auth.node_key import NodeKey
+from p2p.auth.principals import Principal
+from p2p.transport.server.acceptor import ConnectionAcceptor, ConnectionHandler, create_limited_runner
+from p2p.transport.server.connection_slots import ConnectionLimits
+from p2p.transport.server.error_responses import error_middleware, parse_request_body
+from p2p.transport.server.refusal_log import RefusalLog
 from ringrift_core.config.node_section import NodeSettings
 
 ADMIN_TOKEN = "admin-token-of-a-test"

@@ -40,9 +40,9 @@ from p2p.api.public.sessions import session_handlers
 from p2p.api.public.status import advice_handlers, status_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerDependencies, build_node_app, openapi_handlers
-from p2p.net.credentials import Credentials
-from p2p.net.json_answer import Handlers
-from p2p.net.node_calls import CallRefusedError, UnreachableError
+from p2p.auth.credentials import Credentials
+from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
+from p2p.transport.server.json_io import Handlers
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError

@@ -15,14 +15,14 @@ from managers.state.commands import FoundCluster
 from p2p.api.auth_middleware import AuthContext
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import build_node_app
-from p2p.net.credentials import Credentials
-from p2p.net.envelope import RequestVerifier
-from p2p.net.json_answer import Handlers
-from p2p.net.member_keys import MemberKeys
-from p2p.net.node_calls import CallerIdentity, SignedClient
-from p2p.net.node_key import NodeKey
-from p2p.net.refusal_log import RefusalLog
-from p2p.net.sessions import BrowserSessions
+from p2p.auth.browser_sessions import BrowserSessions
+from p2p.auth.credentials import Credentials
+from p2p.auth.envelope import RequestVerifier
+from p2p.auth.member_keys import MemberKeys
+from p2p.auth.node_key import NodeKey
+from p2p.transport.client.signed_calls import CallerIdentity, SignedClient
+from p2p.transport.server.json_io import Handlers
+from p2p.transport.server.refusal_log import RefusalLog
 from tests.commanded import StateBuilder
 
 CLUSTER = "c" * 32

@@ -13,7 +13,7 @@ from managers.machine.state_manager import StateManager
 from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.runtime.live_settings import LiveSettings
 from managers.state.machine import StateMachine
-from p2p.net.node_key import NodeKey
+from p2p.auth.node_key import NodeKey
 from p2p.node.cluster_link import ClusterLink, wall_clock
 from p2p.node.data_folder import NodeContext
 from p2p.node.orchestrator import Node

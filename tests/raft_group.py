@@ -9,9 +9,9 @@ from functools import partial
 from pathlib import Path
 
 from managers.log.replica import Listener
+from p2p.auth.node_key import NodeKey, encode_key
 from p2p.consensus.process.pipe_messages import RaftPeer
 from p2p.consensus.raft_consensus import RaftConsensus, VoterConfig
-from p2p.net.node_key import NodeKey, encode_key
 from tests import waiting
 from tests.accepting import StandaloneVoter
 from tests.ports import free_ports

@@ -16,23 +16,30 @@ from aiohttp import HttpVersion11, web
 from aiohttp.typedefs import Middleware
 
 from p2p.api.routes import Route, allowed_methods, find_route, strip_param_names
-from p2p.net.cluster_tokens import ClusterTokenVerifier
-from p2p.net.connection_limits import mark_authenticated
-from p2p.net.credentials import ADMIN_VARIABLE, AccessGrant, Credentials, parse_bearer_token
-from p2p.net.envelope import ENVELOPE_HEADER, RequestVerifier, SignedRequestParts
-from p2p.net.errors import Handler, RequestError
-from p2p.net.json_body import check_json, read_body
-from p2p.net.lanes import classify_request
-from p2p.net.local_proxies import LocalProxyDetector
-from p2p.net.node_calls import WRONG_NODE_CODES
-from p2p.net.node_errors import NO_PATH
-from p2p.net.origin import LOOPBACK_NAMES, SOCKET_NAMES, HostHeader, PageOrigin, classify_page_origin, parse_host_header
-from p2p.net.peer import ConnectionKind, PeerConnection, identify_peer, is_ip_address
-from p2p.net.principals import EVERYBODY, OUTSIDERS, Principal, always_valid
-from p2p.net.refusal import Refusal
-from p2p.net.refusal_log import RefusalLog
-from p2p.net.schema_fence import SchemaFence, check_schema_support, parse_schema_header
-from p2p.net.sessions import BrowserSessions, cookie_name
+from p2p.auth.browser_sessions import BrowserSessions, cookie_name
+from p2p.auth.cluster_tokens import ClusterTokenVerifier
+from p2p.auth.credentials import ADMIN_VARIABLE, AccessGrant, Credentials, parse_bearer_token
+from p2p.auth.envelope import ENVELOPE_HEADER, RequestVerifier, SignedRequestParts
+from p2p.auth.principals import EVERYBODY, OUTSIDERS, Principal, always_valid
+from p2p.auth.refusal import Refusal
+from p2p.auth.schema_fence import SchemaFence, check_schema_support, parse_schema_header
+from p2p.auth.traffic_lanes import classify_request
+from p2p.transport.client.errors import NO_PATH
+from p2p.transport.client.signed_calls import WRONG_NODE_CODES
+from p2p.transport.peer_address import ConnectionKind, PeerConnection, identify_peer, is_ip_address
+from p2p.transport.server.acceptor import mark_authenticated
+from p2p.transport.server.browser_origin import (
+    LOOPBACK_NAMES,
+    SOCKET_NAMES,
+    HostHeader,
+    PageOrigin,
+    classify_page_origin,
+    parse_host_header,
+)
+from p2p.transport.server.error_responses import Handler, RequestError
+from p2p.transport.server.json_io import check_json, read_body
+from p2p.transport.server.proxy_detector import LocalProxyDetector
+from p2p.transport.server.refusal_log import RefusalLog
 
 PRINCIPAL = web.RequestKey("principal", Principal)  # whose permissions the request has
 SENDER = web.RequestKey("sender", str)  # the node that signed the request; absent if none did

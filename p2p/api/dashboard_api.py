@@ -13,8 +13,8 @@ from pathlib import Path
 
 from aiohttp import ETag, web
 
-from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers
+from p2p.transport.server.error_responses import RequestError
+from p2p.transport.server.json_io import Handlers
 
 FOLDER = Path(__file__).parents[1] / "dashboard"
 PAGE = "page.html"

@@ -15,8 +15,8 @@ from aiohttp import web
 
 from managers.events.event_journal import Cursor, EventFilter, EventJournal, JournalPage, format_cursor
 from p2p.api.auth_middleware import GRANT, PRINCIPAL
-from p2p.net.errors import RequestError
-from p2p.net.principals import OUTSIDERS
+from p2p.auth.principals import OUTSIDERS
+from p2p.transport.server.error_responses import RequestError
 
 STREAMS_MAX = 32
 HEARTBEAT_S = 15.0

@@ -8,9 +8,9 @@ from pydantic import ValidationError
 
 from managers.cluster.health_check_orchestrator import ProbeError
 from managers.runtime.health import Health
-from p2p.net.http_client import HttpClient
-from p2p.net.key_pins import FindPin, no_pin
-from p2p.net.unreached import describe_request_error
+from p2p.transport.client.failure_reasons import describe_request_error
+from p2p.transport.client.http_client import HttpClient
+from p2p.transport.tls.key_pins import FindPin, no_pin
 
 RESPONSE_BYTES_MAX = 64 << 10
 FAILING = 503  # the status of `/health` if a node is failing; the response has a body too

@@ -32,14 +32,14 @@ from managers.state.printable_line import one_line
 from managers.state.records.members import Member
 from p2p.api.auth_middleware import GRANT, NO_CREDENTIAL, PEER, PRINCIPAL, SAFE_METHODS
 from p2p.api.routes import ROUTES
+from p2p.auth.cluster_tokens import ClusterTokenVerifier
+from p2p.auth.credentials import Credentials, parse_bearer_token
 from p2p.membership.voters.monitor import VoterMonitor
-from p2p.net.cluster_tokens import ClusterTokenVerifier
-from p2p.net.credentials import Credentials, parse_bearer_token
-from p2p.net.errors import Handler, RequestError
-from p2p.net.http_client import HttpClient, HttpResponse
-from p2p.net.json_answer import Handlers
-from p2p.net.peer import ConnectionKind
-from p2p.net.tls import is_loopback_host
+from p2p.transport.client.http_client import HttpClient, HttpResponse
+from p2p.transport.peer_address import ConnectionKind
+from p2p.transport.server.error_responses import Handler, RequestError
+from p2p.transport.server.json_io import Handlers
+from p2p.transport.tls.contexts import is_loopback_host
 
 FORWARDED_BY = "X-RingRift-Forwarded"  # header with the node that has forwarded the request
 RESPONSE_S = 60.0  # for the leader's answer

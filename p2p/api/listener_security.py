@@ -6,20 +6,20 @@ from dataclasses import dataclass, field
 
 from managers.runtime.condition import Condition
 from p2p.api.auth_middleware import AuthContext
-from p2p.net.cluster_tokens import ClusterTokenVerifier
-from p2p.net.credentials import ADMIN_VARIABLE, Credentials, load_credentials
-from p2p.net.envelope import RequestVerifier
-from p2p.net.expiry import check_certificate_expiry
-from p2p.net.key_pins import create_node_key_context
-from p2p.net.origin import parse_public_origin
-from p2p.net.peer import normalize_address
-from p2p.net.pin_file import load_pins
-from p2p.net.refusal_log import RefusalLog
-from p2p.net.reloader import SecretReloader
-from p2p.net.schema_fence import SchemaFence
-from p2p.net.sessions import BrowserSessions
-from p2p.net.tls import is_loopback_host, plain_http_warning
-from p2p.net.tls_files import ReloadingTlsContexts
+from p2p.auth.browser_sessions import BrowserSessions
+from p2p.auth.cluster_tokens import ClusterTokenVerifier
+from p2p.auth.credentials import ADMIN_VARIABLE, Credentials, load_credentials
+from p2p.auth.envelope import RequestVerifier
+from p2p.auth.expiry_warnings import check_certificate_expiry
+from p2p.auth.schema_fence import SchemaFence
+from p2p.auth.secret_reloader import SecretReloader
+from p2p.transport.peer_address import normalize_address
+from p2p.transport.server.browser_origin import parse_public_origin
+from p2p.transport.server.refusal_log import RefusalLog
+from p2p.transport.tls.certificate_files import ReloadingTlsContexts
+from p2p.transport.tls.contexts import is_loopback_host, plain_http_warning
+from p2p.transport.tls.key_pins import create_node_key_context
+from p2p.transport.tls.pin_file import load_pins
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings, default_node_id
 

@@ -11,8 +11,8 @@ from typing import Literal
 from aiohttp import web
 from pydantic import BaseModel
 
-from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, json_response
+from p2p.transport.server.error_responses import RequestError
+from p2p.transport.server.json_io import Handlers, json_response
 
 
 class ProbeResponse(BaseModel):

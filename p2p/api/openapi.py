@@ -10,7 +10,7 @@ from pydantic.json_schema import models_json_schema
 
 from p2p.api.routes import ROUTES, QueryParam, Route
 from p2p.api.schemas.responses import OpenApiResponse
-from p2p.net.principals import EVERYBODY
+from p2p.auth.principals import EVERYBODY
 
 TITLE = "RingRift node"
 SCHEMAS = "#/components/schemas/{model}"

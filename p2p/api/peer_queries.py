@@ -10,9 +10,9 @@ from pydantic import BaseModel, ValidationError
 
 from p2p.api.auth_middleware import SENDER
 from p2p.consensus.nonvoter.replica import NodeRequester
-from p2p.net.errors import RequestError
-from p2p.net.node_calls import CallError, CallRefusedError
-from p2p.net.node_errors import NO_PATH
+from p2p.transport.client.errors import NO_PATH
+from p2p.transport.client.signed_calls import CallError, CallRefusedError
+from p2p.transport.server.error_responses import RequestError
 
 QUERY_TIMEOUT_S = 5.0
 RESPONSE_BYTES_MAX = 16 << 20

@@ -13,9 +13,9 @@ from functools import cache
 from aiohttp import web
 
 from p2p.api.auth_middleware import PEER
-from p2p.net.errors import Handler
-from p2p.net.json_answer import raw_json_response
-from p2p.net.peer import ConnectionKind
+from p2p.transport.peer_address import ConnectionKind
+from p2p.transport.server.error_responses import Handler
+from p2p.transport.server.json_io import raw_json_response
 
 RELEASE_0_1_FIELDS = {
     "CandidateStatus": "sha256 version status at elo reason",

@@ -11,7 +11,7 @@ from aiohttp import web
 from aiohttp.typedefs import Middleware
 
 from p2p.api.routes import find_route
-from p2p.net.errors import CLIENT_GONE, Handler
+from p2p.transport.server.error_responses import CLIENT_GONE, Handler
 
 METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 METHODS = frozenset({"GET", "HEAD", "POST", "DELETE"})

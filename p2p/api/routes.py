@@ -32,6 +32,7 @@ from p2p.api.liveness_and_readiness import ProbeResponse
 from p2p.api.schemas import manual_steps, requests, responses, settings
 from p2p.api.schemas import net_transfer as nets
 from p2p.api.schemas.requests import LessonRequest, NewGameRequest, PlyRequest, PromoteRequest, RollbackRequest
+from p2p.auth.principals import ADMINS, EVERYBODY, FETCHERS, NODES, READERS, VIEWERS, WATCHERS, Principal
 from p2p.consensus.nonvoter.replica import ProposeResponse
 from p2p.exchange.audits.guest_shards import ShardListing
 from p2p.exchange.audits.policy import AuditPolicy
@@ -47,7 +48,6 @@ from p2p.membership.member_admin import MemberResponse, PauseRequest, SetPausedR
 from p2p.membership.upgrade_status import FinalizeRequest, FinalizeResponse, SupportedSchema, UpgradeStatus
 from p2p.membership.voters.divergence_check import StateDigests
 from p2p.membership.voters.reports import VoterReport, VotersResponse
-from p2p.net.principals import ADMINS, EVERYBODY, FETCHERS, NODES, READERS, VIEWERS, WATCHERS, Principal
 from p2p.notify.records import LOGS_BYTES_MAX, DeliveryReport, NotificationLogs
 from p2p.training.ddp_invitation import GroupInvitation
 from p2p.training.weight_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef

@@ -24,17 +24,17 @@ from p2p.api.openapi import openapi_json
 from p2p.api.release_0_1_compat import strip_new_fields_middleware
 from p2p.api.request_metrics import RequestMetrics, request_count_middleware
 from p2p.api.routes import ROUTES, Route
-from p2p.net.connection_limits import (
+from p2p.transport.relay_client import RelayClient
+from p2p.transport.server.acceptor import (
     ConnectionAcceptor,
     ConnectionHandler,
     create_limited_runner,
     raise_open_file_limit,
 )
-from p2p.net.connection_places import ConnectionLimits
-from p2p.net.errors import error_middleware
-from p2p.net.json_answer import Handlers, raw_json_response
-from p2p.net.node_socket import make_socket_path, remove_socket_record, write_socket_record
-from p2p.net.relays import RelayClient
+from p2p.transport.server.connection_slots import ConnectionLimits
+from p2p.transport.server.error_responses import error_middleware
+from p2p.transport.server.json_io import Handlers, raw_json_response
+from p2p.transport.unix_socket import make_socket_path, remove_socket_record, write_socket_record
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.errors import InvariantError, StorageError
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from managers.machine.node_folder import NodeFolder
 from managers.state.machine import StateMachine
 from p2p.backup.writer import BackupInProgressError, MissingChampionError, write_backup
-from p2p.net.node_client import NodeNotRunningError, fetch_blocking
+from p2p.transport.client.local_node import NodeNotRunningError, fetch_blocking
 from ringrift_core.errors import RingriftError, StorageError
 
 NICE = 15

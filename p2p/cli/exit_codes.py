@@ -6,7 +6,7 @@ from typing import NoReturn
 
 import typer
 
-from p2p.net.node_errors import NodeUnreachable
+from p2p.transport.client.errors import NodeUnreachable
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.errors import RingriftError
 

@@ -64,7 +64,7 @@ def choose_node(url: str | None, data_dir: Path | None, environment: Mapping[str
         return NodeTarget(data_dir=data_dir)
     if any(variables.get(name) for name in URL_VARIABLES):
         return _build_http_target(p2p_url(variables), variables)
-    from p2p.net.node_socket import read_socket_record
+    from p2p.transport.unix_socket import read_socket_record
 
     return _build_http_target(DEFAULT_URL, variables) if read_socket_record(Path()) is None else NodeTarget()
 
@@ -93,7 +93,7 @@ def call_node(node: NodeTarget, path: str, method: str = "GET", body: Mapping[st
 
     NodeUnreachable if no node answers, RingriftError with its message if it refuses.
     """
-    from p2p.net.node_errors import NO_PATH
+    from p2p.transport.client.errors import NO_PATH
 
     try:
         if node.http is not None:
@@ -136,8 +136,8 @@ def parse_dict(content: bytes) -> dict[str, object]:
 
 
 def _call_via_socket(data_dir: Path, path: str, method: str, body: Mapping[str, object] | None) -> bytes:
-    from p2p.net.node_client import NodeNotRunningError, fetch_blocking
-    from p2p.net.node_errors import NodeUnreachable
+    from p2p.transport.client.errors import NodeUnreachable
+    from p2p.transport.client.local_node import NodeNotRunningError, fetch_blocking
 
     try:
         content = fetch_blocking(data_dir, method, path, body)

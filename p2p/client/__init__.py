@@ -81,7 +81,7 @@ if TYPE_CHECKING:
     from p2p.client.sync_facade import AutoSyncDaemon, SyncFacade, SyncPlanner, SyncStrategy, sync
     from p2p.client.sync_facade import SyncFacade as DistributedSyncCoordinator
     from p2p.client.sync_facade import SyncFacade as SyncCoordinator
-    from p2p.net.node_errors import NodeRefusal, NodeUnreachable
+    from p2p.transport.client.errors import NodeRefusal, NodeUnreachable
     from ringrift_core.evaluation.gauntlet import GameGauntlet
     from ringrift_core.registry import ModelRegistry, RollbackThresholds, create_rollback_alert_rules
 

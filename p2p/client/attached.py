@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from p2p.net.blocking_http import RequestBody
-from p2p.net.node_errors import NodeRefusal, NodeUnreachable
+from p2p.transport.client.blocking_http import RequestBody
+from p2p.transport.client.errors import NodeRefusal, NodeUnreachable
 from ringrift_core.errors import InvalidArgumentError, PreconditionError
 
 if TYPE_CHECKING:
@@ -37,8 +37,8 @@ class Attached:
             raise PreconditionError(
                 "this call blocks, and would stall the node that runs on this thread; call it with asyncio.to_thread"
             )
-        from p2p.net.errors import RequestError  # noqa: PLC0415 - only a process with a node needs them
-        from p2p.net.node_client import NodeNotRunningError, fetch_blocking  # noqa: PLC0415
+        from p2p.transport.client.local_node import NodeNotRunningError, fetch_blocking  # noqa: PLC0415
+        from p2p.transport.server.error_responses import RequestError  # noqa: PLC0415 - only a process with a node needs them
 
         try:
             return fetch_blocking(self.folder, method, path, body, timeout_s=timeout_s)

@@ -8,7 +8,7 @@ from typing import ClassVar
 
 from managers.state.records.members import DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER, LEADER, RENTER
 from p2p.client.daemons import UP, DaemonType, get_daemon_manager
-from p2p.net.node_errors import NodeUnreachable
+from p2p.transport.client.errors import NodeUnreachable
 
 CHECK_S = 30.0
 

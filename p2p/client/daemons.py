@@ -10,7 +10,7 @@ from p2p.api.schemas.responses import DaemonResponse
 from p2p.client.attached import node_on_this_thread
 from p2p.client.cluster_status import STATUS
 from p2p.client.node_http import node_http, segment
-from p2p.net.node_errors import NodeRefusal
+from p2p.transport.client.errors import NodeRefusal
 from ringrift_core.errors import InvalidArgumentError, PreconditionError
 
 UP = {ServiceState.WAITING.value, ServiceState.RUNNING.value, ServiceState.BACKOFF.value, ServiceState.STOPPING.value}

@@ -477,8 +477,8 @@ EXPORTS = {row.name: row.target for row in IMPORTS if row.target} | {
     "attach": "p2p.client.attached:attach",
     "detach": "p2p.client.attached:detach",
     "status": "p2p.client.cluster_status:status",
-    "NodeUnreachable": "p2p.net.node_errors:NodeUnreachable",
-    "NodeRefusal": "p2p.net.node_errors:NodeRefusal",
+    "NodeUnreachable": "p2p.transport.client.errors:NodeUnreachable",
+    "NodeRefusal": "p2p.transport.client.errors:NodeRefusal",
     "NotYetAvailable": "p2p.client.not_yet:NotYetAvailable",
 }
 # What to use instead of missing names

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from managers.experiments.records import ExperimentList, ExperimentReport, ExperimentRequest
 from managers.state.records.experiments import ExperimentStatus
 from p2p.api.schemas.settings import ConfigChangeResult
-from p2p.net.node_errors import NodeUnreachable
+from p2p.transport.client.errors import NodeUnreachable
 from ringrift_core.errors import RingriftError
 
 POLL_S = 2.0

@@ -19,10 +19,10 @@ from managers.state.records.tasks import GauntletOutcome, GauntletTask
 from p2p.api.schemas.net_transfer import CHUNK_BYTES_MAX, NetTransferStatus, UploadStatus
 from p2p.api.schemas.responses import GatePlanResponse, JobResponse, ModelsResponse, QueuedJobResponse
 from p2p.client.node_http import NodeHttp
-from p2p.net.blocking_http import RequestBody
-from p2p.net.errors import RequestError
-from p2p.net.node_client import NodeNotRunningError, fetch_blocking
-from p2p.net.node_errors import NO_PATH, NodeRefusal, NodeUnreachable
+from p2p.transport.client.blocking_http import RequestBody
+from p2p.transport.client.errors import NO_PATH, NodeRefusal, NodeUnreachable
+from p2p.transport.client.local_node import NodeNotRunningError, fetch_blocking
+from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import InvalidArgumentError, RingriftError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.model_files import SIZE_MAX

@@ -18,9 +18,9 @@ from pydantic import BaseModel, ConfigDict, ValidationError
 
 from managers.state.printable_line import one_line
 from p2p.client.attached import attached
-from p2p.net.blocking_http import RequestBody, open_response, read_response_body
-from p2p.net.node_errors import NodeRefusal, NodeUnreachable, describe_connect_error, parse_error_body
-from p2p.net.tls import is_loopback_host
+from p2p.transport.client.blocking_http import RequestBody, open_response, read_response_body
+from p2p.transport.client.errors import NodeRefusal, NodeUnreachable, describe_connect_error, parse_error_body
+from p2p.transport.tls.contexts import is_loopback_host
 from ringrift_core.config.environment import ConfigError, p2p_url, process_environment, read_secret
 from ringrift_core.errors import InvalidArgumentError, RingriftError
 

@@ -28,7 +28,7 @@ from p2p.client.promotion import PromotionController
 from p2p.client.promotion_client import PROMOTE_PATH
 from p2p.client.sync_facade import SyncPlanner
 from p2p.membership.member_admin import MemberResponse
-from p2p.net.node_errors import NodeRefusal
+from p2p.transport.client.errors import NodeRefusal
 from ringrift_core.errors import InvalidArgumentError, PreconditionError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.storage import write_atomic

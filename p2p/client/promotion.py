@@ -10,7 +10,7 @@ from p2p.api.schemas.responses import PromotionsResponse
 from p2p.client.attached import node_on_this_thread
 from p2p.client.node_http import node_http
 from p2p.client.promotion_client import PROMOTE_PATH, PromotionClient, over_http
-from p2p.net.node_errors import NodeRefusal
+from p2p.transport.client.errors import NodeRefusal
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 

@@ -24,9 +24,9 @@ from p2p.api.schemas.requests import RollbackRequest
 from p2p.api.schemas.responses import DistributionResponse
 from p2p.client.cluster_status import with_reports
 from p2p.client.node_http import NodeHttp
-from p2p.net.errors import RequestError
-from p2p.net.node_client import NodeNotRunningError, request_json
-from p2p.net.node_errors import NodeRefusal, NodeUnreachable
+from p2p.transport.client.errors import NodeRefusal, NodeUnreachable
+from p2p.transport.client.local_node import NodeNotRunningError, request_json
+from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 

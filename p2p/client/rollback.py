@@ -13,7 +13,7 @@ from managers.promotion.manual_rollback import RollbackResult
 from p2p.api.schemas.responses import BaselineResponse, ConfigResponse, RollbacksResponse, ShouldRollbackResponse
 from p2p.client.attached import node_on_this_thread
 from p2p.client.node_http import node_http
-from p2p.net.node_errors import NodeRefusal
+from p2p.transport.client.errors import NodeRefusal
 from ringrift_core.config.sections import RollbackSettings
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey

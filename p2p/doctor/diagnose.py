@@ -11,11 +11,11 @@ from managers.jobs.slurm_job import slurm_unavailable_reason
 from managers.machine.node_folder import NodeFolder
 from managers.machine.resource_monitor import check_min_memory
 from managers.runtime.condition import Condition
+from p2p.auth.credentials import load_cluster_tokens
 from p2p.doctor import machine_checks, machine_probe, node_checks, node_probe
 from p2p.doctor.facts import ClockFacts, CoreFacts, DoctorFacts, ListeningFacts, SettingsFacts
 from p2p.doctor.peer_probe import probe_peers
-from p2p.net.credentials import load_cluster_tokens
-from p2p.net.tls import create_client_context
+from p2p.transport.tls.contexts import create_client_context
 from ringrift_core.capacity import usable_cores
 from ringrift_core.config.cluster_patch import explicit_values
 from ringrift_core.config.environment import ConfigError

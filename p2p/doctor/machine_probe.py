@@ -18,8 +18,8 @@ from pydantic import ValidationError
 from managers.machine.gpu_monitor import describe_missing_gpus, read_gpu_inventory, update_known_gpus
 from managers.machine.gpu_probe import GpuProbe, create_gpu_probe
 from managers.machine.node_folder import NodeFolder
+from p2p.auth.private_files import check_permission_support
 from p2p.doctor.facts import DataFolderFacts, DiskFacts, FactModel, FileLimitFacts, GpuFacts, LibraryFacts, MemoryFacts
-from p2p.net.private_file import check_permission_support
 from ringrift_core.capacity import usable_memory
 from ringrift_core.cgroups import FS_ROOT
 from ringrift_core.storage import ADVICE, TEMP_PREFIX, fsync_file

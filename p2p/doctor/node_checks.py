@@ -5,6 +5,8 @@ from collections.abc import Sequence
 from managers.runtime.condition import Condition, Severity, sort_by_severity
 from managers.state.records.members import removal_advice
 from managers.state.schema import FINALIZE_COMMAND, SCHEMA_NEWEST
+from p2p.auth.expiry_warnings import format_utc_time
+from p2p.auth.private_files import EXPOSED_ADVICE
 from p2p.doctor.check_result import fail, ok, warn
 from p2p.doctor.facts import (
     DataFolderFacts,
@@ -16,8 +18,6 @@ from p2p.doctor.facts import (
     TokenFacts,
 )
 from p2p.doctor.machine_checks import CLOCK_FAIL_S, CLOCK_WARN_S, RETRY, report_probe_failure
-from p2p.net.expiry import format_utc_time
-from p2p.net.private_file import EXPOSED_ADVICE
 from p2p.node.settings_conflicts import IGNORED_ADVICE
 
 LOOPBACK = frozenset({"localhost", "127.0.0.1", "::1"})

@@ -18,13 +18,13 @@ from managers.report.diagnostics.gpu_conditions import describe_gpu
 from managers.report.status_records import NodeStatus
 from managers.runtime.condition import ConditionType
 from managers.state.schema import SCHEMA_NEWEST
+from p2p.auth.expiry_warnings import check_certificate_expiry
+from p2p.auth.private_files import is_exposed_to_others, is_mode_repairable
+from p2p.auth.secret_reloader import SecretReloader
 from p2p.doctor.facts import ListeningFacts, PortFacts, PortState, RunningNodeFacts, TokenFacts
-from p2p.net.expiry import check_certificate_expiry
-from p2p.net.node_client import NodeNotRunningError, fetch_blocking
-from p2p.net.node_socket import read_socket_record
-from p2p.net.private_file import is_exposed_to_others, is_mode_repairable
-from p2p.net.reloader import SecretReloader
-from p2p.net.tls_files import ReloadingTlsContexts
+from p2p.transport.client.local_node import NodeNotRunningError, fetch_blocking
+from p2p.transport.tls.certificate_files import ReloadingTlsContexts
+from p2p.transport.unix_socket import read_socket_record
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings

@@ -22,7 +22,7 @@ from p2p.exchange.transfer.chain_planner import RelayChainPlanner
 from p2p.exchange.transfer.download_installer import AdmitNet, find_local_file
 from p2p.exchange.transfer.fetcher import FileFetcher
 from p2p.exchange.transfer.parallel_download import FetchError
-from p2p.net.node_calls import CallError, SignedClient
+from p2p.transport.client.signed_calls import CallError, SignedClient
 from ringrift_core.config.sections import SyncStrategyName
 from ringrift_core.selfplay.manifest import ShardManifest
 

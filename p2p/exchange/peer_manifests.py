@@ -21,7 +21,7 @@ from pydantic import ValidationError
 from managers.cluster.net_reports import PendingNetDownload, Receipts
 from managers.files.file_ref import FileKind, FileRef
 from p2p.exchange.messages import PAGE_MAX, GuestWithdrawal, ManifestPage, compute_root_digest
-from p2p.net.node_calls import CallError, SignedClient
+from p2p.transport.client.signed_calls import CallError, SignedClient
 
 REQUEST_S = 10.0  # for a page
 PAGE_BYTES_MAX = 1000 * PAGE_MAX

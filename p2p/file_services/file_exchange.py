@@ -28,13 +28,13 @@ from p2p.exchange.transfer.blob_server import blob_handlers
 from p2p.exchange.transfer.download_installer import AdmitNet
 from p2p.file_services.job_inputs import JobInputFetcher
 from p2p.file_services.unfinished_games import UnfinishedGameTransfer
-from p2p.net.json_answer import Handlers
-from p2p.net.node_calls import SignedClient
 from p2p.training.diloco_helper import DilocoHelper
 from p2p.training.run_replicator import RunReplicator
 from p2p.training.run_restorer import RunRestorer
 from p2p.training.shared_runs import SharedRunCoordinator
 from p2p.training.trusted_network import TrustedAddressReporter
+from p2p.transport.client.signed_calls import SignedClient
+from p2p.transport.server.json_io import Handlers
 
 
 class PeerFileExchange(NodeFiles):

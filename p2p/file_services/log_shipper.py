@@ -19,7 +19,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.records.jobs import Job
 from managers.state.records.members import LEADER
 from p2p.consensus.nonvoter.replica import NodeRequester
-from p2p.net.node_calls import CallError, CallRefusedError
+from p2p.transport.client.signed_calls import CallError, CallRefusedError
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import StorageError
 

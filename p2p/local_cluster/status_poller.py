@@ -7,8 +7,8 @@ from pydantic import ValidationError
 
 from managers.report.status_records import NodeStatus
 from p2p.local_cluster.plan import NodePlan
-from p2p.net.http_client import BodyTooLargeError, HttpClient
-from p2p.net.unreached import describe_client_error
+from p2p.transport.client.failure_reasons import describe_client_error
+from p2p.transport.client.http_client import BodyTooLargeError, HttpClient
 
 POLL_S = 1.0  # between two polls
 TIMEOUT_S = 2.0  # for an answer

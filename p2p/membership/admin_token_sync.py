@@ -1,4 +1,4 @@
-"""AdminTokenSync: the cluster has one admin token, and the replicated state knows its digest (p2p/net/cluster_tokens.py).
+"""AdminTokenSync: the cluster has one admin token, and the replicated state knows its digest (p2p/auth/cluster_tokens.py).
 
 The first leader with an admin token sets it, as soon as there is another node. The state also names its holder:
 a node that has this token, preferably the leader. When the nodes get a new token one by one, the cluster's
@@ -13,8 +13,8 @@ from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import CommandPayload, RevokeAdminToken, SetAdminToken
+from p2p.auth.cluster_tokens import ClusterTokenVerifier
 from p2p.membership.voters.monitor import VoterMonitor
-from p2p.net.cluster_tokens import ClusterTokenVerifier
 from ringrift_core.errors import StorageError
 
 POLL_S = 2.0

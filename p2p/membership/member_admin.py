@@ -18,8 +18,8 @@ from managers.state.records.base import Name, StateRecord, Text
 from managers.state.records.members import Member
 from managers.state.records.tokens import PendingGuest
 from p2p.consensus.nonvoter.replica import NodeRequester
-from p2p.net.errors import RequestError
-from p2p.net.node_calls import CallError, CallRefusedError
+from p2p.transport.client.signed_calls import CallError, CallRefusedError
+from p2p.transport.server.error_responses import RequestError
 
 if TYPE_CHECKING:  # commands import the records of this file, and must start quickly
     from managers.local_node import LocalNode

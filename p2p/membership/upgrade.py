@@ -14,6 +14,7 @@ from pydantic import ValidationError
 from managers.local_node import LocalNode
 from managers.state.commands import FinalizeUpgrade
 from managers.state.schema import SCHEMA_NEWEST
+from p2p.auth.schema_fence import SCHEMA_TOO_OLD
 from p2p.consensus.nonvoter.replica import NodeRequester
 from p2p.membership.upgrade_status import (
     FinalizeResponse,
@@ -24,9 +25,8 @@ from p2p.membership.upgrade_status import (
     describe_blockers,
     members_with_status,
 )
-from p2p.net.errors import RequestError
-from p2p.net.node_calls import CallError, CallRefusedError
-from p2p.net.schema_fence import SCHEMA_TOO_OLD
+from p2p.transport.client.signed_calls import CallError, CallRefusedError
+from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import RingriftError
 
 SCHEMA_ROUTE = "/cluster/schema"

@@ -16,6 +16,8 @@ from managers.log.log_files import DiskFolder
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.cluster_state import ClusterState, CommandResult, TransitionKind
 from managers.state.machine import StateMachine
+from p2p.auth.address_verifier import AddressVerifier
+from p2p.auth.traffic_lanes import Lane
 from p2p.consensus.engine_switch import ConsensusEngine, ConsensusSwitch
 from p2p.consensus.nonvoter.replica import NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus, VoterConfig
@@ -25,13 +27,11 @@ from p2p.membership.addresses.reachability import is_member_at_address
 from p2p.membership.join.bootstrap import CONTACTS_MAX, NodeContact
 from p2p.membership.join.peer_client import KeyProofClient
 from p2p.membership.liveness.gossip_service import GossipService
-from p2p.net.address_proofs import AddressVerifier
-from p2p.net.key_pins import KeyPin
-from p2p.net.lanes import Lane
-from p2p.net.node_calls import CallerIdentity, SignedClient
-from p2p.net.relays import RelayClient
-from p2p.net.tls_files import ClientContext
 from p2p.node.data_folder import NodeContext, log_compaction_settings
+from p2p.transport.client.signed_calls import CallerIdentity, SignedClient
+from p2p.transport.relay_client import RelayClient
+from p2p.transport.tls.certificate_files import ClientContext
+from p2p.transport.tls.key_pins import KeyPin
 
 FAILURES = 3  # failed calls in a row after which a node is not called for BREAKER_RESET_S
 BREAKER_RESET_S = 20.0  # short, because a node that comes back is needed at once

@@ -20,9 +20,9 @@ from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.cluster_state import ClusterState
 from managers.state.records.members import LEADER
 from p2p.consensus.nonvoter.replica import NodeRequester
-from p2p.net.node_calls import CallError, CallRefusedError
 from p2p.notify.notifier import NotificationSender, Notifier
 from p2p.notify.records import LOGS_BYTES_MAX, NotificationLogs
+from p2p.transport.client.signed_calls import CallError, CallRefusedError
 
 ROUTE = "/cluster/notifications"
 SENDERS_MAX = 7  # five voters, and two nodes that can report the loss of them all

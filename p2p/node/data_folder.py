@@ -17,10 +17,10 @@ from managers.runtime.every import wait_for_tick
 from managers.runtime.steady_clock import SteadyClock
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.machine import StateMachine
+from p2p.auth.node_key import NodeKey
 from p2p.consensus.raft.log_store import RaftStore
 from p2p.membership.repair.quorum_recovery import RECOVERED
 from p2p.membership.repair.stopped_node import NON_VOTER_FACT
-from p2p.net.node_key import NodeKey
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
@@ -51,7 +51,7 @@ class NodeContext:
     key: NodeKey
     tls: ssl.SSLContext | None = None  # for calls to other nodes over https; None: plain HTTP
     is_guest: bool = False  # invited with a token of its own: it needs no admission, and never votes
-    pins: Mapping[str, str] | None = None  # public keys by node, if its token had them (p2p/net/key_pins.py)
+    pins: Mapping[str, str] | None = None  # public keys by node, if its token had them (p2p/transport/tls/key_pins.py)
     last_schema: int = 1  # the state schema of its cluster in its last run
 
 

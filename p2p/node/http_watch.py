@@ -8,7 +8,7 @@ from managers.runtime.every import wait_for_tick
 from managers.runtime.service import Beat, Service
 from managers.state.ports import BusyError
 from p2p.api.request_metrics import RequestMetrics
-from p2p.net.refusal_log import RefusalLog
+from p2p.transport.server.refusal_log import RefusalLog
 from ringrift_core.errors import StorageError
 
 MEASURE_S = 0.5  # between two measurements

@@ -27,6 +27,8 @@ from p2p.api.liveness_and_readiness import probe_handlers
 from p2p.api.peer.join import reachability_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerDependencies, open_listeners
+from p2p.auth.envelope import NONCE_BYTES
+from p2p.auth.node_key import NodeKey
 from p2p.consensus.nonvoter.replica import NoVoterError
 from p2p.membership.addresses.advertised import (
     advertised_addresses,
@@ -62,8 +64,6 @@ from p2p.membership.join.stored_membership import (
 )
 from p2p.membership.liveness.removal_detector import UNKNOWN, describe_removed_guest
 from p2p.membership.repair.stopped_node import NON_VOTER_FACT
-from p2p.net.envelope import NONCE_BYTES
-from p2p.net.node_key import NodeKey
 from p2p.node.cluster_link import ClusterEngine, ClusterLink
 from p2p.node.data_folder import (
     ConsensusMode,

@@ -36,8 +36,8 @@ from p2p.membership.liveness.removal_detector import (
 )
 from p2p.membership.member_admin import MemberResponse, SetPausedRequest
 from p2p.membership.repair.stopped_node import REMOVED_FACT
-from p2p.net.key_pins import KeyPin
 from p2p.node.cluster_link import ClusterLink, wall_clock
+from p2p.transport.tls.key_pins import KeyPin
 from ringrift_core.errors import RingriftError, StorageError
 
 POLL_S = 2.0  # between two checks whether this node is still a member

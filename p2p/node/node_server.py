@@ -59,6 +59,11 @@ from p2p.api.public.sessions import session_handlers
 from p2p.api.public.status import advice_handlers, status_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerDependencies, open_listeners, openapi_handlers
+from p2p.auth.cluster_tokens import ClusterTokenVerifier
+from p2p.auth.envelope import RequestVerifier
+from p2p.auth.expiry_warnings import check_token_expiry
+from p2p.auth.member_keys import MemberKeys
+from p2p.auth.schema_fence import SchemaFence
 from p2p.client.attached import attach, detach
 from p2p.consensus.nonvoter.watch_feed import WatchFeed
 from p2p.file_services.log_shipper import LogShipper
@@ -66,12 +71,6 @@ from p2p.membership.addresses.reachability import DialBackService
 from p2p.membership.admin_token_sync import AdminTokenSync
 from p2p.membership.join.peer_client import KeyProofClient, PreJoinClient
 from p2p.membership.liveness.heartbeat import Clocks
-from p2p.net.cluster_tokens import ClusterTokenVerifier
-from p2p.net.envelope import RequestVerifier
-from p2p.net.expiry import check_token_expiry
-from p2p.net.json_answer import Handlers
-from p2p.net.member_keys import MemberKeys
-from p2p.net.schema_fence import SchemaFence
 from p2p.node.cluster_link import wall_clock
 from p2p.node.http_watch import HttpServerMonitor
 from p2p.node.incident_monitor import IncidentMonitor
@@ -80,6 +79,7 @@ from p2p.node.orchestrator import Node
 from p2p.node.screen import NodeDisplay
 from p2p.rental.costs_api import costs_handlers
 from p2p.rental.spending_sync import SpendingSync
+from p2p.transport.server.json_io import Handlers
 from ringrift_core.config.environment import SECRETS, process_environment, read_secret
 from ringrift_core.config.node_section import NodeSettings
 

@@ -34,6 +34,7 @@ from managers.state.ports import Launcher
 from managers.state.proposer import Proposer
 from managers.state.records.members import EXTERNAL_SYNC_LEADER, next_session
 from managers.state.schema import SCHEMA_NEWEST
+from p2p.auth.node_key import load_or_create_key
 from p2p.backup.scheduler import BackupScheduler
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.membership.addresses.advertised import exclude_own_addresses, own_addresses
@@ -61,9 +62,6 @@ from p2p.membership.voters.demotion_detector import DemotionDetector
 from p2p.membership.voters.divergence_check import DivergenceChecker
 from p2p.membership.voters.monitor import VoterMonitor
 from p2p.membership.voters.state_risks import find_state_risks
-from p2p.net.key_pins import KeyPin
-from p2p.net.node_key import load_or_create_key
-from p2p.net.pin_file import load_pins, save_pins
 from p2p.node.cluster_link import ClusterLink, wall_clock
 from p2p.node.data_folder import (
     NEEDS_RUNNING_NODE,
@@ -84,6 +82,8 @@ from p2p.node.voter_sync import VoterReconciler
 from p2p.rental.keys import read_api_keys
 from p2p.rental.lost_cluster import orphan_watchdog_services
 from p2p.rental.renting import RentalService
+from p2p.transport.tls.key_pins import KeyPin
+from p2p.transport.tls.pin_file import load_pins, save_pins
 from ringrift_core.config.cluster_patch import explicit_values
 from ringrift_core.config.environment import process_environment
 from ringrift_core.config.schema import Settings

@@ -13,10 +13,9 @@ from contextlib import asynccontextmanager
 from managers.runtime.cancellation import exit_task_group
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.every import every
-from p2p.net.key_pins import unverified_tls_context
-from p2p.net.path_probe import SEGMENT_BYTES_MIN, MtuBlackHole, PathMtuProbe
-from p2p.net.segments import SEGMENT_LIMITS
 from p2p.node.cluster_link import ClusterLink
+from p2p.transport.path_mtu import SEGMENT_BYTES_MIN, SEGMENT_LIMITS, MtuBlackHole, PathMtuProbe
+from p2p.transport.tls.key_pins import unverified_tls_context
 
 ROUND_S = 15.0
 ROUND_TIMEOUT_S = 3600.0  # each probe has its own limit

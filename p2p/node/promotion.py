@@ -32,13 +32,13 @@ from managers.state.records.tasks import GauntletOutcome, GauntletTask
 from p2p.api.schemas.requests import RollbackRequest
 from p2p.client.node_http import NodeHttp
 from p2p.client.promotion_client import PromotionClient, ShowMessage, promotion_client
-from p2p.net.errors import RequestError
-from p2p.net.node_client import NodeNotRunningError
-from p2p.net.node_errors import NodeRefusal
 from p2p.node.coordination_log import log_to_folder
 from p2p.node.data_folder import open_stopped_state
 from p2p.node.node_server import log_outcome
 from p2p.node.orchestrator import open_node
+from p2p.transport.client.errors import NodeRefusal
+from p2p.transport.client.local_node import NodeNotRunningError
+from p2p.transport.server.error_responses import RequestError
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import EXPERT, expert_net_path, normalize_player, require_net_file

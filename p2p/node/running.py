@@ -20,10 +20,10 @@ from managers.state.commands import Join
 from managers.state.ports import JobProcess
 from managers.state.reducers.lifetime_counts import count_promotions
 from p2p.api.listener_security import load_listener_security
+from p2p.auth.node_key import NodeKey
 from p2p.membership.addresses.advertised import exclude_own_addresses, own_addresses
 from p2p.membership.join.bootstrap import BootstrapResult
 from p2p.membership.join.stored_membership import FactStore, load_contacts
-from p2p.net.node_key import NodeKey
 from p2p.node.cluster_link import wall_clock
 from p2p.node.coordination_log import hide_secrets
 from p2p.node.data_folder import raise_when_folder_lost

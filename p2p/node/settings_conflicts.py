@@ -24,8 +24,8 @@ from managers.state.schema import FINALIZE_COMMAND
 from p2p.api.schemas.responses import ConfigResponse
 from p2p.api.schemas.settings import ClusterConfig
 from p2p.consensus.nonvoter.replica import NodeRequester
-from p2p.net.node_calls import CallError
 from p2p.node.settings_sync import SettingsSync
+from p2p.transport.client.signed_calls import CallError
 from ringrift_core.backoff import backoff_s
 from ringrift_core.config.cluster_patch import (
     Values,

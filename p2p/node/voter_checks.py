@@ -11,15 +11,15 @@ from collections.abc import Callable, Collection, Sequence, Set
 
 from managers.local_node import LocalNode
 from managers.state.cluster_state import ClusterState, CommandResult
+from p2p.auth.envelope import SKEW_S
 from p2p.consensus.engine_switch import ConsensusSwitch
 from p2p.consensus.nonvoter.replica import NodeRequester, NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.membership.liveness.heartbeat import BEATS_PER_LEASE, HeartbeatSender
 from p2p.membership.voters.monitor import fetch_voter_reports
 from p2p.membership.voters.reports import VoterReport
-from p2p.net.envelope import SKEW_S
-from p2p.net.node_calls import CallError
-from p2p.net.unreached import EXPIRED, TLS_ERROR_CODES
+from p2p.transport.client.failure_reasons import EXPIRED, TLS_ERROR_CODES
+from p2p.transport.client.signed_calls import CallError
 
 SILENCE_S = 20.0  # without a heartbeat, however short the lease: a busy node may take this long
 CLOCK = "clock_off"  # code of a refusal

@@ -17,13 +17,13 @@ from managers.log.local_consensus import LocalConsensus
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.records.members import LEADER
+from p2p.auth.node_key import decode_base64url
 from p2p.consensus.process.pipe_messages import RaftPeer
 from p2p.consensus.raft.effects import VoterStatus
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.membership.addresses.advertised import member_raft_addresses
 from p2p.membership.repair.stopped_node import NON_VOTER_FACT
 from p2p.membership.voters.demotion_detector import DemotionDetector
-from p2p.net.node_key import decode_base64url
 from p2p.node.cluster_link import ClusterLink
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.storage import fsync_folder

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 
 import aiohttp
 
-from p2p.net.node_errors import describe_connect_error
-from p2p.net.tls import create_client_context
 from p2p.notify.records import Delivery
+from p2p.transport.client.errors import describe_connect_error
+from p2p.transport.tls.contexts import create_client_context
 
 TIMEOUT_S = 10.0
 SUCCESS = range(200, 300)

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 
 from managers.rental.provider import Provider
-from p2p.net.credentials import SecretToken
+from p2p.auth.credentials import SecretToken
 from p2p.rental import runpod, vast
 from p2p.rental.provider_calls import ProviderClient
 

@@ -15,10 +15,10 @@ from pydantic import ValidationError
 
 from managers.rental.cost_report import BudgetRequest, CostReport
 from p2p.api.peer_queries import PeerQueries
-from p2p.net.errors import RequestError, parse_request_body
-from p2p.net.json_answer import Handlers, json_response
 from p2p.rental.renting import RentalService
 from p2p.rental.traffic_poller import read_network_counters
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response
 
 NO_KEY = (
     "this node has no provider API key: start a node with VAST_API_KEY or RUNPOD_API_KEY, and send the request there"

@@ -15,9 +15,9 @@ from managers.state.records.members import RENTER
 from p2p.membership.join.bootstrap import NodeContact, list_voter_contacts
 from p2p.membership.join.guest_tokens import create_join_token
 from p2p.membership.member_admin import MemberAdmin
-from p2p.net.errors import RequestError
 from p2p.rental.own_package import SourcePackage
 from p2p.rental.reachability import is_reachable
+from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import RingriftError
 
 ORDER_S = 180.0  # 120 s for an order (provider_calls.py), and 60 s by which the clocks of two nodes may differ

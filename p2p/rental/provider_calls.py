@@ -25,9 +25,9 @@ from pydantic import BaseModel, ValidationError
 
 from managers.rental.provider import OrderRefusedError, ProviderError
 from managers.state.printable_line import one_line
-from p2p.net.credentials import SecretToken
-from p2p.net.http_client import HttpClient, iter_body_chunks
-from p2p.net.node_errors import describe_connect_error
+from p2p.auth.credentials import SecretToken
+from p2p.transport.client.errors import describe_connect_error
+from p2p.transport.client.http_client import HttpClient, iter_body_chunks
 
 RESPONSE_BYTES_MAX = 8 << 20
 RETRY_STATUSES = frozenset({429, 500, 502, 503, 504})  # statuses after which the same question may be answered

@@ -9,8 +9,8 @@ from pydantic import ValidationError
 from managers.rental.ledger import Ledger, RentalPhase
 from managers.rental.traffic_costs import FREE, READING_S, TrafficCounters, TrafficReading
 from p2p.consensus.nonvoter.replica import NodeRequester
-from p2p.net.node_calls import CallError
 from p2p.rental.worker_pool import run_concurrently
+from p2p.transport.client.signed_calls import CallError
 
 PATH = "/cluster/traffic"
 LOOPBACK = frozenset({"lo", "lo0"})

@@ -10,7 +10,7 @@ from managers.rental.ledger import Ledger
 from managers.rental.ledger_updates import RenterRoleGrant, take_over_ledger
 from managers.rental.provider import MachineOrder
 from managers.runtime.steady_clock import SteadyClock
-from p2p.net.credentials import SecretToken
+from p2p.auth.credentials import SecretToken
 from p2p.rental.accounts import open_account
 from p2p.rental.ledger_file import LedgerFile
 from p2p.rental.renter import Renter

@@ -16,7 +16,7 @@ from managers.log.log_recovery import read_log_folder
 from managers.machine.node_folder import NodeFolder
 from managers.machine.node_store import NodeStore
 from p2p.membership.repair.stopped_node import SCHEMA_FACT
-from p2p.net.node_client import fetch_blocking
+from p2p.transport.client.local_node import fetch_blocking
 from ringrift_core.errors import RingriftError
 from ringrift_core.storage import exists
 

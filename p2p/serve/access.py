@@ -5,14 +5,14 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from managers.runtime.condition import Condition
-from p2p.net.credentials import Credentials, load_cluster_tokens
-from p2p.net.expiry import check_certificate_expiry
-from p2p.net.reloader import SecretReloader
-from p2p.net.tls import create_server_context
-from p2p.net.tls_files import ReloadingTlsContexts
+from p2p.auth.credentials import Credentials, load_cluster_tokens
+from p2p.auth.expiry_warnings import check_certificate_expiry
+from p2p.auth.secret_reloader import SecretReloader
 from p2p.serve.callers import CallerTokens
 from p2p.serve.door import ServeRequestGuard
 from p2p.serve.options import ServeOptions
+from p2p.transport.tls.certificate_files import ReloadingTlsContexts
+from p2p.transport.tls.contexts import create_server_context
 from ringrift_core.config.environment import ConfigError
 
 

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from p2p.net.credentials import CHARS_MAX, CHARS_MIN, is_well_formed_token
-from p2p.net.errors import RequestError
-from p2p.net.private_file import read_private_file
-from p2p.net.refusal_log import RateLimitBucket
+from p2p.auth.credentials import CHARS_MAX, CHARS_MIN, is_well_formed_token
+from p2p.auth.private_files import read_private_file
+from p2p.transport.server.error_responses import RequestError
+from p2p.transport.server.refusal_log import RateLimitBucket
 from ringrift_core.config.environment import ConfigError, strip_quotes
 from ringrift_core.config.readers.text_decoding import decode_text
 from ringrift_core.errors import StorageError

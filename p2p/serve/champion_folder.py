@@ -17,7 +17,7 @@ from pydantic import BaseModel, ValidationError
 from managers.runtime.condition import Condition, ConditionType
 from managers.serving.move_workers import ChampionFile, MoveWorkerPool
 from p2p.api.public.moves import LoadedChampion, unwrap_worker_response
-from p2p.net.errors import RequestError
+from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles

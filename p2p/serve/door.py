@@ -11,18 +11,18 @@ from aiohttp import web
 
 from p2p.api.auth_middleware import BODY_S, CHALLENGE, NEEDS_TOKEN, NO_CREDENTIAL
 from p2p.api.routes import Route
-from p2p.net.connection_limits import mark_authenticated
-from p2p.net.credentials import parse_bearer_token
-from p2p.net.errors import CLIENT_GONE, CODES, Handler, RequestError, error_middleware
-from p2p.net.json_body import read_body
-from p2p.net.peer import identify_peer, is_loopback, rate_limit_key
-from p2p.net.principals import EVERYBODY, always_valid
-from p2p.net.refusal import Refusal
-from p2p.net.refusal_log import RefusalLog
+from p2p.auth.credentials import parse_bearer_token
+from p2p.auth.principals import EVERYBODY, always_valid
+from p2p.auth.refusal import Refusal
 from p2p.serve.callers import CallerRateLimiter, CallerTokens
 from p2p.serve.metrics import ServeMetrics
 from p2p.serve.options import ServeOptions
 from p2p.serve.web_game_api import reject_unsupported_route
+from p2p.transport.peer_address import identify_peer, is_loopback, rate_limit_key
+from p2p.transport.server.acceptor import mark_authenticated
+from p2p.transport.server.error_responses import CLIENT_GONE, CODES, Handler, RequestError, error_middleware
+from p2p.transport.server.json_io import read_body
+from p2p.transport.server.refusal_log import RefusalLog
 from ringrift_core.config.addresses import is_in_network
 
 ANY_ORIGIN = "*"

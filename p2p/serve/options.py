@@ -9,7 +9,7 @@ from pathlib import Path
 
 from yarl import URL
 
-from p2p.net.tls import is_loopback_host
+from p2p.transport.tls.contexts import is_loopback_host
 from ringrift_core.config.addresses import parse_network, split_list
 from ringrift_core.config.environment import ConfigError, cache_dir, format_value
 

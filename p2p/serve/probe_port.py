@@ -8,10 +8,10 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from aiohttp import web
 
 from p2p.api.server import MONITORING_LIMITS, bind_tcp_socket, build_route_defs, describe_bind_error
-from p2p.net.connection_limits import ConnectionAcceptor, create_limited_runner
-from p2p.net.errors import error_middleware
-from p2p.net.json_answer import Handlers
-from p2p.net.refusal_log import RefusalLog
+from p2p.transport.server.acceptor import ConnectionAcceptor, create_limited_runner
+from p2p.transport.server.error_responses import error_middleware
+from p2p.transport.server.json_io import Handlers
+from p2p.transport.server.refusal_log import RefusalLog
 
 logger = logging.getLogger(__name__)
 

@@ -32,12 +32,7 @@ from p2p.api.request_metrics import METRICS_TYPE
 from p2p.api.routes import GAME_BYTES_MAX, MOVE_ROUTES, PROBE_ROUTES, get
 from p2p.api.schemas.responses import OpenApiResponse
 from p2p.api.server import bind_tcp_socket, describe_bind_error
-from p2p.net.connection_limits import ConnectionAcceptor, create_limited_runner
-from p2p.net.connection_places import ConnectionLimits
-from p2p.net.json_answer import json_response, raw_json_response
-from p2p.net.principals import EVERYBODY
-from p2p.net.refusal_log import RefusalLog
-from p2p.net.tls import is_loopback_host
+from p2p.auth.principals import EVERYBODY
 from p2p.node.stop import handle_sighup
 from p2p.node.systemd import SystemdNotifier
 from p2p.notify.notifier import NotificationSender, build_notify_service
@@ -50,6 +45,11 @@ from p2p.serve.options import ServeOptions
 from p2p.serve.probe_port import serve_health_probes
 from p2p.serve.sources import DOWNLOAD_S, ChampionUpstream, FolderSource, NodeSource
 from p2p.serve.web_game_api import WebGameApi
+from p2p.transport.server.acceptor import ConnectionAcceptor, create_limited_runner
+from p2p.transport.server.connection_slots import ConnectionLimits
+from p2p.transport.server.json_io import json_response, raw_json_response
+from p2p.transport.server.refusal_log import RefusalLog
+from p2p.transport.tls.contexts import is_loopback_host
 from ringrift_core.config.environment import ConfigError, read_secret
 from ringrift_core.config.sections import NotifySettings
 from ringrift_core.errors import StorageError

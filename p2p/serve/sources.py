@@ -15,12 +15,12 @@ from yarl import URL
 
 from managers.machine.node_folder import NodeFolder
 from managers.serving.move_workers import ChampionFile
-from p2p.net.credentials import CLUSTER_VARIABLE, Credentials
-from p2p.net.http_client import HttpClient
-from p2p.net.tls import create_client_context
-from p2p.net.unreached import describe_request_error
+from p2p.auth.credentials import CLUSTER_VARIABLE, Credentials
 from p2p.node.settings_sync import load_last_start
 from p2p.serve.champion_folder import read_champion
+from p2p.transport.client.failure_reasons import describe_request_error
+from p2p.transport.client.http_client import HttpClient
+from p2p.transport.tls.contexts import create_client_context
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST

@@ -14,12 +14,11 @@ from managers.serving.move_workers import MoveWorkerPool
 from managers.state.ports import BusyError
 from p2p.api.public.moves import ChampionProvider, LoadedChampion, cancel_on_disconnect, unwrap_worker_response
 from p2p.api.routes import GAME_BYTES_MAX
-from p2p.net.connection_limits import expect_large_body
-from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, raw_json_response
-from p2p.net.json_body import read_body
-from p2p.net.refusal_log import RateLimitBucket
 from p2p.serve.metrics import ServeMetrics
+from p2p.transport.server.acceptor import expect_large_body
+from p2p.transport.server.error_responses import RequestError
+from p2p.transport.server.json_io import Handlers, raw_json_response, read_body
+from p2p.transport.server.refusal_log import RateLimitBucket
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.serving.web_game import messages, responses
 from ringrift_core.serving.web_game.ladder import EVALUATION_TIER, LADDER, DifficultyTier

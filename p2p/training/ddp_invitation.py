@@ -12,8 +12,8 @@ from managers.state.ports import LaunchError
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import HelperTask
 from p2p.exchange.node_files import RESPONSE_BYTES_MAX, NodeFiles
-from p2p.net.node_calls import CallError
 from p2p.training.weight_transfer import WeightsRef, fetch_weights, serve_weights
+from p2p.transport.client.signed_calls import CallError
 from ringrift_core.config.addresses import is_in_network
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.ddp.protocol import ENDPOINT_FILE, GroupEndpoint

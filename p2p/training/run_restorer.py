@@ -17,8 +17,8 @@ from managers.state.records.jobs import Job
 from p2p.exchange.messages import RunCopyRef
 from p2p.exchange.node_files import RESPONSE_BYTES_MAX, NodeFiles
 from p2p.exchange.transfer.parallel_download import FetchError
-from p2p.net.node_calls import CallError
 from p2p.training.run_copy_store import RunCopyStore
+from p2p.transport.client.signed_calls import CallError
 from ringrift_core.errors import StorageError
 from ringrift_core.training.run_folder import read_saved_step
 

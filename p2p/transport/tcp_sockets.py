@@ -55,7 +55,7 @@ class RelayedSocket(SendTrackingSocket):
     """A connection that another node has made through a relay.
 
     It comes from elsewhere, so it has the name of the relay in place of an address: that of a relay on this machine
-    would give it the rights of a local program (peer.py).
+    would give it the rights of a local program (peer_address.py).
     """
 
     relay = ""

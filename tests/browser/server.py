@@ -11,7 +11,7 @@ from aiohttp import web
 from pydantic import BaseModel
 
 from p2p.api.dashboard_api import dashboard_handlers
-from p2p.net.errors import error_middleware, error_response
+from p2p.transport.server.error_responses import error_middleware, error_response
 from tests.browser.played import ROUTES, FakeGameRoutes
 from tests.browser.prepared import FakeCluster
 

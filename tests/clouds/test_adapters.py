@@ -21,7 +21,7 @@ from managers.rental.provider import (
     ProviderError,
 )
 from managers.rental.traffic_costs import TrafficPrice
-from p2p.net.credentials import SecretToken
+from p2p.auth.credentials import SecretToken
 from p2p.rental import own_machine
 from p2p.rental.order import build_machine_order
 from p2p.rental.provider_calls import ProviderClient

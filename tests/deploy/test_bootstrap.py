@@ -16,7 +16,7 @@ from time import monotonic
 import pytest
 
 from managers.rental.provider import MachineOrder, OfferSearch
-from p2p.net.credentials import SecretToken
+from p2p.auth.credentials import SecretToken
 from p2p.rental import own_machine
 from p2p.rental.accounts import open_account
 from p2p.rental.order import build_machine_order

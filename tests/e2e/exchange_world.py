@@ -19,7 +19,7 @@ from p2p.api.peer.file_exchange import download_parent_handlers, guest_audit_han
 from p2p.api.peer.training_runs import run_replica_handlers
 from p2p.exchange.node_files import current_leader
 from p2p.file_services.file_exchange import PeerFileExchange
-from p2p.net.json_answer import Handlers
+from p2p.transport.server.json_io import Handlers
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import ExchangeSettings

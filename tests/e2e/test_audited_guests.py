@@ -12,7 +12,7 @@ from managers.state.records.tasks import SelfplayTask
 from p2p.exchange.audits import guest_shards
 from p2p.exchange.shard_reader_process import ShardReaderProcess
 from p2p.file_services.file_exchange import PeerFileExchange
-from p2p.net.node_calls import CallRefusedError
+from p2p.transport.client.signed_calls import CallRefusedError
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.names import UNIFORM_DIGEST
 from ringrift_core.search.evaluator import UniformEvaluator

@@ -16,12 +16,12 @@ from p2p.api.listener_security import ListenerSecurity
 from p2p.api.peer.join import join_handlers, reachability_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import ServerDependencies, open_listeners
+from p2p.auth.credentials import Credentials, SecretToken
 from p2p.doctor.peer_probe import probe_peers
 from p2p.membership.addresses.reachability import DialBackService
 from p2p.membership.join.bootstrap import BootstrapResult, BootstrapRole
 from p2p.membership.join.peer_client import KeyProofClient
 from p2p.membership.join.stored_membership import load_own_addresses
-from p2p.net.credentials import Credentials, SecretToken
 from p2p.node.cluster_link import wall_clock
 from p2p.node.joining import JoinContext, join_or_found_cluster
 from ringrift_core.config.node_section import NodeSettings

@@ -9,7 +9,7 @@ from time import monotonic, sleep
 
 import psutil
 
-from p2p.net.node_socket import find_running_pid
+from p2p.transport.unix_socket import find_running_pid
 
 GUARD = """
 import asyncio, os, sys

@@ -18,7 +18,7 @@ import pytest
 from managers.report.status_cache import StatusCache
 from p2p.api.listener_security import ListenerSecurity
 from p2p.api.routes import ROUTES
-from p2p.net.credentials import Credentials
+from p2p.auth.credentials import Credentials
 from p2p.node.node_server import NodeServer
 from p2p.node.orchestrator import open_node
 from p2p.node.running import NodeRunOptions, serve_until_stopped

@@ -16,7 +16,7 @@ web.run_app(app, port=8770, print=lambda _: print(flush=True))
 """
 CLIENT = """
 import asyncio, aiohttp
-from p2p.net.http_client import HttpClient
+from p2p.transport.client.http_client import HttpClient
 from p2p.node import path_watch
 async def main():
     watch = path_watch.PathWatch(["b:8770"], None)

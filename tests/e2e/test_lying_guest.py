@@ -27,14 +27,14 @@ from p2p.api.auth_middleware import AuthContext
 from p2p.api.peer.join import reachability_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import build_node_app
+from p2p.auth.browser_sessions import BrowserSessions
+from p2p.auth.credentials import Credentials
+from p2p.auth.envelope import RequestVerifier
+from p2p.auth.member_keys import MemberKeys
+from p2p.auth.node_key import load_or_create_key
 from p2p.membership.join.guest_tokens import redeem_join_token
-from p2p.net.credentials import Credentials
-from p2p.net.envelope import RequestVerifier
-from p2p.net.member_keys import MemberKeys
-from p2p.net.node_calls import CallerIdentity, CallRefusedError, SignedClient
-from p2p.net.node_key import load_or_create_key
-from p2p.net.refusal_log import RefusalLog
-from p2p.net.sessions import BrowserSessions
+from p2p.transport.client.signed_calls import CallerIdentity, CallRefusedError, SignedClient
+from p2p.transport.server.refusal_log import RefusalLog
 from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletOpponent, GauntletSettings
 from ringrift_core.evaluation.stored_match import MatchAgent
 from ringrift_core.evaluation.thresholds import OpponentRole

@@ -16,8 +16,8 @@ import pytest
 
 from p2p.api.request_metrics import METRICS_TYPE
 from p2p.api.routes import ROUTES
+from p2p.auth.principals import Principal
 from p2p.client import AutoSyncDaemon, SyncFacade, SyncStrategy
-from p2p.net.principals import Principal
 from ringrift_core.errors import RulesError
 from tests.ports import free_ports
 from tests.waiting import wait_until

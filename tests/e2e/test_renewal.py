@@ -15,8 +15,8 @@ from time import monotonic
 import psutil
 import pytest
 
+from p2p.auth.expiry_warnings import DAY_S
 from p2p.membership.join.guest_tokens import redeem_join_token
-from p2p.net.expiry import DAY_S
 from tests.certificates import IssuedCertificate, mount_secret
 from tests.e2e.test_tokens import FAR, ask
 from tests.mesh_cluster import WAIT_S, ProcessCluster, is_converged

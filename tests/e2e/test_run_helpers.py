@@ -18,9 +18,9 @@ from managers.state.ports import ExitCause, LaunchError
 from managers.state.proposer import Proposer
 from p2p.api.peer.training_runs import ddp_group_handlers, run_helper_handlers
 from p2p.file_services.file_exchange import PeerFileExchange
-from p2p.net.node_calls import CallRefusedError
 from p2p.training import helper_team
 from p2p.training.weight_transfer import WeightsRef
+from p2p.transport.client.signed_calls import CallRefusedError
 from ringrift_core.training.round_files import CLOSED_FILE, DELTA_FILE, START_FILE, ClosedRound, RoundHeader
 from tests.commanded import training
 from tests.exchange_files import advancing_clock, fake_net_admitter

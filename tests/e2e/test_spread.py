@@ -15,8 +15,8 @@ from p2p.exchange.transfer.chain_download import STARVED_S
 from p2p.exchange.transfer.chain_planner import RelayChainPlanner
 from p2p.exchange.transfer.fetcher import FileFetcher
 from p2p.exchange.transfer.parallel_download import FetchError
-from p2p.net.errors import Handler
-from p2p.net.node_calls import SignedClient
+from p2p.transport.client.signed_calls import SignedClient
+from p2p.transport.server.error_responses import Handler
 from ringrift_core.blob import CHUNK_BYTES
 from tests.exchange_files import GAME, SHORT_LIMITS, FileHolder, corrupt_byte, fake_net_admitter, random_content
 from tests.mesh_nodes import InProcessMesh

@@ -61,7 +61,7 @@ def test_the_block_of_the_guide_lets_a_visitor_sign_in(tmp_path: Path, name: str
 @pytest.mark.parametrize("directive", ["", 'proxy_set_header Connection "";'])
 def test_only_http_1_0_reveals_an_nginx_whose_process_is_hidden(tmp_path: Path, monkeypatch, directive: str):
     """As in a container or on macOS. With the directive, its request is the same as that of a local client."""
-    monkeypatch.setattr("p2p.net.local_proxies.PROGRAMS", frozenset())
+    monkeypatch.setattr("p2p.transport.server.proxy_detector.PROGRAMS", frozenset())
     block = SHORTEST["nginx"].replace("1.1;", f"1.0; {directive}")
 
     async def run() -> None:

@@ -47,8 +47,8 @@ from p2p.membership.join.admission import JoinAdmission, JoinRefusedError, sign_
 from p2p.membership.liveness.event_broadcast import EventBroadcaster
 from p2p.membership.liveness.event_signing import EventSigner
 from p2p.membership.liveness.heartbeat import Clocks
-from p2p.net.errors import RequestError
-from p2p.net.node_calls import UnreachableError
+from p2p.transport.client.signed_calls import UnreachableError
+from p2p.transport.server.error_responses import RequestError
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError, StorageError

@@ -10,16 +10,16 @@ from contextlib import suppress
 
 from p2p.api.routes import find_route, is_allowed
 from p2p.api.schemas.requests import LoginRequest
-from p2p.net.credentials import parse_bearer_token
-from p2p.net.envelope import Recipient, RequestVerifier, SignedRequestParts, parse_envelope_header, sign_request
-from p2p.net.errors import RequestError
-from p2p.net.json_body import DEPTH_MAX, check_json, is_nested_too_deep
-from p2p.net.node_key import decode_key, encode_key
-from p2p.net.origin import HOST, PageOrigin, classify_page_origin, parse_host_header
-from p2p.net.peer import is_loopback, rate_limit_key
-from p2p.net.principals import Principal
-from p2p.net.refusal import Refusal
-from p2p.net.sessions import BrowserSessions
+from p2p.auth.browser_sessions import BrowserSessions
+from p2p.auth.credentials import parse_bearer_token
+from p2p.auth.envelope import Recipient, RequestVerifier, SignedRequestParts, parse_envelope_header, sign_request
+from p2p.auth.node_key import decode_key, encode_key
+from p2p.auth.principals import Principal
+from p2p.auth.refusal import Refusal
+from p2p.transport.peer_address import is_loopback, rate_limit_key
+from p2p.transport.server.browser_origin import HOST, PageOrigin, classify_page_origin, parse_host_header
+from p2p.transport.server.error_responses import RequestError
+from p2p.transport.server.json_io import DEPTH_MAX, check_json, is_nested_too_deep
 from tests.guarded_node import CLUSTER, NODE, WALL, WORKER, FakeMembers, node_key
 
 CALL = SignedRequestParts.of("GET", "/status", b"")

@@ -6,7 +6,7 @@ from dataclasses import fields, replace
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from p2p.net.envelope import (
+from p2p.auth.envelope import (
     MemberIdentity,
     NonceLimits,
     Recipient,
@@ -16,9 +16,9 @@ from p2p.net.envelope import (
     parse_envelope_header,
     sign_request,
 )
-from p2p.net.json_body import is_nested_too_deep
-from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url
-from p2p.net.principals import Principal
+from p2p.auth.node_key import NodeKey, decode_base64url, encode_base64url
+from p2p.auth.principals import Principal
+from p2p.transport.server.json_io import is_nested_too_deep
 from tests.property import SCALE
 from tests.property.hostile_bytes import decode_all, depth_of, soak
 

@@ -13,11 +13,11 @@ from managers.runtime.condition import Condition, ConditionRegistry, ConditionTy
 from managers.runtime.duty import DutyStatus
 from managers.state.cluster_state import ClusterState
 from managers.state.records.members import LEADER, Member, NodeOrigin, RoleLease
-from p2p.net.node_calls import CallRefusedError, UnreachableError
 from p2p.node.cluster_sender import ClusterNotificationSender
 from p2p.notify.notifier import NotificationSender, Notifier, build_notify_service
 from p2p.notify.records import Delivery, NotificationLogs
 from p2p.notify.webhook import Webhook
+from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from tests.prepared_status import NOW, champion_status, game_status
 from tests.virtual_time import run_virtual
 

@@ -37,14 +37,14 @@ from managers.state.records.jobs import JobStatus
 from managers.state.records.learners import DataCount
 from managers.state.records.members import NodeOrigin
 from managers.state.schema import SCHEMA_NEWEST
+from p2p.auth.envelope import ENVELOPE_HEADER, Recipient, SignedRequestParts, sign_request
+from p2p.auth.node_key import NodeKey, decode_base64url
 from p2p.consensus.nonvoter.replica import NonVoterConsensus, NonVoterTiming
 from p2p.membership.join.guest_tokens import JoinTokenContent
 from p2p.membership.liveness.heartbeat import BEATS_PER_LEASE, Clocks, HeartbeatSender
-from p2p.net.envelope import ENVELOPE_HEADER, Recipient, SignedRequestParts, sign_request
-from p2p.net.http_client import HEADERS
-from p2p.net.node_calls import CallError
-from p2p.net.node_key import NodeKey, decode_base64url
 from p2p.node.cluster_link import wall_clock
+from p2p.transport.client.http_client import HEADERS
+from p2p.transport.client.signed_calls import CallError
 from tests.commanded import GAME, A, selfplay_outcome
 
 SETTINGS = {

@@ -23,7 +23,7 @@ from managers.machine.node_folder import NodeFolder
 from managers.state.commands import Command, ReportDataCount, encode
 from managers.state.machine import StateMachine
 from managers.state.records.learners import DataCount
-from p2p.net.node_client import request_json
+from p2p.transport.client.local_node import request_json
 from tests.commanded import GAME
 from tests.sim.month_state import month_state
 

@@ -28,7 +28,7 @@ import psutil
 
 from benchmarks.node_process import Connection, NodeProcess, load_of_machine, running_node
 from p2p.api.routes import ROUTES
-from p2p.net.principals import Principal
+from p2p.auth.principals import Principal
 
 SETTINGS = {
     "node.disable_local_tasks": "true",

@@ -21,10 +21,10 @@ import aiohttp
 from aiohttp import web
 from yarl import URL
 
-from p2p.net.connection_limits import ConnectionAcceptor, create_limited_runner
-from p2p.net.connection_places import ConnectionLimits
-from p2p.net.refusal_log import RefusalLog
-from p2p.net.tls import create_server_context
+from p2p.transport.server.acceptor import ConnectionAcceptor, create_limited_runner
+from p2p.transport.server.connection_slots import ConnectionLimits
+from p2p.transport.server.refusal_log import RefusalLog
+from p2p.transport.tls.contexts import create_server_context
 from tests.certificates import write_certificate
 from tests.slow_reader import read_slowly
 

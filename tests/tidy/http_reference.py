@@ -14,7 +14,7 @@ from managers.report.status_records import DaemonRow, JobStatusRow, NodeRow
 from managers.runtime.condition import Condition
 from p2p.api.routes import ROUTES, Route
 from p2p.api.schemas.responses import OpenApiResponse
-from p2p.net.principals import Principal
+from p2p.auth.principals import Principal
 from ringrift_core.play import records as play
 from ringrift_core.registry import RollbackEvent
 from ringrift_core.serving import records as serving

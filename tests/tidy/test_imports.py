@@ -28,7 +28,7 @@ def test_the_command_lines_load_no_library_before_they_know_what_is_asked():
 
 
 def test_commands_ask_a_node_without_the_library_of_its_server():
-    assert loaded("p2p.net.node_client", ("aiohttp",)) == set()
+    assert loaded("p2p.transport.client.local_node", ("aiohttp",)) == set()
     assert loaded("p2p.client.node_http", ("aiohttp",)) == set()
 
 

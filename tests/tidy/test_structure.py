@@ -74,7 +74,7 @@ def test_kernels_import_only_kernels():
 CATCH_ALL = {  # a fault of whatever kind ends there: the Supervisor, the dispatcher of events, HTTP, the state, a child
     "managers.runtime.supervisor",
     "managers.events.subscriber",
-    "p2p.net.errors",
+    "p2p.transport.server.error_responses",
     "managers.state.reducers.apply",
     "ringrift_core.jobs.__main__",
     "ringrift_core.play.__main__",

@@ -25,8 +25,8 @@ from p2p.api.admin.settings import SettingsApi
 from p2p.api.node_facade import NodeFacade
 from p2p.api.schemas.requests import EmptyBody
 from p2p.api.schemas.settings import SettingsWriteRequest
-from p2p.net.errors import RequestError, parse_request_body
-from p2p.net.json_answer import Handlers, json_response
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response
 from ringrift_core.config.cluster_patch import SettingsPatch
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.errors import RulesError

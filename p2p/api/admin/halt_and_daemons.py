@@ -14,9 +14,9 @@ from managers.state.commands import HaltAll, ResumeAll
 from p2p.api.node_facade import NodeFacade
 from p2p.api.schemas.requests import NO_REASON, EmptyBody, HaltRequest
 from p2p.api.schemas.responses import CommandResponse, DaemonResponse, DaemonsResponse
-from p2p.net.errors import RequestError, parse_request_body
-from p2p.net.json_answer import Handlers, json_response
-from p2p.net.principals import Principal
+from p2p.auth.principals import Principal
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response
 
 ADMIN = Principal.ADMIN.value  # recorded in the replicated state as who gave a command
 ACTIONS = ("start", "stop", "restart")

@@ -35,8 +35,8 @@ from p2p.api.schemas.requests import EmptyBody, SyncRequest, TrainRequest
 from p2p.api.schemas.responses import QueuedJobResponse, SyncPlanResponse, SyncResponse
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.file_services.job_inputs import READY_S, JobInputFetcher
-from p2p.net.errors import RequestError, parse_request_body
-from p2p.net.json_answer import Handlers, json_response
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, STEM_DIGITS
 from ringrift_core.storage import copy_atomic, exists, fsync_folder, make_folder

@@ -22,6 +22,7 @@ from aiohttp import web
 from managers.state.commands import AddViewToken
 from p2p.api.node_facade import NodeFacade
 from p2p.api.schemas.requests import EmptyBody
+from p2p.auth.cluster_tokens import make_view_token
 from p2p.membership.join.bootstrap import list_voter_contacts
 from p2p.membership.join.guest_tokens import (
     CreateTokensRequest,
@@ -37,9 +38,8 @@ from p2p.membership.member_admin import (
     RemoveMemberRequest,
     SetPausedRequest,
 )
-from p2p.net.errors import Handler, RequestError, parse_request_body
-from p2p.net.json_answer import Handlers, json_response
-from p2p.net.view_token import make_view_token
+from p2p.transport.server.error_responses import Handler, RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response
 
 PAUSE, RESUME = "POST /admin/nodes/{node}/pause", "POST /admin/nodes/{node}/resume"
 CONTACTS_MAX = 3  # that a token names

@@ -25,7 +25,7 @@ from p2p.api.schemas.net_transfer import AddNetRequest
 from p2p.api.schemas.requests import DistributeRequest, PromoteRequest, RollbackRequest
 from p2p.api.schemas.responses import PromotionsResponse
 from p2p.exchange.file_catalogue import FileCatalogue
-from p2p.net.errors import parse_json_body
+from p2p.transport.server.error_responses import parse_json_body
 from ringrift_core.game.config_key import ConfigKey
 
 INSTALL_S = 3.0  # for a champion to be installed here after the leader has it

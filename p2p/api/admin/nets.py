@@ -26,8 +26,8 @@ from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.transfer.bandwidth import UploadSpeedMeter
 from p2p.exchange.transfer.blob_server import send_file
 from p2p.exchange.transfer.parallel_download import FetchError
-from p2p.net.errors import RequestError, parse_request_body
-from p2p.net.json_answer import Handlers, json_response
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 

@@ -7,10 +7,10 @@ POST /cluster/notifications  exchanges notification logs with another node
 from aiohttp import web
 
 from p2p.api.schemas.requests import EmptyBody
-from p2p.net.errors import parse_request_body
-from p2p.net.json_answer import Handlers, json_response
 from p2p.notify.notifier import Notifier
 from p2p.notify.records import NotificationLogs
+from p2p.transport.server.error_responses import parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response
 
 
 def notify_handlers(notifier: Notifier) -> Handlers:

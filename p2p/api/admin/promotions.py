@@ -47,8 +47,8 @@ from p2p.api.schemas.responses import (
     RollbacksResponse,
     ShouldRollbackResponse,
 )
-from p2p.net.errors import RequestError, parse_request_body
-from p2p.net.json_answer import Handlers, get_query_param, json_response
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, get_query_param, json_response
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import RollbackThresholds

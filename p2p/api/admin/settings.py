@@ -23,10 +23,10 @@ from p2p.api.auth_middleware import PRINCIPAL
 from p2p.api.leader_forwarder import FORWARDED_BY, BodyTranslation
 from p2p.api.node_facade import NodeFacade
 from p2p.api.schemas import settings as records
-from p2p.net.errors import RequestError, parse_request_body
-from p2p.net.json_answer import Handlers, json_response
-from p2p.net.node_errors import parse_error_body
-from p2p.net.principals import Principal
+from p2p.auth.principals import Principal
+from p2p.transport.client.errors import parse_error_body
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response
 from ringrift_core.config.catalog import all_settings
 from ringrift_core.config.cluster_patch import (
     SettingsPatch,

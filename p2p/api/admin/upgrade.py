@@ -15,9 +15,9 @@ from managers.state.schema import SCHEMA_NEWEST
 from p2p.api.leader_forwarder import BodyTranslation
 from p2p.membership.upgrade import PROBE_S, SCHEMA_ROUTE, ClusterUpgrade
 from p2p.membership.upgrade_status import FinalizeRequest, SupportedSchema
-from p2p.net.errors import Handler, RequestError, parse_request_body
-from p2p.net.json_answer import Handlers, json_response
-from p2p.net.node_errors import parse_error_body
+from p2p.transport.client.errors import parse_error_body
+from p2p.transport.server.error_responses import Handler, RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response
 
 FINALIZE = "POST /admin/upgrade/finalize"
 LEADER_S = PROBE_S + 1.0

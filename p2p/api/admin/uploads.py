@@ -19,8 +19,8 @@ from managers.state.printable_line import one_line
 from p2p.api.node_facade import NodeFacade
 from p2p.api.schemas.net_transfer import UploadRequest, UploadStatus
 from p2p.exchange.retention.shard_retention import GB
-from p2p.net.errors import RequestError, parse_request_body
-from p2p.net.json_answer import Handlers, json_response, parse_int_param
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response, parse_int_param
 from ringrift_core.errors import RingriftError, RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.model_files import SIZE_MAX, file_sha256

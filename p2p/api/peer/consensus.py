@@ -19,14 +19,14 @@ from managers.state.codec import InvalidCommandError, decode_command, encode_res
 from managers.state.commands import Command, encode
 from p2p.api.auth_middleware import SENDER, RequestRefusedError
 from p2p.api.node_facade import NodeFacade
+from p2p.auth.command_rights import authorize_command
 from p2p.consensus.nonvoter.replica import ProposeResponse
 from p2p.consensus.nonvoter.watch_codec import compress_response
 from p2p.consensus.nonvoter.watch_feed import FRAMES_MAX, WatchFeed, WatchRequest
 from p2p.membership.voters.divergence_check import DivergenceChecker
 from p2p.membership.voters.monitor import VoterMonitor
-from p2p.net.command_rights import authorize_command
-from p2p.net.errors import RequestError, parse_request_body
-from p2p.net.json_answer import Handlers, json_response
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response
 
 WAIT_MAX_S = 30.0  # of a long poll
 CATCH_UP_S = 5.0  # until this voter has the state version on which a command is based

@@ -11,9 +11,9 @@ from p2p.exchange.transfer.blob_server import parse_path_digest
 from p2p.exchange.transfer.chain_planner import ChainParentRequest, RelayChainPlanner
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.file_services.unfinished_games import UnfinishedGameTransfer
-from p2p.net.errors import RequestError, parse_request_body
-from p2p.net.json_answer import Handlers, json_response, parse_int_param
-from p2p.net.node_calls import CallError
+from p2p.transport.client.signed_calls import CallError
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response, parse_int_param
 from ringrift_core.errors import StorageError
 
 TIME_MAX = 10**12

@@ -12,15 +12,15 @@ from managers.cluster.membership import is_current_session
 from managers.state.bounds import OUT_OF_BOUNDS, find_violation
 from p2p.api.auth_middleware import SENDER
 from p2p.api.node_facade import NodeFacade
+from p2p.auth.node_key import decode_base64url
 from p2p.membership.addresses.clone_check import CLONE_CODE
 from p2p.membership.liveness.event_broadcast import EventBroadcaster
 from p2p.membership.liveness.event_signing import BroadcastEvent
 from p2p.membership.liveness.gossip_service import MESSAGE_BYTES_MAX, GossipService
 from p2p.membership.liveness.heartbeat import EXTENDED_QUERY, GAUGES, Clocks, HeartbeatResponse
-from p2p.net.errors import RequestError, parse_request_body
-from p2p.net.json_answer import Handlers, raw_json_response
-from p2p.net.member_socket import CLOSE_S, KEY_BYTES
-from p2p.net.node_key import decode_base64url
+from p2p.transport.member_websocket import CLOSE_S, KEY_BYTES
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, raw_json_response
 
 
 def gossip_handlers(gossip: GossipService, broadcaster: EventBroadcaster) -> Handlers:

@@ -11,6 +11,8 @@ POST /cluster/reach    takes a node's public key and port; gives the addresses a
 from aiohttp import web
 
 from p2p.api.auth_middleware import PEER, RequestRefusedError
+from p2p.auth.node_key import NodeKey
+from p2p.auth.schema_fence import parse_schema_header
 from p2p.membership.addresses.reachability import (
     OWN_NONCE_PREFIX,
     DialBackRequest,
@@ -20,10 +22,8 @@ from p2p.membership.addresses.reachability import (
 )
 from p2p.membership.join.admission import JoinAdmission, JoinRefusedError, JoinRequest
 from p2p.membership.join.bootstrap import AdoptedClusterId
-from p2p.net.errors import RequestError, parse_request_body
-from p2p.net.json_answer import Handlers, json_response
-from p2p.net.node_key import NodeKey
-from p2p.net.schema_fence import parse_schema_header
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response
 
 
 def join_handlers(admission: JoinAdmission) -> Handlers:

@@ -1,4 +1,4 @@
-"""Handlers by which this node relays calls to nodes that cannot be dialled (p2p/net/relay.py).
+"""Handlers by which this node relays calls to nodes that cannot be dialled (p2p/transport/relay_server.py).
 
 GET /cluster/relay           the connection of the request is parked here, for others that call its sender
 GET /cluster/relay/{node}    the connection of the request becomes one to a node that has parked here
@@ -11,10 +11,10 @@ import socket
 from aiohttp import web
 
 from p2p.api.auth_middleware import SENDER
-from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers
-from p2p.net.lanes import Lane
-from p2p.net.relay import RelayServer, detach_socket
+from p2p.auth.traffic_lanes import Lane
+from p2p.transport.relay_server import RelayServer, detach_socket
+from p2p.transport.server.error_responses import RequestError
+from p2p.transport.server.json_io import Handlers
 
 SWITCHING = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
 

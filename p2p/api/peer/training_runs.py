@@ -8,12 +8,12 @@ from aiohttp import web
 from p2p.api.auth_middleware import SENDER
 from p2p.exchange.messages import RunCopyRef
 from p2p.exchange.transfer.parallel_download import FetchError
-from p2p.net.errors import RequestError, parse_request_body
-from p2p.net.json_answer import Handlers, raw_json_response
 from p2p.training.diloco_helper import DilocoHelper
 from p2p.training.run_replicator import RunReplicator
 from p2p.training.shared_runs import SharedRunCoordinator
 from p2p.training.weight_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, raw_json_response
 from ringrift_core.errors import RingriftError, StorageError
 
 

@@ -14,8 +14,8 @@ from managers.report.learning.model_rows import list_elo_rows
 from managers.runtime.live_settings import list_cluster_games
 from p2p.api.node_facade import NodeFacade
 from p2p.api.schemas.responses import ConfigResponse, EloResponse
-from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, get_query_param, raw_json_response
+from p2p.transport.server.error_responses import RequestError
+from p2p.transport.server.json_io import Handlers, get_query_param, raw_json_response
 from ringrift_core.config.input_coercion import match_choice
 from ringrift_core.game.config_key import ConfigKey
 

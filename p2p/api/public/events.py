@@ -20,8 +20,8 @@ from p2p.api.event_streams import EventStreams
 from p2p.api.public.elo_and_config import parse_game_param
 from p2p.api.schemas.requests import PublishEventRequest
 from p2p.api.schemas.responses import EventsResponse, PublishEventResponse
-from p2p.net.errors import RequestError, parse_request_body
-from p2p.net.json_answer import (
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import (
     Handlers,
     get_query_param,
     json_response,

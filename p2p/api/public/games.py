@@ -24,8 +24,9 @@ from p2p.api.node_facade import NodeFacade
 from p2p.api.public.elo_and_config import parse_choice, parse_digest_prefix, parse_game_param
 from p2p.api.single_flight import SingleFlightCache
 from p2p.file_services.file_exchange import PeerFileExchange
-from p2p.net.errors import RequestError
-from p2p.net.json_answer import (
+from p2p.transport.client.signed_calls import CallError
+from p2p.transport.server.error_responses import RequestError
+from p2p.transport.server.json_io import (
     Handlers,
     get_query_param,
     json_response,
@@ -33,7 +34,6 @@ from p2p.net.json_answer import (
     parse_limit_param,
     raw_json_response,
 )
-from p2p.net.node_calls import CallError
 from ringrift_core.play.games_query import GamesQuery, matches_query
 from ringrift_core.play.records import (
     GameKind,

@@ -35,8 +35,8 @@ from p2p.api.public.elo_and_config import (
 )
 from p2p.api.schemas.requests import NO_REASON, CancelJobRequest
 from p2p.api.schemas.responses import JobResponse, JobsResponse, LossCurvePoint, LossCurveResponse
-from p2p.net.errors import RequestError, parse_request_body
-from p2p.net.json_answer import Handlers, get_query_param, json_response, parse_limit_param
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, get_query_param, json_response, parse_limit_param
 from ringrift_core.errors import StorageError
 from ringrift_core.training.loss_curve import read_loss_curve
 

@@ -18,7 +18,7 @@ from managers.report.learning.live_curves import build_live_curves
 from managers.runtime.live_settings import list_cluster_games
 from p2p.api.node_facade import NodeFacade
 from p2p.api.public.elo_and_config import parse_game_param, respond_in_thread
-from p2p.net.json_answer import Handlers
+from p2p.transport.server.json_io import Handlers
 from ringrift_core.game.config_key import ConfigKey
 
 

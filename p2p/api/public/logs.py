@@ -24,8 +24,8 @@ from p2p.api.public.jobs import require_job, require_job_node
 from p2p.api.public.nodes import require_member
 from p2p.api.schemas.responses import JobLogResponse, LogTailsResponse, NodeLogResponse
 from p2p.file_services.log_shipper import rank_log_holders
-from p2p.net.errors import RequestError, parse_request_body
-from p2p.net.json_answer import Handlers, json_response, parse_int_param
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response, parse_int_param
 from ringrift_core.errors import StorageError
 
 BYTE_MAX = 10**15  # of a log

@@ -32,8 +32,8 @@ from p2p.api.public.elo_and_config import (
     run_in_thread,
 )
 from p2p.api.schemas.responses import GateResponse, LineageResponse, ModelsResponse
-from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, json_response
+from p2p.transport.server.error_responses import RequestError
+from p2p.transport.server.json_io import Handlers, json_response
 from ringrift_core.errors import StorageError
 
 HOLDERS_MAX = 3  # nodes that are asked for the same thing

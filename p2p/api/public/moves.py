@@ -19,8 +19,8 @@ from pydantic_core import PydanticSerializationError
 
 from managers.serving.move_workers import ChampionFile, MoveWorkerPool
 from managers.serving.play_process import PlayResponse
-from p2p.net.errors import RequestError, parse_request_body
-from p2p.net.json_answer import Handlers, json_response, raw_json_response
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response, raw_json_response
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.serving.orders import WorkerTask, list_game_players, may_use_champion, resolve_move_spec

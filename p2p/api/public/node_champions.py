@@ -8,8 +8,8 @@ from managers.serving.move_workers import ChampionFile, MoveWorkerPool
 from managers.state.records.ratings import promotion_elo
 from p2p.api.node_facade import NodeFacade
 from p2p.api.public.moves import LoadedChampion, move_handlers
-from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers
+from p2p.transport.server.error_responses import RequestError
+from p2p.transport.server.json_io import Handlers
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.players.levels import CHAMPION

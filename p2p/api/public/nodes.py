@@ -44,8 +44,8 @@ from p2p.api.peer_queries import PeerQueries
 from p2p.api.public.elo_and_config import parse_choice, respond_in_thread, run_in_thread
 from p2p.api.schemas.responses import ClusterUsageResponse, NodesResponse, NodeUsageResponse, NodeUsageRow
 from p2p.api.single_flight import SingleFlightCache
-from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, get_query_param, json_response, parse_int_param, raw_json_response
+from p2p.transport.server.error_responses import RequestError
+from p2p.transport.server.json_io import Handlers, get_query_param, json_response, parse_int_param, raw_json_response
 
 ROWS_TTL_S = 1.0
 LEADER_S = 2.0  # for the leader's answer; after that this node says what it knows itself

@@ -25,8 +25,8 @@ from p2p.api.schemas.requests import (
     RecordedPositionRef,
     SeatPlayerSpec,
 )
-from p2p.net.errors import RequestError, parse_request_body
-from p2p.net.json_answer import Handlers, json_response, raw_json_response
+from p2p.transport.server.error_responses import RequestError, parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response, raw_json_response
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.play.lessons import FIRST_OPPONENT, GAME, LESSONS

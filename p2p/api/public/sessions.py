@@ -19,10 +19,10 @@ from p2p.api.auth_middleware import (
 )
 from p2p.api.schemas.requests import LoginRequest
 from p2p.api.schemas.responses import LoginResponse, LogoutResponse, WhoAmIResponse
-from p2p.net.errors import parse_request_body
-from p2p.net.json_answer import Handlers, json_response
-from p2p.net.principals import ADMINS, READERS, VIEWERS, Principal
-from p2p.net.sessions import NAME_BYTES, TTL_S
+from p2p.auth.browser_sessions import NAME_BYTES, TTL_S
+from p2p.auth.principals import ADMINS, READERS, VIEWERS, Principal
+from p2p.transport.server.error_responses import parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response
 
 NOBODY = "nobody"
 PERMISSIONS = {"look": VIEWERS, "play": READERS, "change": ADMINS}  # who may use the routes for it

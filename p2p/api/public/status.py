@@ -28,8 +28,8 @@ from p2p.api.public.elo_and_config import parse_choice
 from p2p.api.request_metrics import METRICS_TYPE, RequestCounts, RequestMetrics
 from p2p.api.routes import find_route
 from p2p.api.schemas.responses import HealthResponse
-from p2p.net.errors import Handler, RequestError
-from p2p.net.json_answer import Handlers, json_response, raw_json_response
+from p2p.transport.server.error_responses import Handler, RequestError
+from p2p.transport.server.json_io import Handlers, json_response, raw_json_response
 from ringrift_core.errors import StorageError
 
 LEADER_S = 2.0  # for the leader's advice

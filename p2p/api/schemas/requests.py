@@ -8,8 +8,8 @@ from pydantic import BaseModel, ConfigDict, Field, model_validator
 from managers.events.event import Reason
 from managers.promotion.tickets import ModelPath, PromotionRequest
 from managers.state.records.base import Name, StateRecord, Text
-from p2p.net.credentials import CHARS_MAX
-from p2p.net.errors import RequestError
+from p2p.auth.credentials import CHARS_MAX
+from p2p.transport.server.error_responses import RequestError
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.sections import SyncStrategyName
 from ringrift_core.errors import InvalidArgumentError

@@ -122,8 +122,8 @@ def _read_cluster_state(root: Path) -> "ClusterState":
     from p2p.cli.commands.loop import load_cli_settings, require_data_dir, run_coroutine
     from p2p.membership.repair.quorum_recovery import prepare_recovery
     from p2p.membership.repair.stopped_node import read_node_facts
-    from p2p.net.node_client import NodeNotRunningError, fetch_blocking
     from p2p.node.data_folder import ConsensusMode, detect_consensus_mode, open_stopped_state
+    from p2p.transport.client.local_node import NodeNotRunningError, fetch_blocking
     from ringrift_core.errors import RingriftError
 
     try:

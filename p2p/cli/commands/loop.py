@@ -141,9 +141,9 @@ def run_in_foreground(
     from managers.machine.node_folder import NodeFolder
     from managers.machine.resource_monitor import check_min_memory
     from managers.runtime.supervisor import ServiceFailedError
+    from p2p.auth.credentials import load_credentials
     from p2p.cli.views.displays import JsonLinesDisplay, choose_display
     from p2p.cli.views.status import LOOP_RENDERER
-    from p2p.net.credentials import load_credentials
     from p2p.node.coordination_log import log_to_folder
     from p2p.node.running import run_node
     from ringrift_core.config.environment import process_environment
@@ -171,8 +171,8 @@ def run_in_foreground(
 
 def require_no_running_loop(settings: "Settings") -> None:
     """RingriftError if a loop runs in the folder already."""
-    from p2p.net.node_client import NodeNotRunningError, request_json
-    from p2p.net.node_socket import find_running_pid
+    from p2p.transport.client.local_node import NodeNotRunningError, request_json
+    from p2p.transport.unix_socket import find_running_pid
     from ringrift_core.errors import RingriftError
 
     folder = settings.node.data_dir
@@ -195,7 +195,7 @@ def show_status(settings: "Settings", *, as_json: bool) -> None:
     from p2p.cli.node_commands.status import make_console
     from p2p.cli.node_target import NodeTarget, call_node, parse_json
     from p2p.cli.views.status import render_status
-    from p2p.net.node_errors import NodeUnreachable
+    from p2p.transport.client.errors import NodeUnreachable
 
     try:
         status = parse_json(NodeStatus, call_node(NodeTarget(data_dir=settings.node.data_dir), "/status"))
@@ -214,7 +214,7 @@ def watch_loop(settings: "Settings", *, plain: bool, as_json: bool) -> int:
     from p2p.cli.node_commands.status import watch_status
     from p2p.cli.node_target import NodeTarget, parse_json
     from p2p.cli.views.status import render_status
-    from p2p.net.node_errors import NodeUnreachable
+    from p2p.transport.client.errors import NodeUnreachable
 
     node, pause_s = NodeTarget(data_dir=settings.node.data_dir), settings.monitoring.refresh_seconds
     try:
@@ -265,7 +265,7 @@ def halt_or_resume(settings: "Settings", name: str, reason: str, url: str | None
     """Halt or resume; returns whether that changed anything, and why not."""
     from p2p.api.schemas.responses import CommandResponse
     from p2p.cli.node_target import NodeTarget, call_node, choose_node, parse_json
-    from p2p.net.node_errors import NodeUnreachable
+    from p2p.transport.client.errors import NodeUnreachable
 
     node = NodeTarget(data_dir=settings.node.data_dir) if url is None else choose_node(url, None)
     body = {"reason": reason} if name == "halt" else {}

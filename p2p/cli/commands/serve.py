@@ -90,6 +90,6 @@ def serve(
         networks=parse_networks(allow_network or ()),
     )
     logging.basicConfig(format="%(asctime)s %(message)s", level=logging.WARNING)
-    for name in ("p2p.serve", "p2p.net.reloader"):
+    for name in ("p2p.serve", "p2p.auth.secret_reloader"):
         logging.getLogger(name).setLevel(logging.INFO)
     asyncio.run(run(options, process_environment()))

@@ -23,7 +23,7 @@ from p2p.cli.views.settings import format_change_result
 from p2p.cli.views.table import TerminalTable
 from p2p.client.experiments import ExperimentClient
 from p2p.client.nets import NetClient
-from p2p.net.node_client import NodeNotRunningError, fetch_blocking
+from p2p.transport.client.local_node import NodeNotRunningError, fetch_blocking
 from ringrift_core.commands.progress import progress_display
 from ringrift_core.config.environment import URL_VARIABLES, process_environment
 from ringrift_core.errors import InvalidArgumentError

@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 import typer
 
 from p2p.cli.node_target import FolderOption, NodeTarget, UrlOption, call_node, choose_node, parse_json
-from p2p.net.node_errors import NodeUnreachable
+from p2p.transport.client.errors import NodeUnreachable
 
 PAGE = 200  # events in an answer
 PAUSE_S = 1.0  # between two requests when there was nothing new

@@ -18,7 +18,7 @@ from p2p.cli.node_target import (
     parse_dict,
     parse_json,
 )
-from p2p.net.node_errors import NodeUnreachable
+from p2p.transport.client.errors import NodeUnreachable
 
 POLL_S = 1.0
 OUTAGE_MAX_S = 60.0  # how long --follow waits for a node that is not responding, such as during a restart

@@ -139,7 +139,7 @@ def ensure_cluster_token(path: Path) -> None:
     """Create the cluster token, which admits nodes, unless it exists; only this user can read it."""
     import secrets
 
-    from p2p.net.private_file import create_private_file, remove_group_access
+    from p2p.auth.private_files import create_private_file, remove_group_access
 
     if not path.exists():
         create_private_file(path, f"{secrets.token_urlsafe(TOKEN_BYTES)}\n".encode())
@@ -175,7 +175,7 @@ def build_cluster_spec(
     from p2p.local_cluster.child_process import node_environment
     from p2p.local_cluster.plan import build_node_arguments
     from p2p.local_cluster.runner import LocalClusterSpec
-    from p2p.net.tls import create_client_context
+    from p2p.transport.tls.contexts import create_client_context
     from ringrift_core.config.environment import process_environment
     from ringrift_core.kernel_cache import KernelSet, can_cache, is_compiled
 

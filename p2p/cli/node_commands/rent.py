@@ -47,7 +47,7 @@ def rent(
     settings in the file and keeps this machine awake, until Ctrl-C. Rented machines keep running until the work or the
     budget runs out, or for half an hour after losing contact with your nodes.
     """
-    from p2p.net.node_errors import NodeUnreachable
+    from p2p.transport.client.errors import NodeUnreachable
 
     if dry_run and (file is None or end_all):
         raise typer.BadParameter("--dry-run needs a FILE, and cannot be combined with --end-all")
@@ -83,7 +83,7 @@ def rent(
 
 def load_rental_settings(file: Path | None, data_dir: Path | None) -> "LoadedSettings":
     """The settings in the file, for a node that rented machines reach and that only people with its token change."""
-    from p2p.net.credentials import ADMIN_VARIABLE
+    from p2p.auth.credentials import ADMIN_VARIABLE
     from ringrift_core.config.environment import process_environment, read_secret
     from ringrift_core.config.loading import DEFAULT, load_settings
     from ringrift_core.config.readers.node_conf import NODE_CONF
@@ -111,7 +111,7 @@ def read_current_costs(loaded: "LoadedSettings", target: NodeTarget, *, is_remot
     import asyncio
 
     from managers.rental.cost_report import CostReport, build_cost_report
-    from p2p.net.node_errors import NodeUnreachable
+    from p2p.transport.client.errors import NodeUnreachable
     from ringrift_core.errors import StorageError
 
     try:
@@ -185,7 +185,7 @@ def create_admin_token(path: Path) -> None:
     """Make an admin token that only this user can read."""
     import secrets
 
-    from p2p.net.private_file import create_private_file, make_private_folder
+    from p2p.auth.private_files import create_private_file, make_private_folder
     from ringrift_core.storage import make_folder
 
     make_folder(path.parent.parent)

@@ -70,7 +70,7 @@ def _find_stopped_node(url: str | None, data_dir: Path | None) -> "Settings | No
     """
     from managers.machine.node_folder import NodeFolder
     from p2p.cli.commands.loop import load_cli_settings
-    from p2p.net.node_client import NodeNotRunningError, fetch_blocking
+    from p2p.transport.client.local_node import NodeNotRunningError, fetch_blocking
     from ringrift_core.config.environment import URL_VARIABLES, process_environment
 
     names_url = url is not None or (data_dir is None and any(map(process_environment().get, URL_VARIABLES)))

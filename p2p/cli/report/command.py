@@ -47,7 +47,7 @@ def report(
 
 def choose_data_source(node: NodeTarget) -> Callable[[str], bytes]:
     """Sends GET requests to a node; if none runs in its data folder, the folder answers what it can."""
-    from p2p.net.node_errors import NodeUnreachable
+    from p2p.transport.client.errors import NodeUnreachable
 
     try:
         call_node(node, "/status")

@@ -32,7 +32,7 @@ from p2p.api.schemas.responses import (
 )
 from p2p.cli.node_target import parse_json
 from p2p.cli.report.html_page import encode_response
-from p2p.net.node_errors import NodeUnreachable
+from p2p.transport.client.errors import NodeUnreachable
 from ringrift_core.errors import RingriftError
 from ringrift_core.play.records import DecisivePositionsResponse, GameRecording, GamesResponse, LiveGamesResponse
 

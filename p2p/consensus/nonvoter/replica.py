@@ -38,7 +38,7 @@ from p2p.consensus.nonvoter.watch_codec import (
     decode_response,
 )
 from p2p.consensus.raft.effects import DivergenceKind
-from p2p.net.node_calls import CallError, CallRefusedError
+from p2p.transport.client.signed_calls import CallError, CallRefusedError
 from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import InvalidArgumentError, StorageError
 
@@ -58,7 +58,7 @@ logger = logging.getLogger(__name__)
 
 
 class NodeRequester(Protocol):
-    """Signed calls to other nodes (p2p/net/node_calls.py)."""
+    """Signed calls to other nodes (p2p/transport/client/signed_calls.py)."""
 
     async def request(
         self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int

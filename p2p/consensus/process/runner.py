@@ -16,6 +16,8 @@ from pathlib import Path
 from typing import assert_never
 
 from managers.log.log_files import DiskFolder, FolderInUseError
+from p2p.auth.node_key import FILE_BYTES_MAX, NodeKey, decode_key
+from p2p.auth.private_files import read_private_file
 from p2p.consensus.process.pipe_messages import (
     TO_RAFT,
     ControlHeartbeat,
@@ -59,8 +61,6 @@ from p2p.consensus.raft.messages import WireError
 from p2p.consensus.raft.node import RaftNode
 from p2p.consensus.raft.pysyncobj_patch import patch_pysyncobj
 from p2p.consensus.raft.timing import LAN, WAN, choose_timing
-from p2p.net.node_key import FILE_BYTES_MAX, NodeKey, decode_key
-from p2p.net.private_file import read_private_file
 from ringrift_core.errors import RingriftError, RulesError, StorageError
 
 TICK_S = 0.05  # at least, between ticks when nothing arrives

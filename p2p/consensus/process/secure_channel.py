@@ -28,7 +28,7 @@ from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from p2p.net.node_key import KEY_BYTES, SIGNATURE_BYTES, NodeKey, verify_signature
+from p2p.auth.node_key import KEY_BYTES, SIGNATURE_BYTES, NodeKey, verify_signature
 from ringrift_core.errors import RingriftError
 
 # Oldest and newest protocol version that this node supports. From 2 on an idle group sends less (raft/heartbeat_pacer.py).

@@ -20,8 +20,8 @@ from p2p.consensus.process.secure_channel import (
     RandomBytes,
     SecureChannel,
 )
-from p2p.net.refusal_log import RateLimitBucket
-from p2p.net.segments import connect_with_safe_mss
+from p2p.transport.path_mtu import connect_with_safe_mss
+from p2p.transport.server.refusal_log import RateLimitBucket
 from p2p.transport.tcp_sockets import read_round_trip_s
 from ringrift_core.backoff import backoff_s
 

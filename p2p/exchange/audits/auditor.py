@@ -21,7 +21,7 @@ from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.shard_reader_process import RESPONSE_S, ShardReaderProcess
 from p2p.exchange.transfer.download_installer import validate_manifest
 from p2p.exchange.transfer.parallel_download import FetchError
-from p2p.net.node_calls import CallError
+from p2p.transport.client.signed_calls import CallError
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_BYTES_MAX, MANIFEST_SUFFIX, ShardManifest
 from ringrift_core.selfplay.reading import ShardReadRequest

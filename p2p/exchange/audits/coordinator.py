@@ -15,7 +15,7 @@ from managers.runtime.service import Beat, Service
 from managers.state.records.learners import DataCount
 from p2p.exchange.audits.auditor import AUDIT_S, Auditor
 from p2p.exchange.node_files import NodeFiles
-from p2p.net.node_calls import CallError
+from p2p.transport.client.signed_calls import CallError
 
 PASS_S = 5.0
 CALL_S = AUDIT_S + 30

@@ -9,7 +9,7 @@ from p2p.exchange.audits.guest_replicator import GuestReplicator
 from p2p.exchange.audits.guest_shards import GuestShardSource
 from p2p.exchange.node_files import NodeFiles, current_leader
 from p2p.exchange.replication.placement import LiveNodes, holder_names
-from p2p.net.node_calls import CallError
+from p2p.transport.client.signed_calls import CallError
 
 RESULTS_S = 300.0  # after a job, for which the leader reads the list of an audited guest for its results
 RESULTS: tuple[FileKind, ...] = ("match", "gauntlet")

@@ -18,7 +18,7 @@ from managers.files.file_ref import FileRef, PeerMessage
 from managers.runtime.token_bucket import TokenBucket
 from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.transfer.parallel_download import FetchError
-from p2p.net.node_calls import CallError
+from p2p.transport.client.signed_calls import CallError
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import ShardManifest
 

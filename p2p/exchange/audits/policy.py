@@ -20,7 +20,7 @@ from managers.runtime.every import periodic_service
 from managers.state.records.members import LEADER, NodeOrigin
 from p2p.exchange.audits.withdrawn_guests import BYTES_MAX, WithdrawnGuests
 from p2p.exchange.messages import Withdrawals
-from p2p.net.node_calls import CallError, SignedClient
+from p2p.transport.client.signed_calls import CallError, SignedClient
 
 PASS_S = 5.0
 CALL_S = 10.0

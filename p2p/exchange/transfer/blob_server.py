@@ -22,8 +22,8 @@ from p2p.exchange.messages import CHUNK_BYTES_MIN, ChunkList, GuestWithdrawal, M
 from p2p.exchange.transfer.bandwidth import UploadSpeedMeter
 from p2p.exchange.transfer.incoming_files import IncomingFile, IncomingFiles
 from p2p.exchange.transfer.weight_compression import ENCODING, encode_frame
-from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers, get_query_param, parse_int_param, raw_json_response
+from p2p.transport.server.error_responses import RequestError
+from p2p.transport.server.json_io import Handlers, get_query_param, parse_int_param, raw_json_response
 from ringrift_core.blob import CHUNK_BYTES
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey

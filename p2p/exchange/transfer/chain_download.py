@@ -19,7 +19,7 @@ from p2p.exchange.transfer.parallel_download import (
     verify_and_store_chunks,
 )
 from p2p.exchange.transfer.weight_compression import InvalidFrameError
-from p2p.net.node_calls import CallError, CallRefusedError, SignedClient
+from p2p.transport.client.signed_calls import CallError, CallRefusedError, SignedClient
 
 WAIT_S = 5  # for a node that does not have the next chunk yet, before the plan is asked again
 EPHEMERAL_WAIT_S, EPHEMERAL_SILENCE_S = 1, 3.0  # so that a vanished parent is replaced within five seconds

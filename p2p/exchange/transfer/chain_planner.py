@@ -20,7 +20,7 @@ from managers.state.records.members import LEADER
 from p2p.exchange.messages import CHUNKS_MAX
 from p2p.exchange.transfer.bandwidth import UploadSpeedMeter
 from p2p.exchange.transfer.relay_chain import DEFAULT_MBIT, RelayChain
-from p2p.net.node_calls import CallError, SignedClient
+from p2p.transport.client.signed_calls import CallError, SignedClient
 
 REQUEST_S = 2.0
 RESPONSE_BYTES_MAX = 10_000

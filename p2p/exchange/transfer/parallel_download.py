@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from p2p.exchange.transfer.chunk_queue import ChunkQueue
 from p2p.exchange.transfer.incoming_files import IncomingFile
 from p2p.exchange.transfer.weight_compression import ENCODING, InvalidFrameError, decode_frames
-from p2p.net.node_calls import CallError, ContentEncoding, SignedClient
+from p2p.transport.client.signed_calls import CallError, ContentEncoding, SignedClient
 from ringrift_core.blob import CHUNK_BYTES
 from ringrift_core.errors import RingriftError
 

@@ -16,8 +16,8 @@ from managers.state.ports import StateSource
 from p2p.consensus.nonvoter.replica import NodeRequester
 from p2p.membership.addresses.advertised import candidate_addresses
 from p2p.membership.addresses.reachability import NAMED_MAX, DialBackRequest, DialBackResponse, gather_reached_addresses
-from p2p.net.node_calls import CallError
-from p2p.net.relays import RelayClient
+from p2p.transport.client.signed_calls import CallError
+from p2p.transport.relay_client import RelayClient
 from ringrift_core.config.node_section import NodeSettings
 
 POLL_S = 5.0  # between two looks while anything is in doubt

@@ -18,8 +18,8 @@ from pydantic import Field
 from managers.state.ports import BusyError
 from managers.state.records.base import Address, PublicKey, StateRecord
 from managers.state.records.members import Member
-from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url, verify_signature
-from p2p.net.peer import is_loopback, normalize_address
+from p2p.auth.node_key import NodeKey, decode_base64url, encode_base64url, verify_signature
+from p2p.transport.peer_address import is_loopback, normalize_address
 from p2p.transport.server.rate_limiter import PeerRateLimiter, RateLimit
 from ringrift_core.errors import RingriftError
 

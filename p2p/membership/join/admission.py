@@ -20,11 +20,11 @@ from managers.state.commands import Join
 from managers.state.records.base import Address, ClusterId, Count, PublicKey, StateRecord, Text
 from managers.state.records.members import MEMBERS_MAX, Member
 from managers.state.schema import SCHEMA_NEWEST
+from p2p.auth.envelope import NONCE_BYTES, TIMESTAMP
+from p2p.auth.node_key import NodeKey, decode_base64url, encode_base64url, verify_signature
+from p2p.auth.refusal import Refusal
+from p2p.auth.schema_fence import check_schema_support
 from p2p.membership.join.bootstrap import PROCESS_ID_BYTES, NodeInfo, NodeName, admitting_nodes, list_voter_contacts
-from p2p.net.envelope import NONCE_BYTES, TIMESTAMP
-from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url, verify_signature
-from p2p.net.refusal import Refusal
-from p2p.net.schema_fence import check_schema_support
 from p2p.transport.server.rate_limiter import PeerRateLimiter, RateLimit
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.rules_digest import RULES_DIGEST

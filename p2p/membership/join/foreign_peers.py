@@ -15,7 +15,7 @@ from managers.runtime.service import Beat
 from managers.state.ports import StateSource
 from p2p.membership.join.bootstrap import NodeInfo
 from p2p.membership.join.peer_client import PeerError
-from p2p.net.unreached import TLS_ERROR_CODES
+from p2p.transport.client.failure_reasons import TLS_ERROR_CODES
 
 POLL_S = 20.0
 SETTLED_POLLS = 15  # a peer that is in this cluster is asked only once in this many checks

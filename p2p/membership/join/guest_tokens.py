@@ -19,6 +19,18 @@ from managers.state.commands import Invite
 from managers.state.records.base import ClusterId, Name, PublicKey, StateRecord, Text, Time
 from managers.state.records.members import NodeOrigin
 from managers.state.records.tokens import Expiry, GuestOrigin
+from p2p.auth.cluster_tokens import VIEW_TOKEN_PREFIX as VIEW_HEAD
+from p2p.auth.expiry_warnings import format_utc_time
+from p2p.auth.node_key import (
+    IDENTITY_FOLDER,
+    KEY_BYTES,
+    KEY_FILE,
+    NodeKey,
+    decode_base64url,
+    encode_base64url,
+    encode_key,
+)
+from p2p.auth.private_files import create_private_file, make_private_folder
 from p2p.membership.join.bootstrap import CONTACTS_MAX, NodeContact, NodeName
 from p2p.membership.join.stored_membership import CLUSTER_ID_FACT, CONTACTS_FACT
 from p2p.membership.repair.stopped_node import (
@@ -29,19 +41,7 @@ from p2p.membership.repair.stopped_node import (
     read_node_facts,
     write_node_facts,
 )
-from p2p.net.expiry import format_utc_time
-from p2p.net.node_key import (
-    IDENTITY_FOLDER,
-    KEY_BYTES,
-    KEY_FILE,
-    NodeKey,
-    decode_base64url,
-    encode_base64url,
-    encode_key,
-)
-from p2p.net.pin_file import PINS_NAME, save_pins
-from p2p.net.private_file import create_private_file, make_private_folder
-from p2p.net.view_token import VIEW_TOKEN_PREFIX as VIEW_HEAD
+from p2p.transport.tls.pin_file import PINS_NAME, save_pins
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import make_writable_folder
 

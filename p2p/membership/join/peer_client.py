@@ -12,14 +12,14 @@ import aiohttp
 from pydantic import BaseModel, ValidationError
 
 from managers.state.printable_line import one_line
+from p2p.auth.credentials import CLUSTER_VARIABLE, Credentials
 from p2p.membership.addresses.reachability import DialBackRequest, DialBackResponse, KeyProof, KeyProofRequest
 from p2p.membership.join.admission import JoinRequest, JoinResponse
 from p2p.membership.join.bootstrap import AdoptedClusterId, NodeInfo
-from p2p.net.credentials import CLUSTER_VARIABLE, Credentials
-from p2p.net.http_client import HttpClient
-from p2p.net.key_pins import FindPin, KeyPin, no_pin
-from p2p.net.node_errors import parse_error_body
-from p2p.net.unreached import TLS_ERROR_CODES, TlsFailure, classify_tls_error, describe_request_error
+from p2p.transport.client.errors import parse_error_body
+from p2p.transport.client.failure_reasons import TLS_ERROR_CODES, TlsFailure, classify_tls_error, describe_request_error
+from p2p.transport.client.http_client import HttpClient
+from p2p.transport.tls.key_pins import FindPin, KeyPin, no_pin
 from ringrift_core.errors import RingriftError
 
 CONNECT_S = 3.0

@@ -20,6 +20,7 @@ from managers.state.codec import is_listed_as_guest
 from managers.state.commands import Join
 from managers.state.ports import BusyError
 from managers.state.records.base import StateRecord
+from p2p.auth.node_key import NodeKey
 from p2p.membership.join.admission import TEMPORARY_CODES, JoinRequest, JoinResponse, sign_join_request
 from p2p.membership.join.bootstrap import (
     CONTACTS_MAX,
@@ -43,10 +44,9 @@ from p2p.membership.join.bootstrap import (
     SendNodeInfo,
 )
 from p2p.membership.join.peer_client import PeerError
-from p2p.net.errors import parse_request_body
-from p2p.net.json_answer import Handlers, json_response
-from p2p.net.node_key import NodeKey
-from p2p.net.unreached import TLS_ERROR_CODES
+from p2p.transport.client.failure_reasons import TLS_ERROR_CODES
+from p2p.transport.server.error_responses import parse_request_body
+from p2p.transport.server.json_io import Handlers, json_response
 from ringrift_core.errors import RingriftError
 
 TICK_S = 0.25

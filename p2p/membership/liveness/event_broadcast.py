@@ -27,7 +27,7 @@ from managers.state.records.base import StateRecord
 from p2p.consensus.nonvoter.replica import NodeRequester
 from p2p.membership.liveness.event_signing import BroadcastEvent, EventSigner
 from p2p.membership.liveness.gossip_service import GossipService
-from p2p.net.node_calls import CallError
+from p2p.transport.client.signed_calls import CallError
 from p2p.transport.server.rate_limiter import PeerRateLimiter, RateLimit
 from ringrift_core.errors import InvalidPeerDataError, PreconditionError
 

@@ -13,8 +13,8 @@ from pydantic import Field
 from managers.events.event import Event
 from managers.state.ports import StateSource
 from managers.state.records.base import StateRecord
-from p2p.net.member_keys import MemberKeys
-from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url, verify_signature
+from p2p.auth.member_keys import MemberKeys
+from p2p.auth.node_key import NodeKey, decode_base64url, encode_base64url, verify_signature
 
 DOMAIN = b"ringrift-event/1\0"  # signed too, so that no signature made for another purpose is valid here
 OWN_ID = "/"  # is in the ids of all events but those of transitions, which every node derives itself

@@ -27,6 +27,8 @@ from managers.runtime.steady_clock import seconds_since_boot
 from managers.state.cluster_state import ClusterState, is_large_cluster
 from managers.state.ports import StateSource
 from managers.state.records.members import Member
+from p2p.auth.member_keys import MemberKeys
+from p2p.auth.node_key import NodeKey, encode_base64url, verify_signature
 from p2p.gossip.events import (
     DialFailed,
     DialPeer,
@@ -49,8 +51,8 @@ from p2p.gossip.member_record import MemberStatus, NodeMetadata, RecordVersion, 
 from p2p.gossip.messages import FRAME_BYTES_MAX
 from p2p.gossip.protocol import GossipProtocol, RecordSigner
 from p2p.gossip.timing_profile import LAN, GossipProfile
-from p2p.net.member_keys import MemberKeys
-from p2p.net.member_socket import (
+from p2p.transport.client.signed_calls import CallError, SignedClient
+from p2p.transport.member_websocket import (
     TAG_BYTES,
     EphemeralKey,
     HandshakeParties,
@@ -60,8 +62,6 @@ from p2p.net.member_socket import (
     client_handshake,
     server_handshake,
 )
-from p2p.net.node_calls import CallError, SignedClient
-from p2p.net.node_key import NodeKey, encode_base64url, verify_signature
 
 ROUTE = "/cluster/gossip"
 MESSAGE_BYTES_MAX = FRAME_BYTES_MAX + TAG_BYTES

@@ -28,7 +28,7 @@ from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.records.base import Count, StateRecord
 from managers.state.records.members import LEADER, RoleLease
 from p2p.consensus.nonvoter.replica import NodeRequester
-from p2p.net.node_calls import CallError, CallRefusedError
+from p2p.transport.client.signed_calls import CallError, CallRefusedError
 
 BEATS_PER_LEASE = 4
 IDLE_SKIPS = 1  # heartbeats that a calm node leaves out after each

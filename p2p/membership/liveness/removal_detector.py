@@ -18,7 +18,7 @@ from managers.state.records.members import LEADER
 from p2p.consensus.nonvoter.replica import NodeRequester
 from p2p.membership.repair.stopped_node import GUEST_FACT, NAME_FACT, REMOVED_FACT
 from p2p.membership.voters.monitor import fetch_voter_reports
-from p2p.net.node_calls import CallError
+from p2p.transport.client.signed_calls import CallError
 from ringrift_core.errors import RingriftError
 
 UNKNOWN = "unknown_sender"  # code of a refusal

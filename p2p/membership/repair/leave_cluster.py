@@ -24,7 +24,7 @@ from p2p.membership.repair.stopped_node import (
     read_node_facts,
     write_node_facts,
 )
-from p2p.net.node_socket import read_socket_record
+from p2p.transport.unix_socket import read_socket_record
 from ringrift_core.errors import RingriftError
 
 CLUSTER_FACTS = (CLUSTER_ID_FACT, NON_VOTER_FACT, ADOPTED_FACT, CONTACTS_FACT, REMOVED_FACT, GUEST_FACT, SCHEMA_FACT)

@@ -14,7 +14,7 @@ from p2p.consensus.nonvoter.replica import NodeRequester
 from p2p.membership.join.bootstrap import CONTACTS_MAX, NodeContact
 from p2p.membership.voters.monitor import QUERIED_MAX, VoterMonitor, fetch_voter_reports
 from p2p.membership.voters.reports import VoterReport
-from p2p.net.node_calls import CallError
+from p2p.transport.client.signed_calls import CallError
 
 LEADERLESS_S = 3.0  # without a leader; an election is over before that
 PAUSE_S = 5.0  # between two rounds of questions

@@ -20,7 +20,7 @@ from managers.state.records.base import Count, Digest, Name, StateRecord
 from p2p.consensus.engine_switch import ConsensusSwitch
 from p2p.consensus.nonvoter.replica import NodeRequester, NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
-from p2p.net.node_calls import CallError
+from p2p.transport.client.signed_calls import CallError
 
 DIGESTS_ROUTE = "/cluster/digests"
 PERIOD_S = 15.0  # between two comparisons; and of the state's time, for whose last state every node takes a digest

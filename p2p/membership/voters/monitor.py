@@ -12,13 +12,13 @@ from pydantic import ValidationError
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.printable_line import one_line
 from managers.state.records.members import LEADER, Member
+from p2p.auth.member_keys import is_acting_voter
 from p2p.consensus.engine_switch import ConsensusSwitch
 from p2p.consensus.nonvoter.replica import NodeRequester, NonVoterConsensus
 from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.membership.join.bootstrap import list_voter_contacts
 from p2p.membership.voters.reports import VOTERS_MAX, VoterReport, VotersResponse, merge_voter_reports
-from p2p.net.member_keys import is_acting_voter
-from p2p.net.node_calls import CallError
+from p2p.transport.client.signed_calls import CallError
 
 if TYPE_CHECKING:  # commands import the records of this file, and must start quickly
     from managers.local_node import LocalNode

@@ -9,7 +9,7 @@ from managers.state.printable_line import Line
 from managers.state.records.base import ClusterId, Count, Name, StateRecord
 from managers.state.records.members import MEMBERS_MAX
 from p2p.membership.join.bootstrap import CONTACTS_MAX, NodeContact
-from p2p.net.node_calls import CallError
+from p2p.transport.client.signed_calls import CallError
 
 VOTERS_MAX = 64  # that are told of; there are never more than five, and those that are on their way
 Seconds = Annotated[float, Field(ge=0, le=1e9)]

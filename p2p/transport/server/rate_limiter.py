@@ -3,8 +3,8 @@
 from collections import OrderedDict
 from dataclasses import dataclass
 
-from p2p.net.peer import rate_limit_key
-from p2p.net.refusal_log import RateLimitBucket
+from p2p.transport.peer_address import rate_limit_key
+from p2p.transport.server.refusal_log import RateLimitBucket
 
 SITES_MAX = 1024  # that are remembered; the least recent caller is forgotten
 
@@ -22,7 +22,7 @@ class RateLimit:
 
 
 class PeerRateLimiter:
-    """Counts requests by the peer's address or network (`rate_limit_key` in p2p/net/peer.py); `now` is monotonic seconds."""
+    """Counts requests by the peer's address or network (`rate_limit_key` in p2p/transport/peer_address.py); `now` is monotonic seconds."""
 
     def __init__(self, site: RateLimit, total: RateLimit, now: float) -> None:
         self._site = site

@@ -6,8 +6,8 @@ import pytest
 
 from p2p.cli.node_target import NodeTarget, call_node, choose_node
 from p2p.client.node_http import NodeHttp
-from p2p.net.node_errors import NO_PATH, NodeUnreachable
-from p2p.net.node_socket import socket_file_name, write_socket_record
+from p2p.transport.client.errors import NO_PATH, NodeUnreachable
+from p2p.transport.unix_socket import socket_file_name, write_socket_record
 from ringrift_core.config.environment import DEFAULT_URL, ConfigError
 from ringrift_core.errors import RingriftError
 from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client

@@ -9,9 +9,9 @@ import pytest
 from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.state.commands import ChangeSettings
 from p2p.cli.node import main
-from p2p.net.node_client import fetch_blocking
 from p2p.node.orchestrator import open_node
 from p2p.node.running import running_node
+from p2p.transport.client.local_node import fetch_blocking
 from ringrift_core.config.loading import load_settings
 from ringrift_core.errors import RingriftError
 from tests.typed import run_cli

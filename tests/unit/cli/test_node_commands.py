@@ -29,7 +29,7 @@ from p2p.cli.options import parse_peers_option
 from p2p.cli.views.settings import format_settings
 from p2p.membership.addresses.advertised import exclude_own_addresses, own_addresses
 from p2p.membership.voters.reports import VoterRow, VotersResponse
-from p2p.net.node_errors import NodeUnreachable
+from p2p.transport.client.errors import NodeUnreachable
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings

@@ -30,12 +30,12 @@ from p2p.api.server import build_route_defs
 from p2p.cli.main import app
 from p2p.client import promotion_client as promotion_orders
 from p2p.client.promotion_client import PromotionClient
-from p2p.net.errors import RequestError, error_middleware
-from p2p.net.node_client import NodeNotRunningError
-from p2p.net.node_errors import NodeUnreachable
-from p2p.net.node_socket import make_socket_path, write_socket_record
 from p2p.node import promotion, promotion_command
 from p2p.node.promotion_command import load_promote_settings
+from p2p.transport.client.errors import NodeUnreachable
+from p2p.transport.client.local_node import NodeNotRunningError
+from p2p.transport.server.error_responses import RequestError, error_middleware
+from p2p.transport.unix_socket import make_socket_path, write_socket_record
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import PromotionSettings

@@ -12,8 +12,8 @@ from p2p.cli.report import command
 from p2p.cli.report.command import report, validate_output_file
 from p2p.cli.report.html_page import build_report_page
 from p2p.cli.report.response_recorder import ResponseRecorder, record_dashboard_data
-from p2p.net.node_errors import NodeUnreachable
 from p2p.node.data_folder import open_stopped_state
+from p2p.transport.client.errors import NodeUnreachable
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError

@@ -15,10 +15,10 @@ from managers.state.records.members import LEADER
 from p2p.api.listener_security import load_listener_security
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import build_node_app
-from p2p.net.envelope import ENVELOPE_HEADER, NONCE_BYTES, Recipient, SignedRequestParts, sign_request
-from p2p.net.member_keys import MemberKeys
-from p2p.net.node_key import NodeKey
-from p2p.net.principals import Principal
+from p2p.auth.envelope import ENVELOPE_HEADER, NONCE_BYTES, Recipient, SignedRequestParts, sign_request
+from p2p.auth.member_keys import MemberKeys
+from p2p.auth.node_key import NodeKey
+from p2p.auth.principals import Principal
 from p2p.node.cluster_link import wall_clock
 from p2p.node.node_server import NodeServer
 from ringrift_core.config.node_section import NodeSettings

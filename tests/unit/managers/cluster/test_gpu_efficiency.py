@@ -5,7 +5,7 @@ import math
 import pytest
 
 from managers.state.commands import Leave
-from p2p.net.view_token import make_view_token
+from p2p.auth.cluster_tokens import make_view_token
 from tests.rented_fleet import MeteredFleet
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from managers.cluster.last_contact import ContactTracker, GossipObservation, NoGossip
-from p2p.net.view_token import make_view_token
+from p2p.auth.cluster_tokens import make_view_token
 from tests.commanded import StateBuilder
 
 

@@ -25,10 +25,10 @@ from managers.state.commands import (
 from managers.state.machine import StateMachine
 from managers.state.records.members import RENTER, NodeOrigin
 from managers.state.schema import NotFinalizedError
+from p2p.auth.cluster_tokens import is_valid_view_token, make_view_token
+from p2p.auth.command_rights import authorize_command
+from p2p.auth.member_keys import MemberKeys
 from p2p.backup.restore import build_new_cluster_state
-from p2p.net.command_rights import authorize_command
-from p2p.net.member_keys import MemberKeys
-from p2p.net.view_token import is_valid_view_token, make_view_token
 from tests.commanded import GAME, StateBuilder
 
 SESSION = 1_800_000_000_000

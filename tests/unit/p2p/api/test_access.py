@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from p2p.api.listener_security import load_listener_security
-from p2p.net.origin import parse_host_header
+from p2p.transport.server.browser_origin import parse_host_header
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings
 

@@ -12,8 +12,8 @@ from managers.report.diagnostics.advice_records import Advice
 from managers.report.status_records import DaemonRow, NodeRow, NodeStatus
 from p2p.api.public import status as advice_api
 from p2p.api.public.status import advice_handlers, merge_advice
-from p2p.net.errors import Handler, RequestError
-from p2p.net.json_answer import raw_json_response
+from p2p.transport.server.error_responses import Handler, RequestError
+from p2p.transport.server.json_io import raw_json_response
 from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client
 from tests.prepared_status import game_status, status
 from tests.unit.managers.deciders.test_child_jobs import SharedRun

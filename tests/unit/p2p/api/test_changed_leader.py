@@ -24,7 +24,7 @@ from managers.state.machine import StateMachine
 from p2p.api.admin.promotions import promotion_handlers
 from p2p.api.server import build_route_defs
 from p2p.client.promotion_client import PromotionClient
-from p2p.net.errors import RequestError, error_middleware
+from p2p.transport.server.error_responses import RequestError, error_middleware
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.admission import admit_net

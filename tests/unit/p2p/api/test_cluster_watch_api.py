@@ -18,7 +18,7 @@ from p2p.api.peer.consensus import non_voter_handlers
 from p2p.consensus.nonvoter.replica import NonVoterConsensus, NonVoterTiming
 from p2p.consensus.nonvoter.watch_codec import COMPRESSED, SNAPSHOT, decode_response
 from p2p.consensus.nonvoter.watch_feed import WatchFeed
-from p2p.net.node_calls import CallRefusedError, SignedClient
+from p2p.transport.client.signed_calls import CallRefusedError, SignedClient
 from tests.mesh_nodes import WALL, InProcessMesh
 
 SOON_S = 10.0

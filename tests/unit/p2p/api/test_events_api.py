@@ -10,11 +10,10 @@ from aiohttp import ClientResponse, web
 from managers.events.event_journal import LAST, EventJournal
 from managers.state.commands import HaltAll, ResumeAll
 from p2p.api.server import build_node_app
-from p2p.net.cluster_tokens import ClusterTokenVerifier
-from p2p.net.connection_limits import create_limited_runner
-from p2p.net.connection_places import ConnectionLimits
-from p2p.net.credentials import Credentials, SecretToken
-from p2p.net.view_token import make_view_token
+from p2p.auth.cluster_tokens import ClusterTokenVerifier, make_view_token
+from p2p.auth.credentials import Credentials, SecretToken
+from p2p.transport.server.acceptor import create_limited_runner
+from p2p.transport.server.connection_slots import ConnectionLimits
 from tests.commanded import NODE, StateBuilder
 from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client
 from tests.unit.managers.events.test_event_journal import read_back

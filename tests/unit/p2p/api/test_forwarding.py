@@ -21,11 +21,11 @@ from p2p.api.listener_security import ListenerSecurity
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.routes import ROUTES
 from p2p.api.server import build_node_app
-from p2p.net.credentials import Credentials, SecretToken
-from p2p.net.errors import RequestError
-from p2p.net.json_answer import Handlers
-from p2p.net.node_client import request_json
-from p2p.net.node_socket import make_socket_path, write_socket_record
+from p2p.auth.credentials import Credentials, SecretToken
+from p2p.transport.client.local_node import request_json
+from p2p.transport.server.error_responses import RequestError
+from p2p.transport.server.json_io import Handlers
+from p2p.transport.unix_socket import make_socket_path, write_socket_record
 from tests.guarded_node import bearer_header
 
 ADMIN = "admin-token-of-a-test"

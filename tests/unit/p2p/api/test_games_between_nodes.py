@@ -13,7 +13,7 @@ from aiohttp import ClientSession
 from managers.files.file_ref import FileRef
 from managers.serving.play_process import PlayResponse
 from p2p.api.public.games import GamesApi
-from p2p.net.node_calls import SignedClient
+from p2p.transport.client.signed_calls import SignedClient
 from ringrift_core.game import Game
 from ringrift_core.play.__main__ import PlayRequestHandler
 from ringrift_core.players.names import BUILT_IN_PLAYERS, HEURISTIC_V1_DIGEST

@@ -11,8 +11,8 @@ from pydantic import BaseModel, ValidationError
 
 from p2p.api.routes import ROUTES
 from p2p.api.schemas.requests import PromoteRequest
-from p2p.net.errors import NODE_PATHS, RequestError, parse_json_body, parse_request_body
-from p2p.net.principals import NODES
+from p2p.auth.principals import NODES
+from p2p.transport.server.error_responses import NODE_PATHS, RequestError, parse_json_body, parse_request_body
 from ringrift_core.config.catalog import all_settings, get_setting
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.input_coercion import Schema, coerce_fields, schema_alternatives

@@ -11,7 +11,7 @@ from managers.cluster.machine_reports import OWN_VERSIONS, MachineCondition, Mac
 from managers.state.commands import Drain, Join, TakeRole
 from managers.state.records.members import LEADER
 from p2p.api.public.nodes import NodeRowCache, mark_self_row
-from p2p.net.node_calls import CallRefusedError
+from p2p.transport.client.signed_calls import CallRefusedError
 from tests.commanded import NODE, single_node
 from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client
 

@@ -18,7 +18,7 @@ from p2p.api.admin import net_path_translator
 from p2p.api.admin.net_path_translator import NOT_HERE_YET, OLD_LEADER_MESSAGE, NetPathTranslator
 from p2p.api.leader_forwarder import FORWARDED_BY, BodyTranslation
 from p2p.exchange.file_catalogue import FileCatalogue
-from p2p.net.errors import RequestError
+from p2p.transport.server.error_responses import RequestError
 from ringrift_core.commands.net import export_net_file
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey

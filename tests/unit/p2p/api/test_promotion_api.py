@@ -23,7 +23,7 @@ from managers.state.machine import StateMachine
 from managers.state.proposer import Proposer
 from p2p.api.admin.promotions import distribution_handlers, promotion_handlers
 from p2p.api.server import build_route_defs
-from p2p.net.errors import error_middleware
+from p2p.transport.server.error_responses import error_middleware
 from ringrift_core.config.schema import Settings
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry.admission import admit_net

@@ -5,7 +5,7 @@ from itertools import product
 import pytest
 
 from p2p.api.routes import ROUTES, allowed_methods, find_route, is_allowed
-from p2p.net.principals import Principal
+from p2p.auth.principals import Principal
 
 A, V, W, O, N = Principal.ADMIN, Principal.VOTER, Principal.WORKER, Principal.OBSERVER, Principal.ANYBODY  # noqa: E741
 L = Principal.VIEWER  # who looks

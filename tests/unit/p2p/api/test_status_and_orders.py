@@ -11,7 +11,7 @@ from managers.runtime.health import Health
 from managers.runtime.service import ServiceState
 from managers.state.commands import Join
 from p2p.api.routes import BODY_BYTES_MAX
-from p2p.net.errors import RequestError
+from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import RulesError, StorageError
 from tests.commanded import NODE, single_node
 from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client

@@ -11,7 +11,7 @@ from managers.state.records.learners import DataCount
 from managers.state.records.tasks import TrainingTask
 from p2p.api.admin.manual_steps import training_handlers
 from p2p.api.server import build_route_defs
-from p2p.net.errors import error_middleware
+from p2p.transport.server.error_responses import error_middleware
 from ringrift_core.config.schema import Settings
 from tests.lone_node import build_facade
 from tests.node_parts import unstarted_node

@@ -15,7 +15,7 @@ from managers.events.event import DataEventType, Event
 from p2p.client.event_stream import EventFollower, Message, messages
 from p2p.client.events import RemoteRouter
 from p2p.client.node_http import NodeHttp
-from p2p.net.node_errors import NodeUnreachable
+from p2p.transport.client.errors import NodeUnreachable
 from ringrift_core.errors import RingriftError, RulesError
 from tests.recorded_node import RecordedNode
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from p2p.client.node_http import NodeAnswer, NodeHttp, is_loopback_host, node_http, segment
-from p2p.net.node_errors import NodeRefusal, NodeUnreachable
+from p2p.transport.client.errors import NodeRefusal, NodeUnreachable
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.errors import RingriftError, RulesError
 from tests.certificates import write_certificate

@@ -34,7 +34,7 @@ from p2p.consensus.nonvoter.watch_codec import RecordBatch, WatchSnapshotChunk, 
 from p2p.consensus.nonvoter.watch_codec import encode_response as form_of
 from p2p.consensus.nonvoter.watch_feed import WatchFeed, WatchFeedLimits, WatchRequest
 from p2p.membership.voters.monitor import VoterMonitor
-from p2p.net.node_calls import CallRefusedError, UnreachableError
+from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from ringrift_core.errors import StorageError
 
 SOON_S = 10.0

@@ -59,9 +59,9 @@ from p2p.doctor.node_probe import (
     with_running_settings,
 )
 from p2p.doctor.peer_probe import probe_peer_health, probe_peers
-from p2p.net.http_client import HttpClient
-from p2p.net.tls import create_client_context
 from p2p.node.data_folder import open_stopped_state
+from p2p.transport.client.http_client import HttpClient
+from p2p.transport.tls.contexts import create_client_context
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from tests.certificates import write_certificate

@@ -3,7 +3,7 @@
 from managers.runtime.condition import Severity
 from p2p.doctor import diagnose, machine_checks, machine_probe, node_checks, node_probe, peer_probe
 from p2p.doctor.facts import FileLimitFacts, GpuFacts, RunningNodeFacts, SettingsFacts
-from p2p.net.http_client import HttpClient
+from p2p.transport.client.http_client import HttpClient
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError

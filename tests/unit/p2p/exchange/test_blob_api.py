@@ -11,11 +11,11 @@ from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
 from p2p.exchange.messages import ChunkList, ManifestPage
-from p2p.net.connection_limits import create_limited_runner
-from p2p.net.connection_places import ConnectionLimits
-from p2p.net.errors import error_middleware
-from p2p.net.node_calls import CallRefusedError, NodeRequest, SignedClient
-from p2p.net.refusal_log import RefusalLog
+from p2p.transport.client.signed_calls import CallRefusedError, NodeRequest, SignedClient
+from p2p.transport.server.acceptor import create_limited_runner
+from p2p.transport.server.connection_slots import ConnectionLimits
+from p2p.transport.server.error_responses import error_middleware
+from p2p.transport.server.refusal_log import RefusalLog
 from tests.exchange_files import GAME, FileHolder, random_content, write_fake_shard
 from tests.mesh_nodes import InProcessMesh
 

@@ -13,7 +13,7 @@ from managers.jobs.log_tail_store import LogTail, LogTailStore
 from managers.runtime.redaction import redact_lines
 from managers.state.commands import Fail
 from p2p.file_services.log_shipper import FAILED_BYTES, TICK_S, LogShipper, rank_log_holders
-from p2p.net.node_calls import CallRefusedError
+from p2p.transport.client.signed_calls import CallRefusedError
 from tests.commanded import NODE, selfplay, single_node
 from tests.http_door import FakeFacade, build_server_parts
 from tests.mesh_nodes import InProcessMesh

@@ -4,10 +4,10 @@ import asyncio
 from types import SimpleNamespace
 
 from managers.state.commands import FoundCluster, Join, Leave
+from p2p.auth.cluster_tokens import ClusterTokenVerifier
+from p2p.auth.credentials import Credentials, SecretToken
+from p2p.auth.principals import Principal
 from p2p.membership.admin_token_sync import AdminTokenSync
-from p2p.net.cluster_tokens import ClusterTokenVerifier
-from p2p.net.credentials import Credentials, SecretToken
-from p2p.net.principals import Principal
 from tests.commanded import StateBuilder
 from tests.lone_node import StubNode
 

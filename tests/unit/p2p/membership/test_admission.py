@@ -8,10 +8,10 @@ import pytest
 
 from managers.cluster.machine_reports import OWN_VERSIONS, PROTOCOL
 from managers.state.commands import FoundCluster, Join, SetVoters
+from p2p.auth.node_key import NodeKey
+from p2p.auth.refusal import Refusal
 from p2p.membership.join.admission import PEER_RATE, JoinRefusedError, JoinRequest, JoinResponse, sign_join_request
 from p2p.membership.join.bootstrap import NodeContact
-from p2p.net.node_key import NodeKey
-from p2p.net.refusal import Refusal
 from tests.admitting import build_admission
 from tests.commanded import StateBuilder
 

@@ -10,8 +10,8 @@ from managers.machine.node_folder import NodeFolder
 from managers.machine.state_manager import StateManager
 from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.state.cluster_state import ClusterState
+from p2p.auth.node_key import load_or_create_key
 from p2p.membership.join.stored_membership import CLUSTER_ID_FACT
-from p2p.net.node_key import load_or_create_key
 from p2p.node.data_folder import open_stopped_state
 from p2p.node.orchestrator import open_node
 from ringrift_core.config.node_section import NodeSettings

@@ -12,7 +12,7 @@ from managers.events.event_router import EventRouter
 from managers.state.ports import BusyError
 from p2p.membership.liveness.event_broadcast import EVENTS_PER_NODE_MAX, EventBroadcaster
 from p2p.membership.liveness.event_signing import BroadcastEvent, EventSigner
-from p2p.net.node_calls import UnreachableError
+from p2p.transport.client.signed_calls import UnreachableError
 from ringrift_core.errors import RulesError
 from tests.mesh_nodes import WALL, InProcessMesh, node_key
 

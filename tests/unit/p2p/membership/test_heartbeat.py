@@ -21,7 +21,7 @@ from managers.state.records.members import LEADER
 from managers.state.records.settings import ClusterSettings
 from p2p.api.peer.heartbeat_and_gossip import heartbeat_handlers
 from p2p.membership.liveness.heartbeat import BAD_BODY, PATH, Clocks, HeartbeatResponse, HeartbeatSender, HeartbeatTimes
-from p2p.net.node_calls import CallRefusedError, UnreachableError
+from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from tests.lone_node import StubNode
 from tests.mesh_nodes import WALL, InProcessMesh
 from tests.unit.p2p.membership.released_forms import ReleasedReport, ReleasedResponse

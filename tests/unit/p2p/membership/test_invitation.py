@@ -7,6 +7,7 @@ import pytest
 from managers.log.log_files import FolderInUseError
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import FoundCluster
+from p2p.auth.node_key import decode_base64url, load_or_create_key
 from p2p.membership.join.bootstrap import NodeContact
 from p2p.membership.join.guest_tokens import create_join_token, list_tokens, redeem_join_token
 from p2p.membership.join.stored_membership import CONTACTS_FACT
@@ -19,8 +20,7 @@ from p2p.membership.repair.stopped_node import (
     read_node_facts,
     write_node_facts,
 )
-from p2p.net.node_key import decode_base64url, load_or_create_key
-from p2p.net.pin_file import load_pins, save_pins
+from p2p.transport.tls.pin_file import load_pins, save_pins
 from ringrift_core.errors import RingriftError
 from tests.commanded import StateBuilder
 

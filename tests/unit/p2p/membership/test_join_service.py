@@ -8,6 +8,8 @@ import pytest
 
 from managers.cluster.machine_reports import OWN_VERSIONS, PROTOCOL
 from managers.state.commands import FoundCluster, Join
+from p2p.auth.node_key import NodeKey
+from p2p.auth.refusal import Refusal
 from p2p.membership.join.admission import JoinAdmission, JoinRefusedError, JoinRequest, JoinResponse
 from p2p.membership.join.bootstrap import (
     AdoptedClusterId,
@@ -21,8 +23,6 @@ from p2p.membership.join.bootstrap import (
 )
 from p2p.membership.join.peer_client import PeerError
 from p2p.membership.join.service import RETRY_AFTER_FAILURE_S, JoiningNode, JoinService
-from p2p.net.node_key import NodeKey
-from p2p.net.refusal import Refusal
 from ringrift_core.errors import StorageError
 from tests.admitting import build_admission
 from tests.commanded import StateBuilder

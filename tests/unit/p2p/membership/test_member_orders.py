@@ -15,8 +15,8 @@ from managers.state.commands import CommandPayload, Complete, ReportDataCount, S
 from managers.state.records.learners import DataCount
 from managers.state.records.members import LEADER
 from p2p.membership.member_admin import MemberAdmin, MemberResponse
-from p2p.net.errors import RequestError
-from p2p.net.node_calls import CallRefusedError, UnreachableError
+from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
+from p2p.transport.server.error_responses import RequestError
 from tests.commanded import GAME, StateBuilder, training, training_outcome
 
 T = TypeVar("T")

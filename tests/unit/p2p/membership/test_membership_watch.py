@@ -8,7 +8,7 @@ import pytest
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Leave, SetVoters
 from p2p.membership.liveness.removal_detector import MembershipStatus, RemovalDetector
-from p2p.net.node_calls import CallRefusedError, UnreachableError
+from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from tests.commanded import StateBuilder
 
 HOUR_S = 3600.0

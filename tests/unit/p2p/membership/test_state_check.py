@@ -9,7 +9,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.machine import StateMachine
 from p2p.consensus.nonvoter.replica import NonVoterConsensus
 from p2p.membership.voters.divergence_check import PERIOD_S, RESYNC_INTERVAL_S, DivergenceChecker, differs_from_majority
-from p2p.net.node_calls import CallTimeoutError
+from p2p.transport.client.signed_calls import CallTimeoutError
 
 A, B = "a" * 64, "b" * 64
 

@@ -5,9 +5,9 @@ import pytest
 from managers.state.commands import Join, ReportDataCount, SetVoters, TakeRole
 from managers.state.records.learners import DataCount
 from managers.state.records.members import LEADER
+from p2p.auth.cluster_tokens import make_view_token
 from p2p.membership.voters import state_risks as state_dangers_module
 from p2p.membership.voters.state_risks import check_state_limits, find_state_risks
-from p2p.net.view_token import make_view_token
 from tests.commanded import GAME, StateBuilder
 
 

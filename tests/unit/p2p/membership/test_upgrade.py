@@ -11,10 +11,10 @@ from managers.cluster.last_contact import ContactTracker
 from managers.cluster.schema_support import SchemaSupport
 from managers.state.commands import FinalizeUpgrade, Join
 from p2p.api import auth_middleware
+from p2p.auth.schema_fence import SCHEMA_HEADER, SCHEMA_TOO_OLD, SchemaFence, parse_schema_header
 from p2p.membership import upgrade
-from p2p.net.errors import RequestError
-from p2p.net.node_calls import CallRefusedError, UnreachableError
-from p2p.net.schema_fence import SCHEMA_HEADER, SCHEMA_TOO_OLD, SchemaFence, parse_schema_header
+from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
+from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import RingriftError
 from tests.commanded import StateBuilder
 

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from managers.state.commands import Join
 from p2p.membership.addresses.monitor import FAILURES_NEEDED, HEALTHY_SKIPS, AddressMonitor
 from p2p.membership.addresses.reachability import DialBackRequest, DialBackResponse
-from p2p.net.node_calls import CallRefusedError, UnreachableError
+from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from ringrift_core.config.node_section import NodeSettings
 from tests.commanded import StateBuilder
 from tests.mesh_nodes import node_key

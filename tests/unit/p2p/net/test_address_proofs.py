@@ -12,10 +12,10 @@ from aiohttp.test_utils import TestServer
 from managers.runtime.circuit_breaker import CircuitBreaker
 from managers.state.records.members import CLOCK_SESSION_MIN, Member
 from p2p.api.peer.join import reachability_handlers
+from p2p.auth.address_verifier import PAUSE_MAX_S, TRIES_MAX, AddressVerifier
 from p2p.membership.addresses.reachability import DialBackService, is_member_at_address
 from p2p.membership.join.peer_client import KeyProofClient
-from p2p.net.address_proofs import PAUSE_MAX_S, TRIES_MAX, AddressVerifier
-from p2p.net.node_calls import CallerIdentity, SignedClient, UnreachableError
+from p2p.transport.client.signed_calls import CallerIdentity, SignedClient, UnreachableError
 from tests.commanded import origin_from_name
 from tests.mesh_nodes import CLUSTER, WALL, InProcessMesh, node_key
 

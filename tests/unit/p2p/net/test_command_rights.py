@@ -25,8 +25,8 @@ from managers.state.commands import (
 )
 from managers.state.records.learners import DataCount
 from managers.state.records.members import LEADER, RENTER
-from p2p.net.command_rights import RIGHTS, authorize_command
-from p2p.net.refusal import Refusal
+from p2p.auth.command_rights import RIGHTS, authorize_command
+from p2p.auth.refusal import Refusal
 from tests.commanded import GAME, StateBuilder, selfplay, selfplay_outcome
 
 NOW = 1000.0

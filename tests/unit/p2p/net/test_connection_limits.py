@@ -13,17 +13,17 @@ import pytest
 from aiohttp import ClientSession, ClientTimeout, TCPConnector, UnixConnector, web
 
 from p2p.api.auth_middleware import auth_middleware
-from p2p.net.connection_limits import (
+from p2p.auth.principals import Principal
+from p2p.transport.server.acceptor import (
     RECEIVED_BYTES_MAX,
     ConnectionAcceptor,
     TimeoutProtocol,
     create_limited_runner,
 )
-from p2p.net.connection_places import ConnectionLimits
-from p2p.net.errors import error_middleware
-from p2p.net.principals import Principal
-from p2p.net.refusal_log import RefusalLog
-from p2p.net.tls import create_server_context
+from p2p.transport.server.connection_slots import ConnectionLimits
+from p2p.transport.server.error_responses import error_middleware
+from p2p.transport.server.refusal_log import RefusalLog
+from p2p.transport.tls.contexts import create_server_context
 from tests.certificates import write_certificate
 from tests.guarded_node import ADMIN_TOKEN, LIMITS, GuardedNode, build_credentials, guarded_node
 from tests.slow_reader import read_slowly

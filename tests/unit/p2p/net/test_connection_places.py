@@ -1,6 +1,6 @@
 """Who makes room when a port is full: strangers before those who are known, idle connections before busy ones."""
 
-from p2p.net.connection_places import ConnectionLimits, ConnectionSlot, ConnectionSlots
+from p2p.transport.server.connection_slots import ConnectionLimits, ConnectionSlot, ConnectionSlots
 
 
 def taken(places: ConnectionSlots, *sites: str) -> list[ConnectionSlot]:

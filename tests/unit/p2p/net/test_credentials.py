@@ -7,8 +7,8 @@ import pytest
 
 from managers.jobs.local.environment import build_job_environment
 from managers.state.ports import LaunchRequest
-from p2p.net.credentials import Credentials, SecretToken, load_credentials, parse_bearer_token
-from p2p.net.principals import Principal
+from p2p.auth.credentials import Credentials, SecretToken, load_credentials, parse_bearer_token
+from p2p.auth.principals import Principal
 from ringrift_core.config.environment import SECRETS, ConfigError, iter_env_overrides, read_secret
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.node_section import NodeSettings

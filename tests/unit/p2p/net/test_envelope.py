@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2p.net.envelope import (
+from p2p.auth.envelope import (
     HEADER_CHARS_MAX,
     MemberIdentity,
     NonceLimits,
@@ -19,9 +19,9 @@ from p2p.net.envelope import (
     parse_envelope_header,
     sign_request,
 )
-from p2p.net.node_key import NodeKey, decode_base64url, encode_base64url
-from p2p.net.principals import Principal
-from p2p.net.refusal import Refusal
+from p2p.auth.node_key import NodeKey, decode_base64url, encode_base64url
+from p2p.auth.principals import Principal
+from p2p.auth.refusal import Refusal
 
 NOW, EPOCH = 1_700_000_000.25, 7
 KEYS = {name: NodeKey(name.encode().ljust(32)) for name in ("a", "b", "c", "d")}

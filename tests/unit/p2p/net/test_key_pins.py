@@ -8,14 +8,14 @@ from pathlib import Path
 import pytest
 
 from p2p.api.listener_security import load_listener_security
+from p2p.auth.node_key import IDENTITY_FOLDER, decode_base64url
 from p2p.membership.join.bootstrap import NodeContact
 from p2p.membership.join.guest_tokens import JOIN_TOKEN_PREFIX, create_join_token, redeem_join_token
-from p2p.net import key_pins
-from p2p.net.key_pins import KeyPin, create_node_key_context
-from p2p.net.node_calls import UnreachableError
-from p2p.net.node_key import IDENTITY_FOLDER, decode_base64url
-from p2p.net.pin_file import PINS_NAME, load_pins
-from p2p.net.tls import create_client_context, create_server_context
+from p2p.transport.client.signed_calls import UnreachableError
+from p2p.transport.tls import key_pins
+from p2p.transport.tls.contexts import create_client_context, create_server_context
+from p2p.transport.tls.key_pins import KeyPin, create_node_key_context
+from p2p.transport.tls.pin_file import PINS_NAME, load_pins
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.errors import StorageError
 from tests.certificates import write_certificate

@@ -13,14 +13,14 @@ from managers.state.commands import FoundCluster, Join
 from managers.state.ports import BusyError
 from managers.state.records.members import CLOCK_SESSION_MIN
 from p2p.api.routes import ROUTES
-from p2p.net import relays
-from p2p.net.connection_places import ConnectionLimits, ConnectionSlot, ConnectionSlots
-from p2p.net.envelope import NonceLimits, Recipient, RequestVerifier, SignedRequestParts, VerifiedSender, sign_request
-from p2p.net.lanes import CONTROL_ROUTES, Lane
-from p2p.net.member_keys import MemberKeys
-from p2p.net.node_calls import CONNECTIONS_PER_NODE_MAX, CallTimeoutError, UnreachableError
-from p2p.net.relay import STREAMS_PER_NODE_MAX, find_rented_relays
+from p2p.auth.envelope import NonceLimits, Recipient, RequestVerifier, SignedRequestParts, VerifiedSender, sign_request
+from p2p.auth.member_keys import MemberKeys
+from p2p.auth.traffic_lanes import CONTROL_ROUTES, Lane
 from p2p.node.cluster_link import FAILURES
+from p2p.transport import relay_client
+from p2p.transport.client.signed_calls import CONNECTIONS_PER_NODE_MAX, CallTimeoutError, UnreachableError
+from p2p.transport.relay_server import STREAMS_PER_NODE_MAX, find_rented_relays
+from p2p.transport.server.connection_slots import ConnectionLimits, ConnectionSlot, ConnectionSlots
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from tests.mesh_nodes import CLUSTER, WALL, InProcessMesh, node_key
@@ -116,8 +116,8 @@ def test_a_relay_that_is_full_of_file_streams_still_relays_control_traffic():
 
 
 def test_files_of_a_guest_without_an_address_bypass_the_owner(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(relays, "RANK_CHECK_S", 0.05)
-    monkeypatch.setattr(relays, "POLL_S", 0.05)
+    monkeypatch.setattr(relay_client, "RANK_CHECK_S", 0.05)
+    monkeypatch.setattr(relay_client, "POLL_S", 0.05)
 
     async def run() -> None:
         net = RelayNetwork()
@@ -135,7 +135,7 @@ def test_files_of_a_guest_without_an_address_bypass_the_owner(monkeypatch: pytes
                 stack.enter_context(await caller.relays.dial(HIDDEN, lane))
             assert owner.relays.relay._nodes[HIDDEN].streams == {Lane.CONTROL: 1}
             assert rented.relays.relay._nodes[HIDDEN].streams == {Lane.FILE: 1}
-            monkeypatch.setattr(relays, "TRIED_MAX", 0)  # as if new members outranked it
+            monkeypatch.setattr(relay_client, "TRIED_MAX", 0)  # as if new members outranked it
             await until(lambda: not rented.parked(HIDDEN))
 
     asyncio.run(run())

@@ -5,7 +5,8 @@ import asyncio
 import aiohttp
 import pytest
 
-from p2p.net.member_socket import (
+from p2p.auth.node_key import NodeKey
+from p2p.transport.member_websocket import (
     EphemeralKey,
     FrameAuthenticator,
     HandshakeParties,
@@ -14,7 +15,6 @@ from p2p.net.member_socket import (
     client_handshake,
     server_handshake,
 )
-from p2p.net.node_key import NodeKey
 
 PARTIES = HandshakeParties("cluster", "a", "b")
 KEY = NodeKey(b"b" * 32)

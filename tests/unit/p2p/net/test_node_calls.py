@@ -9,9 +9,8 @@ from aiohttp import web
 from managers.runtime.circuit_breaker import CircuitBreaker, CircuitState
 from managers.state.commands import Join
 from p2p.api.auth_middleware import SENDER
-from p2p.net.envelope import ENVELOPE_HEADER
-from p2p.net.errors import Handler
-from p2p.net.node_calls import (
+from p2p.auth.envelope import ENVELOPE_HEADER
+from p2p.transport.client.signed_calls import (
     OFFSET_MAX_S,
     CallError,
     CallRefusedError,
@@ -20,6 +19,7 @@ from p2p.net.node_calls import (
     SignedClient,
     UnreachableError,
 )
+from p2p.transport.server.error_responses import Handler
 from tests.mesh_nodes import WALL, InProcessMesh
 
 NOBODY = "127.0.0.1:1"  # a port that nobody listens at

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from p2p.net.node_key import (
+from p2p.auth.node_key import (
     NodeKey,
     decode_base64url,
     decode_key,

@@ -5,8 +5,8 @@ import socket
 
 import pytest
 
-from p2p.net.origin import HostHeader, PageOrigin, classify_page_origin, parse_host_header
-from p2p.net.peer import ConnectionKind, identify_peer, rate_limit_key
+from p2p.transport.peer_address import ConnectionKind, identify_peer, rate_limit_key
+from p2p.transport.server.browser_origin import HostHeader, PageOrigin, classify_page_origin, parse_host_header
 
 
 class Connected(asyncio.BaseTransport):

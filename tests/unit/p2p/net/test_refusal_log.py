@@ -4,8 +4,8 @@ import logging
 
 import pytest
 
-from p2p.net.refusal import Refusal
-from p2p.net.refusal_log import ALL_BURST, PEER_BURST, RefusalLog
+from p2p.auth.refusal import Refusal
+from p2p.transport.server.refusal_log import ALL_BURST, PEER_BURST, RefusalLog
 
 REFUSAL = Refusal("wrong_token", 401, "no")
 

@@ -18,15 +18,16 @@ from p2p.api.auth_middleware import PEER, PRINCIPAL, SENDER
 from p2p.api.peer.relay import relay_handlers
 from p2p.api.request_metrics import RequestMetrics
 from p2p.api.server import build_node_app
-from p2p.net import node_calls, relay
-from p2p.net.connection_limits import ConnectionAcceptor, create_limited_runner
-from p2p.net.connection_places import ConnectionLimits
-from p2p.net.errors import Handler, RequestError
-from p2p.net.node_calls import CallerIdentity, CallRefusedError, SignedClient, UnreachableError
-from p2p.net.peer import ConnectionKind
-from p2p.net.relay import PARKED_PER_NODE_MAX, READY, STREAMS_PER_NODE_MAX, RelayServer, find_own_relays
-from p2p.net.relays import PARKED_EACH, RelayClient
-from p2p.net.tls import RelayedNodeVerifier, create_client_context, create_server_context
+from p2p.transport import relay_server
+from p2p.transport.client import signed_calls
+from p2p.transport.client.signed_calls import CallerIdentity, CallRefusedError, SignedClient, UnreachableError
+from p2p.transport.peer_address import ConnectionKind
+from p2p.transport.relay_client import PARKED_EACH, RelayClient
+from p2p.transport.relay_server import PARKED_PER_NODE_MAX, READY, STREAMS_PER_NODE_MAX, RelayServer, find_own_relays
+from p2p.transport.server.acceptor import ConnectionAcceptor, create_limited_runner
+from p2p.transport.server.connection_slots import ConnectionLimits
+from p2p.transport.server.error_responses import Handler, RequestError
+from p2p.transport.tls.contexts import RelayedNodeVerifier, create_client_context, create_server_context
 from tests import waiting
 from tests.certificates import write_certificate
 from tests.mesh_nodes import CLUSTER, InProcessMesh, node_key
@@ -239,7 +240,7 @@ def test_a_relay_that_is_gone_or_of_an_older_version_is_passed_by():
 
 
 def test_a_node_that_some_can_dial_is_called_directly_where_that_works(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(node_calls, "RELAYED_S", 0.3)
+    monkeypatch.setattr(signed_calls, "RELAYED_S", 0.3)
 
     async def run() -> None:
         net = RelayNetwork()
@@ -320,7 +321,7 @@ async def park(at: RelayServer, node: str) -> socket.socket:
 
 
 def test_a_flood_of_parked_connections_takes_the_place_of_its_own_only(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(relay, "PARKED_MAX", PARKED_PER_NODE_MAX + 1)
+    monkeypatch.setattr(relay_server, "PARKED_MAX", PARKED_PER_NODE_MAX + 1)
 
     async def run() -> None:
         async with working() as made:
@@ -383,7 +384,7 @@ def test_whoever_asks_waits_a_moment_for_a_node_whose_connections_were_just_used
 
 
 def test_a_stream_ends_in_each_direction_by_itself_and_when_it_is_silent(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(relay, "IDLE_S", 0.3)
+    monkeypatch.setattr(relay_server, "IDLE_S", 0.3)
 
     async def run() -> None:
         async with working() as made:

@@ -12,15 +12,15 @@ from managers.runtime.condition import Severity
 from managers.state.commands import FoundCluster
 from p2p.api.auth_middleware import authenticate_token
 from p2p.api.listener_security import load_listener_security
+from p2p.auth.cluster_tokens import make_view_token
+from p2p.auth.expiry_warnings import DAY_S, check_token_expiry
+from p2p.auth.secret_reloader import STALLED_S, SecretReloader
 from p2p.doctor.node_checks import check_tls
 from p2p.doctor.node_probe import probe_host_and_tls
 from p2p.membership.join.guest_tokens import create_join_token
-from p2p.net.expiry import DAY_S, check_token_expiry
-from p2p.net.key_pins import SERVER_NAME, unverified_tls_context
-from p2p.net.reloader import STALLED_S, SecretReloader
-from p2p.net.tls_files import ReloadingTlsContexts
-from p2p.net.view_token import make_view_token
 from p2p.node.coordination_log import NAME, hide_secrets, log_to_folder
+from p2p.transport.tls.certificate_files import ReloadingTlsContexts
+from p2p.transport.tls.key_pins import SERVER_NAME, unverified_tls_context
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from tests.certificates import IssuedCertificate, mount_secret

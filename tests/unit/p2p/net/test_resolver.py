@@ -12,10 +12,10 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from p2p.api.listener_security import list_allowed_hosts
-from p2p.net import resolver
-from p2p.net.http_client import HttpClient
-from p2p.net.node_calls import UnreachableError
-from p2p.net.segments import connect_with_safe_mss
+from p2p.transport import dns_resolver
+from p2p.transport.client.http_client import HttpClient
+from p2p.transport.client.signed_calls import UnreachableError
+from p2p.transport.path_mtu import connect_with_safe_mss
 from ringrift_core.config.node_section import NodeSettings
 from tests.mesh_nodes import InProcessMesh
 from tests.waiting import until
@@ -45,7 +45,7 @@ class FakeDns:
 def dns(monkeypatch):
     dns = FakeDns()
     monkeypatch.setattr(socket, "getaddrinfo", dns.getaddrinfo)
-    monkeypatch.setattr(resolver, "STALE_AFTER_S", 0.05)
+    monkeypatch.setattr(dns_resolver, "STALE_AFTER_S", 0.05)
     yield dns
     dns.responding.set()
 
@@ -90,8 +90,8 @@ def test_the_last_address_is_used_while_dns_fails_or_hangs(dns, connect):
 
 
 def test_a_deleted_name_is_forgotten_and_resolves_as_soon_as_it_returns(dns, monkeypatch):
-    monkeypatch.setattr(resolver, "STALE_AFTER_S", 60)
-    lookup = resolver.DnsResolver().lookup
+    monkeypatch.setattr(dns_resolver, "STALE_AFTER_S", 60)
+    lookup = dns_resolver.DnsResolver().lookup
     addresses = asyncio.run(lookup(dns.name, 8770))
     for dns.error in (socket.EAI_NONAME, socket.EAI_AGAIN):
         with pytest.raises(socket.gaierror):

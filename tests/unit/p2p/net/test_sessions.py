@@ -2,9 +2,9 @@
 
 import pytest
 
-from p2p.net.credentials import AccessGrant
-from p2p.net.principals import Principal
-from p2p.net.sessions import BrowserSessions, cookie_name
+from p2p.auth.browser_sessions import BrowserSessions, cookie_name
+from p2p.auth.credentials import AccessGrant
+from p2p.auth.principals import Principal
 
 
 def chance(number: int) -> bytes:

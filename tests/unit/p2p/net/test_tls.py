@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from p2p.net.tls import create_server_context, plain_http_warning
+from p2p.transport.tls.contexts import create_server_context, plain_http_warning
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.loading import load_settings
 from tests.certificates import write_certificate

@@ -12,8 +12,8 @@ from managers.state.cluster_state import ClusterState
 from p2p.api.health_probe import HttpNodeProbe
 from p2p.membership.join.foreign_peers import ForeignPeerMonitor
 from p2p.membership.join.peer_client import PeerError, PreJoinClient
-from p2p.net.tls import create_client_context, create_server_context
-from p2p.net.unreached import TLS_ERROR_CODES
+from p2p.transport.client.failure_reasons import TLS_ERROR_CODES
+from p2p.transport.tls.contexts import create_client_context, create_server_context
 from tests.certificates import write_certificate
 from tests.guarded_node import guarded_node
 

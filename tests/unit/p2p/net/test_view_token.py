@@ -5,10 +5,9 @@ import json
 
 from managers.state.commands import Leave
 from p2p.api.routes import ROUTES
-from p2p.net.cluster_tokens import ClusterTokenVerifier
-from p2p.net.connection_places import ConnectionLimits
-from p2p.net.principals import Principal
-from p2p.net.view_token import VIEW_TOKEN_PREFIX, is_valid_view_token, make_view_token
+from p2p.auth.cluster_tokens import VIEW_TOKEN_PREFIX, ClusterTokenVerifier, is_valid_view_token, make_view_token
+from p2p.auth.principals import Principal
+from p2p.transport.server.connection_slots import ConnectionLimits
 from tests.commanded import StateBuilder
 from tests.guarded_node import bearer_header, build_credentials, guarded_node
 

@@ -4,9 +4,9 @@ from pathlib import Path
 
 from managers.machine.node_folder import NodeFolder
 from managers.machine.state_manager import StateManager
+from p2p.auth.node_key import NodeKey
 from p2p.consensus.raft.effects import RaftRole, VoterStatus
 from p2p.consensus.raft_consensus import RaftConsensus
-from p2p.net.node_key import NodeKey
 from p2p.node.cluster_link import ClusterLink, wall_clock
 from p2p.node.data_folder import NodeContext
 from ringrift_core.config.node_section import NodeSettings

@@ -11,9 +11,9 @@ from managers.machine.node_folder import NodeFolder
 from managers.machine.state_manager import StateManager
 from managers.pipeline import REQUESTED_PROMOTIONS
 from managers.runtime.supervisor import ServiceFailedError
+from p2p.auth.node_key import NodeKey
 from p2p.consensus.nonvoter.replica import NonVoterConsensus, NonVoterTiming
 from p2p.membership.join.bootstrap import BootstrapResult, BootstrapRole, NodeContact
-from p2p.net.node_key import NodeKey
 from p2p.node import cluster_link
 from p2p.node.data_folder import ConsensusMode, NodeContext
 from p2p.node.joining import connect_to_cluster

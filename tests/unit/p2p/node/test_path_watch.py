@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from p2p.net.path_probe import MtuBlackHole
 from p2p.node import path_watch
 from p2p.node.path_watch import FIRST_MAX, ROUTINE_ROUNDS, PathMtuMonitor
+from p2p.transport.path_mtu import MtuBlackHole
 
 MEMBERS = {"b:1": "b", "c:1": "c"}
 

@@ -8,7 +8,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from managers.rental.provider import OrderRefusedError, ProviderError
-from p2p.net.credentials import SecretToken
+from p2p.auth.credentials import SecretToken
 from p2p.rental import provider_calls
 from p2p.rental.provider_calls import ProviderClient, ProviderEndpoint
 

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from p2p.net.errors import RequestError
 from p2p.serve.callers import CallerRateLimiter, CallerTokens
 from p2p.serve.options import ServeOptions, parse_networks
+from p2p.transport.server.error_responses import RequestError
 from ringrift_core.config.environment import ConfigError
 
 A, B = "a-token-of-a-test-0001", "b-token-of-a-test-0002"

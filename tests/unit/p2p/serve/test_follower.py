@@ -18,7 +18,7 @@ from managers.runtime.duty import DutyRegistry
 from managers.serving.move_workers import ChampionFile
 from managers.serving.play_process import PlayResponse
 from p2p.api.public import node_champions
-from p2p.net.credentials import Credentials, SecretToken
+from p2p.auth.credentials import Credentials, SecretToken
 from p2p.node.settings_sync import LastStartSettings
 from p2p.serve import champion_folder, sources
 from p2p.serve.champion_folder import ChampionCache

@@ -1,0 +1,191 @@
+"""Decides which commands a voter accepts from another node for the replicated log. Pure.
+
+A node may send commands about itself and about jobs that it was given, under client names that begin with its own name.
+Audited guests count their own games, up to a plausible rate; those of others are counted by the nodes that read them.
+Trusted members may set baselines, and change the cluster-wide settings with which they restart, if those are valid.
+The node that rents machines may also invite, drain and remove guests. Commands with an epoch are decisions of the
+leader and are refused, as are implausible values (managers/state/bounds.py). These limits also hold
+for a voter that proposes through another voter.
+"""
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from managers.state import commands as asked
+from managers.state.bounds import OUT_OF_BOUNDS, find_violation
+from managers.state.cluster_state import ClusterState
+from managers.state.commands import Command
+from managers.state.records.learners import DataCount
+from managers.state.records.members import DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER, RENTER, NodeOrigin
+from managers.state.records.settings import ChangeSource, ClusterSettings
+from managers.state.records.tasks import HelperTask
+from p2p.auth.refusal import Refusal
+from ringrift_core.config.cluster_patch import SettingsPatch, validate_patch
+from ringrift_core.config.environment import ConfigError
+
+ROLES = {RENTER, DISTILLATION_LEADER, EXTERNAL_SYNC_LEADER}  # which every node may take
+CLOCK_SKEW_MAX_S = 60.0  # between a command's time and the voter's clock; the state's time never goes backward
+SAMPLES_PER_S_MAX = 500_000  # of an audited guest: several times what eight GPUs make with the smallest net
+COUNT_SLACK_S = 10.0  # shards of the same second may come in two counts
+
+RightCheck = Callable[[Any, str, ClusterState], bool]
+
+
+def _is_about_sender(payload: asked.YieldRole | asked.RevokeAdminToken, node: str, _: ClusterState) -> bool:
+    return payload.node == node
+
+
+def _is_about_trusted_sender(payload: asked.ReportNetwork, node: str, state: ClusterState) -> bool:
+    """A guest's private address belongs to another network, even if it lies in the trusted range."""
+    return payload.node == node and not state.is_guest(node)
+
+
+def _is_trusted_sender(_: asked.SetBaseline, node: str, state: ClusterState) -> bool:
+    """A baseline changes advice and alerts only, never the champion."""
+    return not state.is_guest(node)
+
+
+def _can_count_data(payload: asked.ReportDataCount, node: str, state: ClusterState) -> bool:
+    return payload.node == node or (not state.is_guest(node) and state.is_known_guest(payload.node))
+
+
+def _check_guest_count(
+    payload: asked.ReportDataCount, state: ClusterState, now: float, *, may_count: bool
+) -> Refusal | None:
+    """Counts never shrink and size the replay window, so one absurd count would last for good."""
+    member = state.members.get(payload.node)
+    if not may_count or member is None:
+        return _build_forbidden(f"{payload.node} is not allowed to count its own games")
+    known, count = state.learner(payload.game).data.get(payload.node, DataCount()), payload.count
+    elapsed_s = max(0.0, count.newest_at - (known.newest_at or member.joined_at)) + COUNT_SLACK_S
+    growth = max(count.rows - known.rows, count.games - known.games)
+    if count.newest_at > now + 2 * CLOCK_SKEW_MAX_S or growth > SAMPLES_PER_S_MAX * elapsed_s:
+        return Refusal(OUT_OF_BOUNDS, 403, f"{payload.node} reports more games than a machine can have played by now")
+    return None
+
+
+def _can_take_role(payload: asked.TakeRole, node: str, state: ClusterState) -> bool:
+    """A guest gets no say in what is spent or stored; a term would override the lease of another node."""
+    return payload.role in ROLES and payload.node == node and not payload.term and not state.is_guest(node)
+
+
+def _holds_renter_role(_: asked.CommandPayload, node: str, state: ClusterState) -> bool:
+    role = state.roles.get(RENTER)
+    return role is not None and role.node == node and role.until > state.now
+
+
+def _is_renter_of_guest(payload: asked.Drain | asked.Leave, node: str, state: ClusterState) -> bool:
+    return _holds_renter_role(payload, node, state) and state.is_known_guest(payload.node)
+
+
+def _can_remove_node(payload: asked.Leave, node: str, state: ClusterState) -> bool:
+    return payload.node == node or _is_renter_of_guest(payload, node, state)
+
+
+def _is_own_join(payload: asked.Join, node: str, state: ClusterState) -> bool:
+    """A guest may be removed before its `join` is applied, and then gets the origin that it has claimed."""
+    return payload.node == node and payload.origin is (NodeOrigin.INVITED if state.is_guest(node) else NodeOrigin.OWN)
+
+
+def _is_latest_renter(_: asked.ConfirmRentals, node: str, state: ClusterState) -> bool:
+    return RENTER in state.roles and state.roles[RENTER].node == node
+
+
+def _is_job_assignee(
+    payload: asked.Start
+    | asked.Complete
+    | asked.Fail
+    | asked.Release
+    | asked.QualifyCandidate
+    | asked.ReportTrainingPace,
+    node: str,
+    state: ClusterState,
+) -> bool:
+    job = state.jobs.get(payload.job)
+    return job is not None and job.node == node
+
+
+def _is_own_restart_change(payload: asked.ChangeSettings, node: str, state: ClusterState) -> bool:
+    """Seeds and admin requests are written by the leader."""
+    is_restart = payload.source is ChangeSource.RESTART and payload.by == node
+    return is_restart and state.settings is not None and not state.is_guest(node)
+
+
+def _check_settings_change(payload: asked.ChangeSettings, settings: ClusterSettings) -> Refusal | None:
+    if payload.expected > settings.revision:  # it could apply to values that were not validated with it
+        return _build_forbidden(f"the settings have no revision {payload.expected}")
+    try:
+        validate_patch(settings.values, SettingsPatch(payload.values, payload.unset))
+    except ConfigError as error:
+        return Refusal(OUT_OF_BOUNDS, 403, f"invalid settings: {error}")
+    return None
+
+
+def _can_fail_job(payload: asked.Fail, node: str, state: ClusterState) -> bool:
+    """Only the node of a training run can tell that a helper is late or sends bad changes."""
+    job = state.jobs.active.get(payload.job)
+    run = state.jobs.active.get(job.task.run) if job is not None and isinstance(job.task, HelperTask) else None
+    return _is_job_assignee(payload, node, state) or (run is not None and run.node == node)
+
+
+RIGHTS: Mapping[type, RightCheck] = {
+    asked.Join: _is_own_join,
+    asked.ReportNetwork: _is_about_trusted_sender,
+    asked.SetBaseline: _is_trusted_sender,
+    asked.Invite: _holds_renter_role,
+    asked.ConfirmRentals: _is_latest_renter,
+    asked.RevokeAdminToken: _is_about_sender,
+    asked.Leave: _can_remove_node,
+    asked.Drain: _is_renter_of_guest,
+    asked.TakeRole: _can_take_role,
+    asked.ReportDataCount: _can_count_data,
+    asked.YieldRole: _is_about_sender,
+    asked.Start: _is_job_assignee,
+    asked.Complete: _is_job_assignee,
+    asked.Fail: _can_fail_job,
+    asked.ReportTrainingPace: _is_job_assignee,
+    asked.Release: _is_job_assignee,
+    asked.QualifyCandidate: _is_job_assignee,
+    asked.ChangeSettings: _is_own_restart_change,
+}
+
+
+def authorize_command(
+    command: Command, node: str, state: ClusterState, *, clock: float, wall: float, may_count: bool = False
+) -> Refusal | None:
+    """Why a node may not add a command to the log; None if it may.
+
+    `clock` is the time that the voter would give its own commands, `wall` the time of its machine; unix seconds.
+    `may_count`: the node is an audited guest.
+    """
+    kind = command.body.kind
+    if not command.client.startswith(f"{node}/"):
+        return _build_forbidden(f"{node} may not act as {command.client[:100]}")
+    known = state.answered.get(command.client)
+    if known is not None and command.sequence <= known.sequence:
+        return None  # a repeated command changes nothing; the node only lacks the answer
+    if command.epoch is not None:
+        return _build_forbidden(f"the command {kind} specifies an epoch, which only the leader may do")
+    right = RIGHTS.get(type(command.body))
+    if right is None:
+        return _build_forbidden(f"{node} is not allowed to send the command {kind}")
+    if not right(command.body, node, state):
+        return _build_forbidden(f"the command {kind} concerns another node, or a job that is not assigned to {node}")
+    if excess := find_violation(command):
+        return Refusal(OUT_OF_BOUNDS, 403, f"{excess}, which is implausible")
+    refusal = None
+    if isinstance(command.body, asked.ReportDataCount) and state.is_guest(node):
+        refusal = _check_guest_count(command.body, state, clock, may_count=may_count)
+    elif isinstance(command.body, asked.ChangeSettings):
+        refusal = _check_settings_change(command.body, state.settings or ClusterSettings())
+    if refusal is not None:
+        return refusal
+    skew_s = command.at - clock
+    if abs(skew_s) > CLOCK_SKEW_MAX_S:
+        text = f"the clock on {node} is off by {skew_s:+.0f} s; correct that clock or the voters' clocks"
+        return Refusal("clock_off", 409, text, {"server_time": wall})
+    return None
+
+
+def _build_forbidden(message: str) -> Refusal:
+    return Refusal("not_allowed", 403, message)

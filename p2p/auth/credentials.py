@@ -1,0 +1,159 @@
+"""Loads and checks the admin token and the cluster token, from files or from the environment.
+
+A token has at least 16 characters. Its text appears in no message. Tokens are compared by SHA-256, in constant time.
+"""
+
+import hashlib
+import hmac
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from p2p.auth.principals import Principal, always_valid
+from p2p.auth.private_files import read_private_file, remove_group_access
+from ringrift_core.config.environment import ConfigError, clean_env_value, read_secret
+from ringrift_core.config.node_section import NodeSettings
+from ringrift_core.config.readers.text_decoding import decode_text
+from ringrift_core.errors import StorageError
+
+ADMIN_VARIABLE = "RINGRIFT_ADMIN_TOKEN"
+CLUSTER_VARIABLE = "RINGRIFT_CLUSTER_AUTH_TOKEN"
+CHARS_MIN = 16
+CHARS_MAX = 512
+CHARACTERS = re.compile("[A-Za-z0-9._~+/=-]+")  # of a token; they need no escaping in a header
+FILE_BYTES_MAX = 4096
+BEARER = re.compile("(?i:bearer) +([A-Za-z0-9._~+/=-]{1,512})")
+ADVICE = "create one with: (umask 077; head -c 24 /dev/urandom | base64 > admin.token)"
+
+
+def is_well_formed_token(text: str) -> bool:
+    """Whether a string can be a token."""
+    return CHARS_MIN <= len(text) <= CHARS_MAX and CHARACTERS.fullmatch(text) is not None
+
+
+class SecretToken:
+    """A secret token; its `repr` hides the text."""
+
+    __slots__ = ("_digest", "_text")
+
+    def __init__(self, text: str, source: str) -> None:
+        """ConfigError if the text is too short or cannot be sent in a header; it names `source`, never the text."""
+        if len(text) < CHARS_MIN:
+            raise ConfigError(f"{source}: a token needs at least {CHARS_MIN} characters; {ADVICE}")
+        if not is_well_formed_token(text):
+            raise ConfigError(
+                f"{source}: a token must be a single line of at most {CHARS_MAX} letters, digits and -._~+/=; {ADVICE}"
+            )
+        self._text = text
+        self._digest = _hash_token(text)
+
+    def matches(self, text: str) -> bool:
+        """Whether a string is this token, compared in constant time."""
+        return hmac.compare_digest(self._digest, _hash_token(text))
+
+    def reveal(self) -> str:
+        """The secret text, for the `Authorization` header of a request to another node."""
+        return self._text
+
+    def __repr__(self) -> str:
+        return "Token(hidden)"
+
+    def __reduce__(self) -> str:
+        raise TypeError("a token cannot be passed to another process")
+
+
+@dataclass(frozen=True, slots=True)
+class AccessGrant:
+    """What a credential allows."""
+
+    principal: Principal
+    is_valid: Callable[[], bool] = always_valid  # whether it still does
+    token: SecretToken | None = None  # a token that is not one of this node's; the leader checks it too
+
+
+class Credentials:
+    """The tokens that a node accepts."""
+
+    __slots__ = ("_accepted", "admin", "cluster")
+
+    def __init__(
+        self, admin: SecretToken | None = None, cluster: SecretToken | None = None, more: Sequence[SecretToken] = ()
+    ) -> None:
+        """`more` are other cluster tokens that are accepted, while nodes change from one to another.
+
+        ConfigError if the admin token is among them: then anyone with the cluster token would be an admin.
+        """
+        self._accepted = (*(() if cluster is None else (cluster,)), *more)
+        if admin is not None and any(admin.matches(it.reveal()) for it in self._accepted):
+            raise ConfigError("the admin token and the cluster token are the same; use two different tokens")
+        self.admin = admin
+        self.cluster = cluster  # the one that this node shows to others
+
+    def replace(self, renewed: "Credentials") -> None:
+        """Accept and present the tokens of `renewed` from now on."""
+        self._accepted = renewed._accepted  # noqa: SLF001 - of the same class
+        self.admin, self.cluster = renewed.admin, renewed.cluster
+
+    def authenticate(self, text: str) -> Principal | None:
+        """The principal that a token proves; None for an unknown token."""
+        is_admin = self.admin is not None and self.admin.matches(text)
+        is_cluster = sum(it.matches(text) for it in self._accepted) > 0  # compares with all, in constant time
+        if is_admin:
+            return Principal.ADMIN
+        return Principal.OBSERVER if is_cluster else None
+
+    def get_token(self, principal: Principal) -> SecretToken | None:
+        """The token that proves a principal to another node; None where this node has none."""
+        return {Principal.ADMIN: self.admin, Principal.OBSERVER: self.cluster}.get(principal)
+
+    def secret_texts(self) -> tuple[str, ...]:
+        """The secret texts, for the filter that removes them from the logs."""
+        return tuple(token.reveal() for token in (self.admin, *self._accepted) if token is not None)
+
+    def __repr__(self) -> str:
+        return f"Credentials(admin={self.admin}, cluster={self.cluster})"
+
+
+def parse_bearer_token(header: str) -> str | None:
+    """The bearer token in an `Authorization` header; None if it has none."""
+    found = BEARER.fullmatch(header.strip(" \t")) if len(header) <= 2 * CHARS_MAX else None
+    return found and found[1]
+
+
+def load_credentials(node: NodeSettings, environment: Mapping[str, str]) -> Credentials:
+    """Load the tokens of a node; environment variables take precedence over files. ConfigError says what to do."""
+    for path in filter(None, (node.admin_token_file, node.cluster_token_file)):
+        remove_group_access(path, node.data_dir)
+    secret = _read_secret(ADMIN_VARIABLE, "node.admin_token_file", node.admin_token_file, environment)
+    admin = None if secret is None else SecretToken(*secret)
+    accepted = load_cluster_tokens("node.cluster_token_file", node.cluster_token_file, environment)
+    return Credentials(admin, next(iter(accepted), None), accepted[1:])
+
+
+def load_cluster_tokens(setting: str, path: Path | None, environment: Mapping[str, str]) -> tuple[SecretToken, ...]:
+    """Load the cluster tokens, of which the first is presented to others; `setting` names the file in a ConfigError."""
+    secret = _read_secret(CLUSTER_VARIABLE, setting, path, environment)
+    return () if secret is None else tuple(SecretToken(text, secret[1]) for text in secret[0].split(","))
+
+
+def _read_secret(
+    variable: str, setting: str, path: Path | None, environment: Mapping[str, str]
+) -> tuple[str, str] | None:
+    """The text of a variable or a file, and where it comes from; None if there is neither."""
+    secret = read_secret(variable, environment)
+    if secret is not None:
+        return secret, variable
+    if path is None:
+        return None
+    try:
+        text = clean_env_value(decode_text(read_private_file(path, FILE_BYTES_MAX), str(path)))
+    except (StorageError, ValueError) as error:
+        raise ConfigError(f"{setting}: {error}; {ADVICE}") from error
+    if variable in text:  # VARIABLE=TOKEN would pass as a token
+        raise ConfigError(f"{setting}: {path} contains the name {variable}; the file must contain only the token")
+    return text, f"{setting}: {path}"
+
+
+def _hash_token(text: str) -> bytes:
+    return hashlib.sha256(text.encode("utf-8", "surrogatepass")).digest()

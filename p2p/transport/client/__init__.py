@@ -1,0 +1,4 @@
+"""Outgoing requests: the pooled HTTP client, signed calls to other nodes, and blocking calls for commands.
+
+Open first: signed_calls.py.
+"""

@@ -1,0 +1,249 @@
+"""HttpClient: sends HTTP requests to nodes at their addresses. All requests of this node to other nodes go through it.
+
+    async with HttpClient(tls) as http:
+        answer = await http.ask("GET", "gpu-1:8770", "/health", limits=ClientTimeout(total=5.0), bytes_max=1 << 16)
+
+A node that cannot be dialled has the address NODE:0 and is reached through other nodes (relay_client.py).
+
+Redirects, proxies, cookies and compression are not used, so a credential reaches only the node at the address. Errors
+are those of aiohttp and the operating system, and ValueError for an invalid address; failure_reasons.py puts them into words.
+"""
+
+import copy
+import socket
+import ssl
+from collections.abc import AsyncIterator, Mapping
+from typing import Any, NamedTuple, Protocol, Self
+
+import aiohttp
+from aiohttp.client_proto import ResponseHandler
+from aiohttp.client_reqrep import ConnectionKey
+from yarl import URL
+
+from managers.state.schema_detection import SCHEMA_NEWEST
+from p2p.auth.schema_fence import SCHEMA_HEADER
+from p2p.auth.traffic_lanes import Lane
+from p2p.transport.dns_resolver import RESOLVER
+from p2p.transport.path_mtu import create_clamped_socket
+from p2p.transport.tls.contexts import RelayedNodeVerifier
+from p2p.transport.tls.key_pins import SERVER_NAME, KeyPin, PinMismatchError, unverified_tls_context
+from ringrift_core.errors import InvariantError
+
+CONNECTIONS_MAX = 1024  # of a pool; a leader has long calls open to hundreds of guests
+KEEPALIVE_S = 17.0  # for idle connections: longer than a calm node's heartbeats pause, shorter than a node's own limit
+PART_BYTES = 1 << 16
+RELAYED_PORT = 0  # placeholder in the address of a node that is reached through relays
+LINE_BYTES_MAX = 8190  # of an answer's headers
+CLOSE_S = 1.0  # for the farewell of a WebSocket's other end
+NOT_OPEN = "requests must be sent inside an HttpClient context"
+HEADERS = {"Accept-Encoding": "identity", "User-Agent": "ringrift-node", SCHEMA_HEADER: str(SCHEMA_NEWEST)}
+
+
+class BodyTooLargeError(aiohttp.ClientPayloadError):
+    """The body of a response has more bytes than the caller allows."""
+
+
+class HttpResponse(NamedTuple):
+    """A complete response, also of an error."""
+
+    status: int
+    content_type: str
+    content: bytes
+
+
+class RelayDialler(Protocol):
+    """Reaches nodes that cannot be dialled."""
+
+    trust: RelayedNodeVerifier | None  # None: this node has no configured certificate
+
+    async def dial(self, node: str, lane: Lane) -> socket.socket:
+        """A TCP connection to a node; OSError if there is none."""
+
+
+class _RelayingConnector(aiohttp.TCPConnector):
+    """Connects to addresses, and through a dialler to nodes."""
+
+    def __init__(self, dialler: RelayDialler | None, lane: Lane, **settings: Any) -> None:  # noqa: ANN401 - passed on
+        super().__init__(**settings)
+        self._dialler = dialler
+        self._lane = lane
+
+    def _release(self, key: ConnectionKey, protocol: ResponseHandler, *, should_close: bool = False) -> None:
+        """Reuse the latest connection first. aiohttp uses them in turn, so spare ones would never expire."""
+        super()._release(key, protocol, should_close=should_close)
+        if (idle := self._conns.get(key)) and idle[-1][0] is protocol:
+            idle.rotate()
+
+    async def _create_connection(
+        self,
+        req: aiohttp.ClientRequest,
+        traces: list[Any],
+        timeout: aiohttp.ClientTimeout,  # noqa: ASYNC109 - the library's
+    ) -> ResponseHandler:
+        if isinstance(req.ssl, KeyPin):
+            req = copy.copy(req)  # the original is the key of the connection in the pool
+            req.server_hostname = SERVER_NAME
+            try:
+                return await self._open_connection(req, traces, timeout)
+            except PinMismatchError:  # earlier versions have only a configured certificate, which is verified as usual
+                req._ssl, req.server_hostname = True, None  # noqa: SLF001 - aiohttp has no setter
+        return await self._open_connection(req, traces, timeout)
+
+    async def _open_connection(
+        self, req: aiohttp.ClientRequest, traces: list[Any], limits: aiohttp.ClientTimeout
+    ) -> ResponseHandler:
+        if self._dialler is None or req.url.port != RELAYED_PORT:
+            return await super()._create_connection(req, traces, limits)
+        try:
+            return await self._connect_via_relay(self._dialler, req)
+        except OSError as error:
+            raise aiohttp.ClientConnectorError(req.connection_key, error) from error
+
+    async def _connect_via_relay(self, dialler: RelayDialler, req: aiohttp.ClientRequest) -> ResponseHandler:
+        node = str(req.url.raw_host)
+        connection, trust = await dialler.dial(node, self._lane), dialler.trust
+        if not req.is_ssl():
+            _, protocol = await self._loop.create_connection(self._factory, sock=connection)
+            return protocol
+        if isinstance(req.ssl, KeyPin):
+            transport, protocol = await self._loop.create_connection(
+                self._factory, sock=connection, ssl=unverified_tls_context(), server_hostname=SERVER_NAME
+            )
+            req.ssl.check(transport)
+            return protocol
+        if trust is None:
+            connection.close()
+            raise OSError(0, f"its certificate is not valid for {node}")
+        transport, protocol = await self._loop.create_connection(
+            self._factory, sock=connection, ssl=trust.context, server_hostname=node
+        )
+        if not trust.is_valid_for_node(transport.get_extra_info("ssl_object"), node):
+            transport.abort()
+            raise OSError(0, f"its certificate is not valid for {node}")
+        return protocol
+
+
+class HttpClient:
+    """Sends requests over one pool of connections; `async with` opens and closes it."""
+
+    def __init__(
+        self,
+        tls: ssl.SSLContext | None = None,
+        *,
+        per_node_max: int = 0,
+        dialler: RelayDialler | None = None,
+        lane: Lane = Lane.CONTROL,
+    ) -> None:
+        """With `tls`, nodes are asked over https; `per_node_max` connections to each, 0: any number."""
+        self.tls = tls
+        self._per_node_max = per_node_max
+        self._dialler = dialler
+        self._lane = lane
+        self._session: aiohttp.ClientSession | None = None
+
+    async def __aenter__(self) -> Self:
+        self._session = aiohttp.ClientSession(
+            connector=_RelayingConnector(
+                self._dialler,
+                self._lane,
+                ssl=self.tls or True,
+                limit=CONNECTIONS_MAX,
+                limit_per_host=self._per_node_max,
+                keepalive_timeout=KEEPALIVE_S,
+                resolver=RESOLVER,
+                socket_factory=create_clamped_socket,
+            ),
+            cookie_jar=aiohttp.DummyCookieJar(),
+            trust_env=False,
+            auto_decompress=False,
+            max_line_size=LINE_BYTES_MAX,
+            max_field_size=LINE_BYTES_MAX,
+            headers=HEADERS,
+            skip_auto_headers=("Accept", "Content-Type"),  # no node reads them, and an idle one sends a call a second
+        )
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        if self._session is not None:
+            await self._session.close()
+
+    async def send(
+        self,
+        method: str,
+        address: str,
+        target: str,
+        body: bytes = b"",
+        *,
+        limits: aiohttp.ClientTimeout,
+        headers: Mapping[str, str] | None = None,
+        signing: aiohttp.ClientMiddlewareType | None = None,
+        pin: KeyPin | None = None,
+    ) -> aiohttp.ClientResponse:
+        """Send a request to HOST:PORT; the caller reads the body and releases the response.
+
+        `target` is the path with the query, and is sent unchanged. `signing` runs each time that aiohttp sends it.
+        With `pin`, the server may prove its identity with that node key in place of a trusted certificate.
+        """
+        if self._session is None:
+            raise InvariantError(NOT_OPEN)
+        return await self._session.request(
+            method,
+            self._build_url(address, target),
+            data=body or None,
+            headers=_add_relay_host_header(address, headers or {}),
+            middlewares=None if signing is None else (signing,),
+            allow_redirects=False,
+            timeout=limits,
+            ssl=pin or True,
+        )
+
+    async def open_websocket(
+        self, address: str, target: str, *, headers: Mapping[str, str], bytes_max: int, pin: KeyPin | None = None
+    ) -> aiohttp.ClientWebSocketResponse:
+        """Open a WebSocket whose messages have at most `bytes_max` bytes."""
+        if self._session is None:
+            raise InvariantError(NOT_OPEN)
+        return await self._session.ws_connect(
+            self._build_url(address, target),
+            headers=_add_relay_host_header(address, headers),
+            timeout=aiohttp.ClientWSTimeout(ws_close=CLOSE_S),
+            max_msg_size=bytes_max,
+            ssl=pin or True,
+        )
+
+    async def request(
+        self,
+        method: str,
+        address: str,
+        target: str,
+        body: bytes = b"",
+        *,
+        limits: aiohttp.ClientTimeout,
+        bytes_max: int,
+        headers: Mapping[str, str] | None = None,
+        pin: KeyPin | None = None,
+    ) -> HttpResponse:
+        """Send a request and read the response; BodyTooLargeError for a body of more than `bytes_max` bytes."""
+        async with await self.send(method, address, target, body, limits=limits, headers=headers, pin=pin) as response:
+            content = b"".join([part async for part in iter_body_chunks(response, bytes_max)])
+            return HttpResponse(response.status, response.content_type, content)
+
+    def _build_url(self, address: str, target: str) -> URL:
+        return URL(f"{'http' if self.tls is None else 'https'}://{address}{target}", encoded=True)
+
+
+def _add_relay_host_header(address: str, headers: Mapping[str, str]) -> Mapping[str, str]:
+    """The headers for an address; every node accepts this `Host`, but not that of a relayed address."""
+    return {**headers, "Host": "localhost"} if address.endswith(f":{RELAYED_PORT}") else headers
+
+
+async def iter_body_chunks(response: aiohttp.ClientResponse, bytes_max: int) -> AsyncIterator[bytes]:
+    """The parts of a body as they arrive; BodyTooLargeError if they exceed `bytes_max` bytes."""
+    left, too_large = bytes_max, BodyTooLargeError(f"more than {bytes_max} bytes")
+    if (response.content_length or 0) > bytes_max:
+        raise too_large
+    async for part in response.content.iter_chunked(PART_BYTES):
+        left -= len(part)
+        if left < 0:
+            raise too_large
+        yield part

@@ -1,0 +1,484 @@
+"""Sends signed HTTP requests to the other nodes of the cluster.
+
+    async with SignedClient(caller, addresses_of, breaker) as calls:
+        content = await calls.ask("node-2", "GET", "/manifest?kind=net", timeout_s=5.0, bytes_max=1 << 20)
+
+    CallError           the base class; `node` is the node that was called
+      Unreachable         no connection, or it broke off; the node may have carried out the request or not
+      CallRefusedError         the node answered with an error: status, code, details
+      ResponseTooLargeError      the response is larger than the caller allows
+      CallTimeoutError        no complete response in time; the node may have carried out the request or not
+
+Addresses: those of a node are tried in order, but first the one that answered last. If an error code shows that another
+node has the address now (WRONG_NODE_CODES), the next one is tried. The last resort is a relay (relay_client.py), which also serves
+nodes without an address; if it works, it is kept for RELAYED_S before the addresses are tried again. An address gets
+calls only after the node has proven its identity there (address_verifier.py).
+
+Retries: after a connection is lost, only GET and HEAD requests are sent again. Every attempt is signed again, even
+when aiohttp repeats a request because the node had closed the idle connection.
+
+Circuit breaker: connection errors and timeouts count as failures, refusals do not. While a node's addresses wait for
+their proofs, calls fail without reaching it; they count once in UNPROVEN_S, because a node that starts needs a moment.
+
+Clocks: if a node refuses a call with `clock_off`, calls to it are timestamped by its clock from then on, if that
+differs by at most OFFSET_MAX_S. The clock of this machine is never changed.
+"""
+
+import asyncio
+import math
+import secrets
+import ssl
+from collections import OrderedDict
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from typing import Self, TypeVar
+
+import aiohttp
+
+from managers.runtime.circuit_breaker import CircuitBreaker
+from managers.state.printable_line import one_line
+from p2p.auth.envelope import ENVELOPE_HEADER, NONCE_BYTES, Recipient, SignedRequestParts, sign_request
+from p2p.auth.node_key import NodeKey
+from p2p.auth.traffic_lanes import Lane
+from p2p.transport.client.errors import parse_error_body
+from p2p.transport.client.failure_reasons import TlsFailure, classify_tls_error, describe_client_error
+from p2p.transport.client.http_client import RELAYED_PORT, BodyTooLargeError, HttpClient, RelayDialler, iter_body_chunks
+from p2p.transport.tls.key_pins import FindPin, no_pin
+from ringrift_core.errors import RingriftError
+
+CONNECTIONS_PER_NODE_MAX = 6
+CONNECT_S = 4.0  # to one address
+RELAYED_S = 60.0
+UNPROVEN_S = 3.0
+ERROR_BYTES_MAX = 64 << 10
+FRAMING_BYTES_MAX = 1 << 20  # that a content encoding may add to a response
+OFFSET_MIN_S = 0.01  # smallest change to retry with; this small, as a node refuses calls dated before its start
+OFFSET_MAX_S = 900.0  # so that a lying node gets no signature that is valid much later
+NODES_MAX = 1024  # whose offsets and addresses are remembered
+WRONG_NODE_CODES = frozenset(
+    {"other_audience", "other_host", "other_cluster"}
+)  # error codes of another node at this address
+IDEMPOTENT_METHODS = frozenset({"GET", "HEAD"})
+
+UNPROVEN = "the node did not prove its identity"
+
+T = TypeVar("T")
+VerifyAddress = Callable[[str, str], Awaitable[bool]]  # AddressVerifier.verify_address
+
+
+async def trust_any_address(_node: str, _address: str) -> bool:
+    """Every address may be called."""
+    return True
+
+
+class CallError(RingriftError):
+    """A call to another node failed; `codes` are those of all refusals that it met, also of other nodes there."""
+
+    def __init__(self, node: str, message: str, codes: frozenset[str] = frozenset()) -> None:
+        super().__init__(f"{node}: {message}")
+        self.node = node
+        self.codes = codes
+
+
+class UnreachableError(CallError):  # noqa: N818 - an expected condition, which callers handle
+    """No connection, or it broke off."""
+
+
+class UnverifiedAddressError(UnreachableError):
+    """No connection, and the node has not proven its identity at an address."""
+
+
+class CallTimeoutError(CallError):  # noqa: N818
+    """No complete response in time."""
+
+
+class ResponseTooLargeError(CallError):  # noqa: N818
+    """The response has more bytes than the caller allows."""
+
+
+class CallRefusedError(CallError):  # noqa: N818
+    """The node answered with an error."""
+
+    def __init__(self, node: str, status: int, code: str, message: str, details: Mapping[str, object]) -> None:
+        super().__init__(node, f"{message} ({status} {code})", frozenset({code}))
+        self.message = message
+        self.status = status
+        self.code = code
+        self.details = details
+
+
+@dataclass(frozen=True, slots=True)
+class CallerIdentity:
+    """The identity that signs the calls, and the clock that dates them."""
+
+    node: str
+    cluster_id: Callable[[], str]  # "" while there is none yet
+    key: NodeKey
+    epoch: Callable[[], int]  # the latest that this node knows
+    wall: Callable[[], float]  # unix seconds
+    nonce: Callable[[], bytes] = lambda: secrets.token_bytes(NONCE_BYTES)
+
+
+@dataclass(frozen=True, slots=True)
+class NodeRequest:
+    """One call to a node."""
+
+    node: str
+    method: str
+    target: str  # path with query
+    body: bytes = b""
+    headers: Mapping[str, str] = field(default_factory=dict)
+    timeout_s: float = 10.0  # for the whole call, up to the last byte of the response
+    silence_s: float | None = None  # longest pause between two parts of the response
+
+
+@dataclass(frozen=True, slots=True)
+class ContentEncoding:
+    """An encoding that a download accepts."""
+
+    name: str
+    decode: Callable[[AsyncIterator[bytes], int], AsyncIterator[bytes]]  # takes the limit of decoded bytes
+
+
+class SignedClient:
+    """Calls other nodes; `async with` opens and closes the client session."""
+
+    def __init__(  # noqa: PLR0913 - optional collaborators, by keyword
+        self,
+        caller: CallerIdentity,
+        addresses_of: Callable[[str], Sequence[str]],
+        breaker: CircuitBreaker,
+        *,
+        tls: ssl.SSLContext | None = None,
+        dialler: RelayDialler | None = None,
+        is_there: VerifyAddress = trust_any_address,
+        find_pin: FindPin = no_pin,
+        find_tls_fault: Callable[[str], TlsFailure | None] = lambda _address: None,
+        lane: Lane = Lane.CONTROL,
+    ) -> None:
+        """`addresses_of` gives a node's addresses as HOST:PORT, best first; with `tls`, nodes are called over https.
+
+        `dialler` reaches nodes that cannot be dialled; None: they cannot be called. `is_there` returns whether a node
+        has proven that it is at an address. `find_pin` takes the name of a node. An instance serves one `lane`.
+        `find_tls_fault` explains a failed proof at an address.
+        """
+        self._caller = caller
+        self._get_addresses = addresses_of
+        self._breaker = breaker
+        self.tls = tls
+        self._is_relaying = dialler is not None
+        self._verify_address = is_there
+        self._http = HttpClient(tls, per_node_max=CONNECTIONS_PER_NODE_MAX, dialler=dialler, lane=lane)
+        self._find_pin = find_pin
+        self._find_tls_fault = find_tls_fault
+        self._offsets: OrderedDict[str, float] = OrderedDict()  # seconds by which a node's clock is ahead
+        self._error_codes: OrderedDict[str, frozenset[str]] = (
+            OrderedDict()
+        )  # codes of the error of the latest failed call
+        self._failed: OrderedDict[str, None] = OrderedDict()  # nodes, since `pop_failed_nodes` was called
+        self._unproven_at: OrderedDict[str, float] = OrderedDict()  # when such a failure counted last
+        self._good_address: OrderedDict[str, tuple[str, float]] = (
+            OrderedDict()
+        )  # the address that answered last, until when
+
+    async def __aenter__(self) -> Self:
+        await self._http.__aenter__()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._http.__aexit__()
+
+    def reset_breaker(self, node: str) -> None:
+        """Reset the circuit breaker of a node that has restarted, so that it is called at once."""
+        self._breaker.forget(node)
+
+    def pop_failed_nodes(self) -> frozenset[str]:
+        """The nodes to which a call has timed out or lost its connection since this was last asked."""
+        failed, self._failed = self._failed, OrderedDict()
+        return frozenset(failed)
+
+    async def request(
+        self, node: str, method: str, path: str, body: bytes = b"", *, timeout_s: float, bytes_max: int
+    ) -> bytes:
+        """Send a request and return the response body, of at most `bytes_max` bytes.
+
+        `path` includes the query and is sent unchanged. Raises a CallError, as the module docstring lists them.
+        """
+        async with self.open_response(NodeRequest(node, method, path, body, timeout_s=timeout_s)) as response:
+            return await _read_body(node, response, bytes_max)
+
+    @asynccontextmanager
+    async def fetch_range(
+        self,
+        node: str,
+        path: str,
+        first: int,
+        stop: int,
+        *,
+        timeout_s: float,
+        silence_s: float,
+        wait_s: int = 0,
+        encoding: ContentEncoding | None = None,
+    ) -> AsyncIterator[AsyncIterator[bytes]]:
+        """Download the bytes first..stop-1 of a file, in parts as they arrive; CallError also while they are read.
+
+        With `wait_s` the node also sends a file that it is still fetching, and waits that long for each chunk. Fewer
+        bytes arrive if the file is shorter or the node stops early: the caller has to count them.
+        """
+        headers = {"Range": f"bytes={first}-{stop - 1}"} | ({"Prefer": f"wait={wait_s}"} if wait_s else {})
+        headers |= {} if encoding is None else {"Accept-Encoding": encoding.name}
+        async with self.open_response(NodeRequest(node, "GET", path, b"", headers, timeout_s, silence_s)) as response:
+            if response.status != 206:
+                raise CallRefusedError(
+                    node, response.status, "no_range", "its response is missing the requested range", {}
+                )
+            if encoding is not None and response.headers.get("Content-Encoding") == encoding.name:
+                yield encoding.decode(_iter_body(node, response, stop - first + FRAMING_BYTES_MAX), stop - first)
+            else:
+                yield _iter_body(node, response, stop - first)
+
+    async def open_websocket(
+        self, node: str, target: str, *, timeout_s: float, bytes_max: int
+    ) -> aiohttp.ClientWebSocketResponse:
+        """Open a WebSocket to a node, whose messages have at most `bytes_max` bytes; CallError if that fails.
+
+        The circuit breaker has no say: callers have their own pauses.
+        """
+        call, reasons = NodeRequest(node, "GET", target), ["its address is not known"]
+        try:
+            async with asyncio.timeout(timeout_s):
+                for address in self._list_addresses(node):
+                    if not await self._can_call_address(node, address):
+                        reasons.append(f"{address}: {UNPROVEN}")
+                        continue
+                    headers, pin = {ENVELOPE_HEADER: self._sign_request(call)}, self._find_pin(node)
+                    try:
+                        return await self._http.open_websocket(
+                            address, target, headers=headers, bytes_max=bytes_max, pin=pin
+                        )
+                    except aiohttp.WSServerHandshakeError:
+                        await self._send_with_clock_retry(call)  # tells why, and what the node's clock says
+                        reasons.append(f"{address}: it did not open a WebSocket")
+                    except (aiohttp.ClientError, OSError) as error:
+                        reasons += _describe_failure(address, error, reasons[1:])
+        except TimeoutError:
+            raise CallTimeoutError(node, f"no connection in {timeout_s:g} s") from None
+        raise UnreachableError(node, "; ".join(reasons[1:] or reasons))
+
+    @asynccontextmanager
+    async def open_response(self, call: NodeRequest) -> AsyncIterator[aiohttp.ClientResponse]:
+        """A response whose body the caller reads within the block and the call's timeout; CallError also inside it."""
+        node, limit = call.node, asyncio.timeout(call.timeout_s)
+        if not self._breaker.can_execute(node):
+            reason = self._breaker.reason(node).removeprefix(f"{node}: ")
+            text = f"it failed to respond several times and is temporarily skipped ({reason})"
+            raise UnreachableError(node, text, self._error_codes.get(node, frozenset()))
+        try:
+            async with limit, _releasing_connection(await self._send_with_clock_retry(call)) as response:
+                yield response
+        except TimeoutError:
+            if not limit.expired():
+                raise
+            self._record_failure(node, f"no complete response within {call.timeout_s:g} s")
+            raise CallTimeoutError(node, f"no complete response within {call.timeout_s:g} s") from None
+        except (UnreachableError, CallTimeoutError) as error:
+            if self._counts_for_breaker(error):
+                self._record_failure(node, str(error))
+            _put_lru(self._error_codes, node, error.codes)
+            raise
+        except CallError:
+            self._breaker.record_success(node)
+            raise
+        self._breaker.record_success(node)
+
+    def _record_failure(self, node: str, reason: str) -> None:
+        self._breaker.record_failure(node, reason)
+        _put_lru(self._failed, node, None)
+
+    def _counts_for_breaker(self, error: CallError) -> bool:
+        """Whether a failure counts for the circuit breaker."""
+        if not isinstance(error, UnverifiedAddressError):
+            return True
+        now = asyncio.get_running_loop().time()
+        if now < self._unproven_at.get(error.node, -math.inf) + UNPROVEN_S:
+            return False
+        _put_lru(self._unproven_at, error.node, now)
+        return True
+
+    async def _send_with_clock_retry(self, call: NodeRequest) -> aiohttp.ClientResponse:
+        """Send a call; if it is refused because of its date, send it once more, dated by the other node's clock."""
+        try:
+            return await self._try_addresses(call)
+        except CallRefusedError as refused:
+            if not self._update_clock_offset(call.node, refused):
+                raise
+        return await self._try_addresses(call)
+
+    def _update_clock_offset(self, node: str, refused: CallRefusedError) -> bool:
+        """Whether a refusal gives a new clock offset to retry with; CallRefusedError if the clocks are too far apart."""
+        theirs = refused.details.get("server_time")
+        if refused.code != "clock_off" or isinstance(theirs, bool) or not isinstance(theirs, int | float):
+            return False
+        offset_s = theirs - self._caller.wall()
+        if not abs(offset_s) <= OFFSET_MAX_S:
+            raise CallRefusedError(
+                node,
+                refused.status,
+                refused.code,
+                f"its clock differs from this node's by {offset_s:.0f} s; synchronize both with a time server",
+                refused.details,
+            ) from None
+        if abs(offset_s - self._offsets.get(node, 0.0)) < OFFSET_MIN_S:
+            return False  # the call was dated with this offset already
+        _put_lru(self._offsets, node, offset_s)
+        return True
+
+    async def _try_addresses(self, call: NodeRequest) -> aiohttp.ClientResponse:
+        """The response from the first address that gives one; Unreachable if none does."""
+        node, reasons, codes = call.node, list[str](), set[str]()
+        addresses, failure = self._list_addresses(node), UnreachableError
+        if not addresses:
+            raise UnreachableError(node, "its address is not known")
+        for address in addresses:
+            if not await self._can_call_address(node, address):
+                code, reason = self._find_tls_fault(address) or ("", f"{address}: {UNPROVEN}")
+                reasons.append(reason)
+                codes.add(code)
+                failure = UnverifiedAddressError
+                continue
+            try:
+                response = await self._send_to_address(call, address)
+            except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
+                reasons += _describe_failure(address, error, reasons)
+                codes.add(classify_tls_error(error))
+            except (aiohttp.ClientError, OSError) as error:
+                reasons.append(f"{address}: {describe_client_error(error)}")
+                if call.method not in IDEMPOTENT_METHODS:
+                    break  # the node may have carried it out
+            except CallRefusedError as error:
+                if error.code not in WRONG_NODE_CODES:
+                    raise
+                reasons.append(f"{address}: {one_line(str(error))}")
+                codes |= error.codes
+            else:
+                self._record_good_address(node, address)
+                return response
+        raise failure(node, "; ".join(reasons), frozenset(codes - {""}))
+
+    def _list_addresses(self, node: str) -> list[str]:
+        """The addresses at which a node is called, in this order."""
+        relayed = [f"{node}:{RELAYED_PORT}"] if self._is_relaying else []
+        good, until_s = self._good_address.get(node, ("", 0.0))
+        is_good = asyncio.get_running_loop().time() < until_s
+        return sorted([*self._get_addresses(node), *relayed], key=lambda it: not (is_good and it == good))
+
+    async def _can_call_address(self, node: str, address: str) -> bool:
+        return _is_relayed(address) or await self._verify_address(node, address)
+
+    def _record_good_address(self, node: str, address: str) -> None:
+        now, (good, until_s) = asyncio.get_running_loop().time(), self._good_address.get(node, ("", 0.0))
+        if address != good or now >= until_s:
+            _put_lru(self._good_address, node, (address, now + RELAYED_S if _is_relayed(address) else math.inf))
+
+    async def _send_to_address(self, call: NodeRequest, address: str) -> aiohttp.ClientResponse:
+        """The response from one address; CallRefusedError for an error status, with what the body says."""
+        response = await self._http.send(
+            call.method,
+            address,
+            call.target,
+            call.body,
+            limits=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_S, sock_read=call.silence_s),
+            headers=call.headers,
+            signing=self._signing_middleware(call),
+            pin=self._find_pin(call.node),
+        )
+        if response.status == 101 or 200 <= response.status < 300:
+            return response
+        try:
+            content = await _read_body(call.node, response, ERROR_BYTES_MAX)
+        except ResponseTooLargeError:
+            content = b""
+        finally:
+            response.close()
+        raise _parse_refusal(call.node, response.status, content)
+
+    def _signing_middleware(self, call: NodeRequest) -> aiohttp.ClientMiddlewareType:
+        """A client middleware that signs a request each time it is sent."""
+
+        async def send(request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+            request.headers[ENVELOPE_HEADER] = self._sign_request(call)
+            return await handler(request)
+
+        return send
+
+    def _sign_request(self, call: NodeRequest) -> str:
+        caller = self._caller
+        return sign_request(
+            SignedRequestParts.of(call.method, call.target, call.body),
+            caller.node,
+            Recipient(call.node, caller.cluster_id(), caller.epoch()),
+            caller.key,
+            now=caller.wall() + self._offsets.get(call.node, 0.0),
+            nonce=caller.nonce(),
+        )
+
+
+@asynccontextmanager
+async def _releasing_connection(response: aiohttp.ClientResponse) -> AsyncIterator[aiohttp.ClientResponse]:
+    """At the end, return the response's connection to the pool, or close it if part of the body is unread."""
+    try:
+        yield response
+    finally:
+        if response.content.at_eof():
+            response.release()
+        else:
+            response.close()
+
+
+def _is_relayed(address: str) -> bool:
+    return address.endswith(f":{RELAYED_PORT}")
+
+
+def _describe_failure(address: str, error: Exception, others: Sequence[str]) -> list[str]:
+    """Why the connection failed; failed relays are mentioned only for a node without an address."""
+    if _is_relayed(address):
+        return [] if others else [f"through other nodes: {describe_client_error(error)}"]
+    return [f"{address}: {describe_client_error(error)}"]
+
+
+def _put_lru(known: OrderedDict[str, T], node: str, value: T) -> None:
+    known[node] = value
+    known.move_to_end(node)
+    while len(known) > NODES_MAX:
+        known.popitem(last=False)
+
+
+async def _read_body(node: str, response: aiohttp.ClientResponse, bytes_max: int) -> bytes:
+    content = bytearray()
+    async for part in _iter_body(node, response, bytes_max):
+        content += part
+    return bytes(content)
+
+
+async def _iter_body(node: str, response: aiohttp.ClientResponse, bytes_max: int) -> AsyncIterator[bytes]:
+    """The parts of a body; ResponseTooLargeError if they exceed `bytes_max` bytes."""
+    try:
+        async for part in iter_body_chunks(response, bytes_max):
+            yield part
+    except BodyTooLargeError as error:
+        raise ResponseTooLargeError(node, f"an answer of {error}") from None
+    except TimeoutError:
+        raise CallTimeoutError(node, "its response stalled") from None
+    except (aiohttp.ClientError, OSError) as error:
+        raise UnreachableError(node, f"the connection was lost ({one_line(str(error))})") from error
+
+
+def _parse_refusal(node: str, status: int, content: bytes) -> CallRefusedError:
+    """The error in the body of a refusal, or a general one if the body has none."""
+    body = parse_error_body(content)
+    if body is None:
+        return CallRefusedError(
+            node, status, "error", "it refused the request with a response that this version does not understand", {}
+        )
+    return CallRefusedError(node, status, body.code[:100], one_line(body.message), body.details)

@@ -1,0 +1,165 @@
+"""MemberSocket: small frames between two members of the cluster over a WebSocket, with or without TLS.
+
+The caller's signed request proves who it is; its query has a fresh X25519 key. The called node answers with a fresh key
+too, signed with its own. Both derive a secret for each direction, and every frame carries a tag made with the sender's
+secret and the number of the frame. So nobody on the network path can change, repeat or add a frame.
+"""
+
+import asyncio
+import hmac
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from hashlib import blake2b
+from typing import NamedTuple
+
+import aiohttp
+from aiohttp import web
+from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
+
+from p2p.auth.node_key import NodeKey, verify_signature
+
+DOMAIN = b"ringrift-member-socket/1"
+KEY_BYTES = 32
+TAG_BYTES = 16
+WAITING_MAX = 512  # frames that wait to be sent; a peer that reads so slowly is disconnected
+HELLO_S = 3.0  # for the first frame of the called node
+CLOSE_S = 1.0  # for the peer's farewell
+
+WebSocket = web.WebSocketResponse | aiohttp.ClientWebSocketResponse
+
+
+class MemberSocketError(Exception):
+    """The peer is not who it should be, or the connection is gone."""
+
+
+class HandshakeParties(NamedTuple):
+    """Who is connected with whom."""
+
+    cluster_id: str
+    caller: str
+    called: str
+
+
+class EphemeralKey:
+    """This end's share of a new connection's secrets."""
+
+    def __init__(self) -> None:
+        self._private = X25519PrivateKey.generate()
+        self.public = self._private.public_key().public_bytes_raw()
+
+    def derive_shared_secret(self, theirs: bytes) -> bytes:
+        """What only the two ends can compute; ValueError for a key that is none."""
+        return self._private.exchange(X25519PublicKey.from_public_bytes(theirs))
+
+
+class FrameAuthenticator:
+    """Adds tags to the frames that this end sends, and checks those that it receives."""
+
+    def __init__(self, shared: bytes, transcript: bytes, *, is_caller: bool) -> None:
+        derived = blake2b(shared + transcript, digest_size=2 * KEY_BYTES).digest()
+        keys = derived[:KEY_BYTES], derived[KEY_BYTES:]
+        self._out, self._in = keys if is_caller else reversed(keys)
+        self._sent = self._received = 0
+
+    def sign_frame(self, content: bytes) -> bytes:
+        """The next frame."""
+        self._sent += 1
+        return _compute_mac(self._out, self._sent, content) + content
+
+    def verify_frame(self, frame: bytes) -> bytes | None:
+        """The content of the next frame; None if the peer has not sent it, or not as the next one."""
+        self._received += 1
+        content = frame[TAG_BYTES:]
+        return (
+            content if hmac.compare_digest(frame[:TAG_BYTES], _compute_mac(self._in, self._received, content)) else None
+        )
+
+
+class MemberSocket:
+    """One end of an open connection."""
+
+    def __init__(self, socket: WebSocket, tags: FrameAuthenticator) -> None:
+        self._socket = socket
+        self._tags = tags
+        self._waiting: deque[bytes] = deque()
+        self._wake = asyncio.Event()
+        self._tasks: tuple[asyncio.Task[None], ...] = ()
+
+    def send(self, content: bytes) -> None:
+        """Send a frame soon, without waiting."""
+        if len(self._waiting) >= WAITING_MAX:
+            self.close()
+            return
+        self._waiting.append(self._tags.sign_frame(content))
+        self._wake.set()
+
+    def close(self) -> None:
+        """End `run`."""
+        for task in self._tasks:
+            task.cancel()
+
+    async def run(self, received: Callable[[bytes], None]) -> None:
+        """Call `received` with each frame until either end closes the connection."""
+        self._tasks = (asyncio.create_task(self._read_loop(received)), asyncio.create_task(self._write_loop()))
+        try:
+            done, _ = await asyncio.wait(self._tasks, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            self.close()
+            await asyncio.wait(self._tasks)
+            await self._socket.close()
+        for task in done:
+            if not task.cancelled() and (error := task.exception()) is not None:
+                raise error
+
+    async def _read_loop(self, received: Callable[[bytes], None]) -> None:
+        async for message in self._socket:
+            content = self._tags.verify_frame(message.data) if message.type is aiohttp.WSMsgType.BINARY else None
+            if content is None:
+                return
+            received(content)
+
+    async def _write_loop(self) -> None:
+        with suppress(ConnectionError, aiohttp.ClientError):
+            while True:
+                while self._waiting:
+                    await self._socket.send_bytes(self._waiting.popleft())
+                self._wake.clear()
+                await self._wake.wait()
+
+
+async def server_handshake(socket: WebSocket, parties: HandshakeParties, key: NodeKey, theirs: bytes) -> MemberSocket:
+    """Prove to a caller who this node is; ValueError if `theirs`, the key in its query, is none."""
+    own = EphemeralKey()
+    shared, transcript = own.derive_shared_secret(theirs), _build_transcript(parties, theirs, own.public)
+    await socket.send_bytes(own.public + key.sign(transcript))
+    return MemberSocket(socket, FrameAuthenticator(shared, transcript, is_caller=False))
+
+
+async def client_handshake(
+    socket: WebSocket, parties: HandshakeParties, own: EphemeralKey, public: bytes
+) -> MemberSocket:
+    """Wait for the proof that the called node has the private key to `public`; MemberSocketError without it."""
+    try:
+        async with asyncio.timeout(HELLO_S):
+            message = await socket.receive()
+    except TimeoutError:
+        raise MemberSocketError(f"{parties.called}: no handshake response within {HELLO_S:g} s") from None
+    hello = message.data if message.type is aiohttp.WSMsgType.BINARY else b""
+    theirs, transcript = hello[:KEY_BYTES], _build_transcript(parties, own.public, hello[:KEY_BYTES])
+    if len(theirs) != KEY_BYTES or not verify_signature(public, transcript, hello[KEY_BYTES:]):
+        raise MemberSocketError(f"{parties.called}: this address now belongs to another node")
+    try:
+        return MemberSocket(socket, FrameAuthenticator(own.derive_shared_secret(theirs), transcript, is_caller=True))
+    except ValueError:
+        raise MemberSocketError(f"{parties.called}: its handshake response contains an invalid key") from None
+
+
+def _build_transcript(parties: HandshakeParties, caller_key: bytes, called_key: bytes) -> bytes:
+    """What the called node signs; every field with its length, so no two greetings have the same bytes."""
+    fields = (DOMAIN, *(text.encode() for text in parties), caller_key, called_key)
+    return b"".join(len(it).to_bytes(2) + it for it in fields)
+
+
+def _compute_mac(secret: bytes, number: int, content: bytes) -> bytes:
+    return blake2b(number.to_bytes(8) + content, key=secret, digest_size=TAG_BYTES).digest()

@@ -1,0 +1,192 @@
+"""RelayClient: how a node uses others as relays, to call nodes that it cannot dial and to be called itself.
+
+relay_server.py has the part in the middle. A relay is asked in plain HTTP, even in a cluster with TLS: the requests are signed
+and hold no secret, and what is sent through the connection afterwards is encrypted from end to end.
+"""
+
+import asyncio
+import socket
+from collections import Counter
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import Self
+
+from managers.runtime.circuit_breaker import CircuitBreaker
+from managers.runtime.every import wait_for_tick
+from managers.state.cluster_state import ClusterState
+from managers.state.ports import BusyError, StateSource
+from p2p.auth.traffic_lanes import Lane
+from p2p.transport.client.signed_calls import (
+    CallerIdentity,
+    CallError,
+    CallRefusedError,
+    NodeRequest,
+    SignedClient,
+    UnreachableError,
+    VerifyAddress,
+    trust_any_address,
+)
+from p2p.transport.relay_server import (
+    NOT_PARKED,
+    READY,
+    RelayServer,
+    Throttle,
+    detach_socket,
+    enable_keepalive,
+    find_own_relays,
+    find_rented_relays,
+)
+from p2p.transport.server.acceptor import peek_first_byte
+from p2p.transport.server.error_responses import RequestError
+from p2p.transport.tls.contexts import RelayedNodeVerifier
+
+PARKED_AT = 3  # own relays, and for a guest as many rented ones
+PARKED_EACH = 2  # connections; a new one takes two round trips
+TRIED_MAX = 8  # relays, in their order: some may be switched off or of an older version
+BUSY_S = 5.0  # before a relay is asked again that is full or did not answer
+OLD_S = 60.0  # before one of an older version is asked again
+POLL_S = 2.0  # between two looks for a relay
+REQUEST_S = 5.0
+RANK_CHECK_S = 15.0  # between two checks that callers still try the relay of a parked connection
+UPGRADE = {"Connection": "Upgrade", "Upgrade": "tcp"}
+
+Serve = Callable[[socket.socket, str], None]  # takes a connection, and the name of its relay
+FindRelays = Callable[[str, ClusterState], list[str]]
+
+
+class RelayClient:
+    """The relays that a node uses, and its own work as one (`relay`); `async with` opens and closes the client."""
+
+    def __init__(
+        self,
+        caller: CallerIdentity,
+        addresses_of: Callable[[str], Sequence[str]],
+        source: StateSource,
+        trust: RelayedNodeVerifier | None = None,
+        pace: Throttle | None = None,
+        is_there: VerifyAddress = trust_any_address,
+    ) -> None:
+        """`trust` verifies the certificates of nodes that are called through relays; None: plain HTTP.
+
+        `pace` limits what this node copies for others; `is_there` is that of SignedClient.
+        """
+        self.relay = RelayServer(pace)
+        self.trust = trust
+        self.serve: Serve | None = None  # the server of this node, which gets the connections that others use
+        self._node = caller.node
+        self._source = source
+        self._calls = {
+            lane: SignedClient(caller, addresses_of, CircuitBreaker(reset_timeout_seconds=BUSY_S), is_there=is_there)
+            for lane in Lane
+        }
+        self._refused: dict[tuple[str, Lane], float] = {}  # until when a relay is not asked, in the event loop's time
+        self._parked_by_relay = Counter[str]()  # connections by relay, also those that are about to be parked
+        self.parked = 0  # connections through which others can call this node
+        self._last_good_relay: dict[tuple[str, Lane], str] = {}  # the relay that last had a connection, by node
+
+    async def __aenter__(self) -> Self:
+        for calls in self._calls.values():
+            await calls.__aenter__()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        for calls in self._calls.values():
+            await calls.__aexit__()
+
+    async def dial(self, node: str, lane: Lane = Lane.CONTROL) -> socket.socket:
+        """A TCP connection to a node through the first relay that has one; OSError if none has.
+
+        File traffic prefers rented relays, and control traffic the owner's.
+        """
+        relays = [
+            *self._list_usable_relays(find_own_relays, node, lane),
+            *self._list_usable_relays(find_rented_relays, node, lane),
+        ]
+        good, prefers_rented = self._last_good_relay.get((node, lane)), lane is Lane.FILE
+        is_guest = self._source.state.is_guest
+        relays.sort(key=lambda relay: (relay != self._node and is_guest(relay) != prefers_rented, relay != good))
+        for relay in relays:
+            try:
+                if relay == self._node:
+                    connection = await self.relay.claim_connection(node, lane)
+                else:
+                    connection = await self._open_tunnel(relay, f"/cluster/relay/{node}?lane={lane}", lane)
+            except (CallError, RequestError, BusyError):
+                continue
+            self._last_good_relay[node, lane] = relay
+            return connection
+        raise OSError(0, f"it has no relay connection at {', '.join(relays) or 'another node'}")
+
+    async def run(self, is_needed: Callable[[], bool]) -> None:
+        """Work as a relay, and park connections at others while `is_needed`, until cancelled."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self.relay.run())
+            tasks.create_task(self._drop_non_members_loop())
+            for _ in range(PARKED_AT * PARKED_EACH):
+                tasks.create_task(self._keep_connection_parked(find_own_relays, is_needed))
+                if self._source.state.is_guest(self._node):
+                    tasks.create_task(self._keep_connection_parked(find_rented_relays, is_needed))
+
+    async def _drop_non_members_loop(self) -> None:
+        while True:
+            await wait_for_tick(POLL_S)
+            self.relay.drop_non_members({*self._source.state.members, *self._source.state.invitations})
+
+    async def _keep_connection_parked(self, find: FindRelays, is_needed: Callable[[], bool]) -> None:
+        """Keep one connection parked, at the first relay that takes it."""
+        while True:
+            relay = self._find_free_relay(find) if is_needed() else None
+            if relay is None or self.serve is None or not await self._park_connection(find, relay, self.serve):
+                await wait_for_tick(POLL_S)
+
+    def _find_free_relay(self, find: FindRelays) -> str | None:
+        relays = self._list_usable_relays(find, self._node, Lane.CONTROL)
+        return next((relay for relay in relays if self._parked_by_relay[relay] < PARKED_EACH), None)
+
+    async def _park_connection(self, find: FindRelays, relay: str, serve: Serve) -> bool:
+        """Park a connection until another node uses it, and serve it then; False if that fails."""
+        self._parked_by_relay[relay] += 1
+        try:
+            with await self._open_tunnel(relay, "/cluster/relay") as connection:
+                enable_keepalive(connection)
+                await asyncio.get_running_loop().sock_sendall(connection, READY)
+                is_used = await self._wait_until_used(connection, find, relay)
+                if is_used:
+                    serve(connection, relay)  # detaches it
+                return is_used
+        except (CallError, OSError):
+            return False
+        finally:
+            self._parked_by_relay[relay] -= 1
+
+    async def _wait_until_used(self, connection: socket.socket, find: FindRelays, relay: str) -> bool:
+        """Wait until another node uses a parked connection; False if the relay closes it or new members outrank it."""
+        self.parked += 1
+        try:
+            while True:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(RANK_CHECK_S):
+                        return bool(await peek_first_byte(connection))
+                is_paused = self._refused.get((relay, Lane.CONTROL), 0.0) > asyncio.get_running_loop().time()
+                if not is_paused and relay not in self._list_usable_relays(find, self._node, Lane.CONTROL):
+                    return False
+        finally:
+            self.parked -= 1
+
+    def _list_usable_relays(self, find: FindRelays, node: str, lane: Lane) -> list[str]:
+        now, relays = asyncio.get_running_loop().time(), find(node, self._source.state)
+        return [relay for relay in relays if self._refused.get((relay, lane), now) <= now][:TRIED_MAX]
+
+    async def _open_tunnel(self, relay: str, path: str, lane: Lane = Lane.CONTROL) -> socket.socket:
+        """Send a request that a relay answers with 101, and take over the connection; CallError."""
+        request = NodeRequest(relay, "GET", path, headers=UPGRADE, timeout_s=REQUEST_S)
+        try:
+            async with self._calls[lane].open_response(request) as response:
+                if response.connection is None or response.connection.transport is None:
+                    raise UnreachableError(relay, "it responded without opening a relay connection")
+                return detach_socket(response.connection.transport)
+        except CallError as error:
+            if not (isinstance(error, CallRefusedError) and error.code == NOT_PARKED):
+                pause_s = OLD_S if isinstance(error, CallRefusedError) and error.status < 500 else BUSY_S
+                self._refused[relay, lane] = asyncio.get_running_loop().time() + pause_s
+            raise

@@ -1,0 +1,136 @@
+"""ConnectionSlots: decides which connections of a port keep their place when it is full. Pure.
+
+Every member of the cluster has reserved slots in each lane, which nobody else can take. A connection moves there with
+its first signed request. All other connections share the remaining places.
+
+A new connection always gets a shared place as long as another one is idle. Strangers are evicted first, starting with
+the longest idle. So strangers with many idle connections cannot lock out cluster members, the cluster's users, local
+programs or `/health` checks.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from itertools import chain
+
+from p2p.auth.principals import always_valid
+from p2p.auth.traffic_lanes import Lane
+
+
+@dataclass(frozen=True, slots=True)
+class ConnectionLimits:
+    """Connection caps and timeouts."""
+
+    total: int = 256  # shared places
+    per_site: int = 32  # shared places of an IPv4 address, or of 64 bits of an IPv6 address
+    per_member: int = 16  # in each lane; a member opens up to 6 to each address of a node
+    headers_s: float = 20.0  # from the start or the last byte sent, until all headers of the next request have arrived
+    handshake_s: float = 10.0  # of TLS
+    reader_s: float = 30.0  # how long a client may read nothing of a response that waits for it
+
+
+@dataclass(slots=True, eq=False)
+class ConnectionSlot:
+    """The place of one connection."""
+
+    site: str  # see `rate_limit_key`
+    abort: Callable[[], object] = always_valid  # closes the connection at once
+    busy: bool = False  # a request is being answered
+    known: bool = False  # the latest request came from a caller with more than view-only access
+    is_valid: Callable[[], bool] = always_valid  # whether the credential of the latest request is still valid
+    was_invalid: bool = False  # it was not valid at the latest check
+    member: tuple[str, Lane] | None = None  # whose place it is; None: a shared one
+
+
+class ConnectionSlots:
+    """The places of all open connections of a port."""
+
+    def __init__(self, limits: ConnectionLimits, members: Callable[[], int] = int) -> None:
+        """`members` returns the size of the cluster."""
+        self._limits = limits
+        self._members = members
+        # by member, None for the shared places; the connection whose latest request is the oldest comes first
+        self._slots: defaultdict[tuple[str, Lane] | None, dict[ConnectionSlot, None]] = defaultdict(dict)
+        self._sites: Counter[str] = Counter()  # shared places only
+
+    def __len__(self) -> int:
+        return sum(map(len, self._slots.values()))
+
+    def acquire(self, slot: ConnectionSlot) -> tuple[bool, ConnectionSlot | None]:
+        """Whether a new connection gets a shared place, and the connection that has to be closed for it, if any.
+
+        There is one more for each member, because all of them connect to a new leader at the same time.
+        """
+        shared, spare = self._slots[None], self._members()
+        if self._sites[slot.site] >= self._limits.per_site + spare:
+            evicted = _choose_slot_to_evict(it for it in shared if it.site == slot.site)
+        elif len(shared) >= self._limits.total + spare:
+            evicted = _choose_slot_to_evict(shared)
+        else:
+            self._add_slot(slot)
+            return True, None
+        if evicted is not None:
+            self.release(evicted)
+            self._add_slot(slot)
+        return evicted is not None, evicted
+
+    def assign_to_member(self, member: str, slot: ConnectionSlot, lane: Lane = Lane.CONTROL) -> ConnectionSlot | None:
+        """Move a connection to the places of the member that uses it; returns a connection to close for it, if any.
+
+        It stays in its shared place if all places of the member are busy.
+        """
+        if slot not in self._slots[None]:
+            return None
+        evicted = None
+        if len(self._slots[member, lane]) >= self._limits.per_member:
+            if (evicted := _choose_slot_to_evict(self._slots[member, lane])) is None:
+                return None
+            self.release(evicted)
+        self.release(slot)
+        slot.member = member, lane
+        self._add_slot(slot)
+        return evicted
+
+    def release(self, slot: ConnectionSlot) -> None:
+        """Free the place of a connection that has ended; once is enough."""
+        slots = self._slots.get(slot.member, {})
+        if slot not in slots:
+            return
+        del slots[slot]
+        if not slots:
+            del self._slots[slot.member]
+        if slot.member is None:
+            self._sites[slot.site] -= 1
+            if not self._sites[slot.site]:
+                del self._sites[slot.site]
+
+    def mark_idle(self, slot: ConnectionSlot) -> None:
+        """Note that a connection is idle from now on."""
+        slots = self._slots.get(slot.member, {})
+        if slot in slots:
+            del slots[slot]
+            slots[slot] = None
+
+    def find_revoked(self) -> list[ConnectionSlot]:
+        """The connections to close because their credential was revoked before the previous call.
+
+        In between a client still gets its answer, such as a node that learns in this way that it was removed.
+        """
+        found = []
+        for slot in chain.from_iterable(self._slots.values()):
+            is_valid = slot.is_valid()
+            if slot.was_invalid and not is_valid:
+                found.append(slot)
+            slot.was_invalid = not is_valid
+        return found
+
+    def _add_slot(self, slot: ConnectionSlot) -> None:
+        self._slots[slot.member][slot] = None
+        if slot.member is None:
+            self._sites[slot.site] += 1
+
+
+def _choose_slot_to_evict(slots: Iterable[ConnectionSlot]) -> ConnectionSlot | None:
+    """The connection that makes room first; None if all are being used by authenticated callers."""
+    found = min(slots, key=lambda it: (it.known, it.busy), default=None)
+    return None if found is None or (found.known and found.busy) else found

@@ -1,0 +1,108 @@
+"""Logs refused requests, one line each, with a rate limit so that they cannot fill the disk.
+
+There is one token bucket for each peer and one for all of them. Refusals that get no line are counted, and a later line
+reports the count. Beyond PEERS_MAX peers, the one with the oldest refusal loses its bucket; its count is kept.
+"""
+
+import logging
+from collections import Counter, OrderedDict
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from p2p.auth.refusal import Refusal
+from p2p.transport.peer_address import rate_limit_key
+
+PEER_BURST = 20.0  # lines at once
+PEER_PER_S = 0.1
+ALL_BURST = 200.0
+ALL_PER_S = 1.0  # some 20 MB a day; the log files are rotated
+PEERS_MAX = 1024
+PATH_CHARS_MAX = 100
+METHOD_CHARS_MAX = 16
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class RateLimitBucket:
+    """A token bucket: `burst` lines at once, refilled with `per_s` lines per second."""
+
+    burst: float
+    per_s: float
+    left: float
+    at_s: float
+
+    def try_acquire(self, now: float) -> bool:
+        """Whether one more line may be written."""
+        self.left = min(self.burst, self.left + max(0.0, now - self.at_s) * self.per_s)
+        self.at_s = now
+        if self.left < 1:
+            return False
+        self.left -= 1
+        return True
+
+
+@dataclass(slots=True)
+class _PeerLogBudget:
+    bucket: RateLimitBucket
+    suppressed: int = 0
+
+
+class RefusalLog:
+    """Logs and counts refusals; `monotonic` gives seconds."""
+
+    def __init__(self, monotonic: Callable[[], float], *, peers_max: int = PEERS_MAX) -> None:
+        self._monotonic = monotonic
+        self._peers_max = peers_max
+        self._all = RateLimitBucket(ALL_BURST, ALL_PER_S, ALL_BURST, monotonic())
+        self._peers: OrderedDict[str, _PeerLogBudget] = OrderedDict()  # by peer, the latest at the end
+        self._suppressed = 0  # by peers that have lost their bucket
+        self.counts: Counter[str] = Counter()  # of all refusals, by code
+
+    def record(self, refusal: Refusal, method: str, target: str, address: str) -> None:
+        """Log a refusal, or only count it if the rate limit is reached."""
+        self.counts[refusal.code] += 1
+        now, site = self._monotonic(), rate_limit_key(address)
+        peer = self._get_peer_budget(site, now)
+        if not (peer.bucket.try_acquire(now) and self._all.try_acquire(now)):
+            peer.suppressed += 1
+            return
+        shown, cut = ascii(target[:PATH_CHARS_MAX]), "..." if len(target) > PATH_CHARS_MAX else ""
+        request = f"{ascii(method[:METHOD_CHARS_MAX])[1:-1]} {shown}{cut}"
+        logger.warning(
+            "refused %d %s: %s from %s%s",
+            refusal.status,
+            refusal.code,
+            request,
+            site,
+            _format_suppressed(peer.suppressed),
+        )
+        peer.suppressed = 0
+
+    def flush(self) -> None:
+        """Log the number of refusals that got no line; called periodically and at shutdown."""
+        count = self.suppressed_count
+        if count:
+            self._suppressed = 0
+            for peer in self._peers.values():
+                peer.suppressed = 0
+            logger.warning("refused %d more requests that were not logged individually", count)
+
+    @property
+    def suppressed_count(self) -> int:
+        """The number of refusals that are in no log line yet."""
+        return self._suppressed + sum(peer.suppressed for peer in self._peers.values())
+
+    def _get_peer_budget(self, site: str, now: float) -> _PeerLogBudget:
+        peer = self._peers.get(site)
+        if peer is None:
+            while len(self._peers) >= self._peers_max:
+                _, oldest = self._peers.popitem(last=False)
+                self._suppressed += oldest.suppressed
+            peer = self._peers[site] = _PeerLogBudget(RateLimitBucket(PEER_BURST, PEER_PER_S, PEER_BURST, now))
+        self._peers.move_to_end(site)
+        return peer
+
+
+def _format_suppressed(count: int) -> str:
+    return f" ({count} earlier ones were not logged)" if count else ""

@@ -1,0 +1,141 @@
+"""Reads PEM certificates and their chain, and keeps the TLS contexts up to date when those files change.
+
+New connections use the renewed files; open ones stay open. Raft and pinned connections rest on node keys, which do not
+expire.
+"""
+
+import base64
+import re
+import ssl
+import time
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+
+from p2p.auth.expiry_warnings import CertificateValidity, format_utc_time
+from p2p.auth.secret_reloader import SecretReloader
+from p2p.transport.tls.contexts import (
+    RelayedNodeVerifier,
+    RenewableContext,
+    create_server_context,
+    create_trusting_context,
+)
+from ringrift_core.config.environment import ConfigError
+
+PEM_BLOCK = re.compile(rb"-----BEGIN (?:X509 )?CERTIFICATE-----([^-]+)-----END")
+CHAIN_MAX = 10  # certificates; CAs that sign each other form a cycle
+NAME_CHARS_MAX = 100  # of a CA in a message
+
+
+def read_certificates(path: Path) -> list[bytes]:
+    """The certificates in a PEM file, as DER; ConfigError if it is unreadable, empty or truncated."""
+    try:
+        content = path.read_bytes()
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(path)
+        return [base64.b64decode(block) for block in PEM_BLOCK.findall(content)]
+    except (ssl.SSLError, ValueError) as error:
+        raise ConfigError(f"{path} is not a complete PEM certificate file") from error
+    except OSError as error:
+        raise ConfigError(f"{path} cannot be read ({error.strerror})") from error
+
+
+def parse_leaf(certificates: Sequence[bytes], path: Path) -> x509.Certificate:
+    """The first certificate of a file; ConfigError if it is malformed."""
+    try:
+        return x509.load_der_x509_certificate(certificates[0])
+    except (IndexError, ValueError, x509.InvalidVersion) as error:
+        raise ConfigError(f"{path} does not begin with a valid X.509 certificate") from error
+
+
+def build_chain(leaf: x509.Certificate, candidates: Sequence[bytes]) -> list[x509.Certificate]:
+    """A certificate and its issuers among `candidates`. Of several editions of a CA, the longest-lived one counts."""
+    chain = [leaf]
+    while len(chain) < CHAIN_MAX and chain[-1].issuer != chain[-1].subject:
+        issuer = max(_find_issuers(chain[-1], candidates), key=lambda ca: ca.not_valid_after_utc, default=None)
+        if issuer is None or issuer in chain:
+            break
+        chain.append(issuer)
+    return chain
+
+
+def _find_issuers(certificate: x509.Certificate, candidates: Sequence[bytes]) -> Iterator[x509.Certificate]:
+    name = certificate.issuer.public_bytes()
+    for der in candidates:
+        if name not in der:  # system bundles hold old roots about which the parser warns
+            continue
+        try:
+            issuer = x509.load_der_x509_certificate(der)
+            certificate.verify_directly_issued_by(issuer)
+        except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm, x509.InvalidVersion):
+            continue
+        yield issuer
+
+
+class ClientContext(RenewableContext):
+    """Verifies servers by their address, and through `relayed` nodes that have none."""
+
+    relayed: RelayedNodeVerifier
+
+
+class ReloadingTlsContexts:
+    """`server` presents the certificate; `client` trusts the CA file and the certificate's own file."""
+
+    def __init__(
+        self,
+        reloader: SecretReloader,
+        files: tuple[Path, Path] | None,
+        load_server: Callable[[Path, Path], ssl.SSLContext] = create_server_context,
+        wall: Callable[[], float] = time.time,  # noqa: TID251 - the clock by which OpenSSL verifies
+    ) -> None:
+        """`files` are certificate and key; None for a client only. Reads them; ConfigError if they cannot be used."""
+        self.server = RenewableContext(ssl.PROTOCOL_TLS_SERVER)
+        self.client = ClientContext(ssl.PROTOCOL_TLS_CLIENT)
+        self.client.relayed = RelayedNodeVerifier()
+        self.chain: tuple[CertificateValidity, ...] = ()  # of the certificate in use, then of its issuers
+        self._load_server = load_server
+        self._wall = wall
+        self._leaf: x509.Certificate | None = None
+        self._own: list[bytes] = []
+        self._authorities: list[bytes] = []
+        self._is_started = False
+        if (ca_file := ssl.get_default_verify_paths().cafile) is not None:  # SSL_CERT_FILE, or the system's bundle
+            reloader.watch_files("CA file", [Path(ca_file)], lambda: self._load_ca_file(Path(ca_file)), required=False)
+        if files is not None:
+            reloader.watch_files("TLS certificate or key", files, lambda: self._load_certificate(*files))
+        self._is_started = True
+        self._update_trust()
+
+    def _load_ca_file(self, path: Path) -> None:
+        self._authorities = read_certificates(path)
+        self._update_trust()
+
+    def _load_certificate(self, cert: Path, key: Path) -> None:
+        server, own = self._load_server(cert, key), read_certificates(cert)
+        leaf = parse_leaf(own, cert)
+        validity = _read_validity(leaf, is_leaf=True)
+        is_renewal = self._leaf is not None and leaf != self._leaf
+        if is_renewal and not validity.not_before <= self._wall() < validity.not_after:
+            raise ConfigError(
+                f"{cert} is valid only from {format_utc_time(validity.not_before)} to {format_utc_time(validity.not_after)}"
+            )
+        self.server.current, self._leaf, self._own = server, leaf, own
+        self._update_trust()
+
+    def _update_trust(self) -> None:
+        if not self._is_started:  # loading a system's CAs takes long enough to do it only once at the start
+            return
+        trusted = [*self._own, *self._authorities]  # from memory: one of the files may be half-written now
+        self.client.current = create_trusting_context(trusted)
+        if self._leaf is not None:
+            self.client.relayed.update_certificate(create_trusting_context(trusted), self._leaf)
+            chain = build_chain(self._leaf, trusted)
+            self.chain = tuple(_read_validity(link, is_leaf=link is self._leaf) for link in chain)
+
+
+def _read_validity(certificate: x509.Certificate, *, is_leaf: bool) -> CertificateValidity:
+    name = "TLS certificate" if is_leaf else f"CA certificate {certificate.subject.rfc4514_string()[:NAME_CHARS_MAX]}"
+    return CertificateValidity(
+        name, certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
+    )

@@ -1,0 +1,148 @@
+"""Loads the TLS contexts of a node from files, and warns if tokens would be sent without TLS.
+
+Servers accept TLS 1.2 and newer. The key file must not be encrypted or world-readable.
+"""
+
+import ipaddress
+import ssl
+import stat
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
+
+from p2p.auth.private_files import EXPOSED_ADVICE
+from ringrift_core.config.environment import ConfigError
+
+EVERYBODY_READS = 0o004
+
+
+def create_server_context(cert: Path, key: Path) -> ssl.SSLContext:
+    """The context of a server with this certificate; ConfigError says which file is wrong and what to do."""
+    for name, path in (("node.tls_cert", cert), ("node.tls_key", key)):
+        try:
+            with path.open("rb") as file:
+                file.read(1)
+            mode = path.stat().st_mode
+        except OSError as error:
+            raise ConfigError(f"{name}: {path} cannot be read ({error.strerror})") from error
+        if path == key and stat.S_IMODE(mode) & EVERYBODY_READS:
+            raise ConfigError(f"{name}: {path} is world-readable; {EXPOSED_ADVICE}")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    try:
+        context.load_cert_chain(cert, key, password=_reject_encrypted_key)
+    except ssl.SSLError as error:
+        if error.reason == "KEY_VALUES_MISMATCH":
+            raise ConfigError(f"node.tls_key: {key} does not match the certificate {cert}") from error
+        raise ConfigError(
+            f"node.tls_cert, node.tls_key: {cert} and {key} are not a valid PEM certificate and key pair "
+            f"({error.reason})"
+        ) from error
+    except ValueError as error:
+        raise ConfigError(f"node.tls_key: {key} is encrypted; save it without a password") from error
+    except OSError as error:  # replaced since the check above
+        raise ConfigError(f"node.tls_cert, node.tls_key: {cert} or {key} cannot be read ({error.strerror})") from error
+    return context
+
+
+def create_client_context(cert: Path | None = None) -> ssl.SSLContext:
+    """The context of a client that trusts the system's CAs and the certificates in a file.
+
+    If SSL_CERT_FILE is set, OpenSSL reads the CAs from there.
+    """
+    context = ssl.create_default_context()
+    if cert is not None:
+        context.load_verify_locations(cert)
+    return context
+
+
+def create_trusting_context(certificates: Sequence[bytes]) -> ssl.SSLContext:
+    """The context of a client that trusts the system's CAs and these DER certificates."""
+    context = create_client_context()
+    if certificates:
+        context.load_verify_locations(cadata=b"".join(certificates))
+    return context
+
+
+class RenewableContext(ssl.SSLContext):
+    """Hands each new connection to `current`, which can be replaced while listeners and pools hold this object.
+
+    A context cannot be renewed in place: it never forgets a CA, and a failed load leaves it without a matching key.
+    """
+
+    current: ssl.SSLContext
+
+    def wrap_bio(self, *args: Any, **kwargs: Any) -> ssl.SSLObject:  # noqa: ANN401 - passed on
+        """Start a connection of asyncio."""
+        return self._current_context().wrap_bio(*args, **kwargs)
+
+    def wrap_socket(self, *args: Any, **kwargs: Any) -> ssl.SSLSocket:  # noqa: ANN401 - passed on
+        """Start a blocking connection."""
+        return self._current_context().wrap_socket(*args, **kwargs)
+
+    def _current_context(self) -> ssl.SSLContext:
+        context = self.current
+        if context.sni_callback is not self.sni_callback:
+            context.sni_callback = self.sni_callback
+        return context
+
+
+class RelayedNodeVerifier:
+    """Verifies nodes without an address: their certificate is that of this node, which all share, or has their name."""
+
+    def __init__(self, cert: Path | None = None) -> None:
+        """Without `cert` nobody is trusted until `update_certificate` is called."""
+        self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        self._own: frozenset[object] = frozenset()
+        if cert is not None:
+            self.update_certificate(create_client_context(cert), x509.load_pem_x509_certificate(cert.read_bytes()))
+
+    def update_certificate(self, context: ssl.SSLContext, own: x509.Certificate) -> None:
+        """Take over a new client context, and this node's certificate."""
+        context.check_hostname = False
+        self.context, self._own = context, _read_subject_names(own.public_bytes(Encoding.DER))
+
+    def is_valid_for_node(self, connection: ssl.SSLObject, node: str) -> bool:
+        """Whether the certificate of a connection, which `context` has verified, is that of a node."""
+        names = {str(it[1]).lower() for it in (connection.getpeercert() or {}).get("subjectAltName", ())}
+        return (
+            node.lower() in names or _read_subject_names(connection.getpeercert(binary_form=True) or b"") == self._own
+        )
+
+
+def _read_subject_names(der: bytes) -> frozenset[object]:
+    """What stays the same when a certificate is renewed: all its names. Without any, the certificate itself."""
+    try:
+        certificate = x509.load_der_x509_certificate(der)
+        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        return frozenset({certificate.subject, *names})
+    except (
+        ValueError, x509.InvalidVersion, x509.ExtensionNotFound, x509.DuplicateExtension,
+        x509.UnsupportedGeneralNameType,
+    ):  # fmt: skip
+        return frozenset({der})
+
+
+def plain_http_warning(host: str, *, tls: bool, token: bool) -> str | None:
+    """A warning if a node that listens at `host` gets tokens over plain HTTP from other machines, else None."""
+    if tls or not token or is_loopback_host(host):
+        return None
+    return (
+        f"tokens are sent over plain HTTP to {host}, so anyone on the network path can read and use them; set "
+        "node.tls_cert and node.tls_key, or listen on 127.0.0.1 and use a tunnel"
+    )
+
+
+def is_loopback_host(host: str) -> bool:
+    """Whether a host can only be this machine: `localhost` or a loopback address."""
+    try:
+        return ipaddress.ip_address(host.strip("[]")).is_loopback
+    except ValueError:
+        return host.lower() == "localhost"
+
+
+def _reject_encrypted_key() -> str:
+    raise ValueError("encrypted")

@@ -1,0 +1,103 @@
+"""TLS for nodes without a configured certificate: self-signed certificates for node keys, verified by pinning.
+
+Every node with TLS presents such a certificate to clients that send SERVER_NAME. They compare its public key with the
+node's member record or, until they have the replicated state, with the pins from their join token. Names, addresses and
+dates play no part, so a guest can prove only its own identity, and renewing `node.tls_cert` changes nothing.
+"""
+
+import asyncio
+import ssl
+import tempfile
+from collections.abc import Callable
+from functools import cache
+from pathlib import Path
+
+import aiohttp
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
+
+from p2p.auth.node_key import IDENTITY_FOLDER, KEY_BYTES, encode_base64url, load_or_create_key
+from ringrift_core.errors import RingriftError, StorageError
+from ringrift_core.storage import TEMP_PREFIX
+
+SERVER_NAME = "node-key.ringrift.invalid"  # sent by SNI, never resolved
+
+
+class PinMismatchError(RingriftError):
+    """A server has presented a certificate for another key than the pinned one."""
+
+
+class KeyPin(aiohttp.Fingerprint):
+    """Accepts only the certificate of one node key. Equal pins share pooled connections."""
+
+    def __init__(self, public_key: str) -> None:
+        super().__init__(bytes(KEY_BYTES))  # unused: `check` compares keys, not digests
+        self._public_key = public_key
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, KeyPin) and other._public_key == self._public_key
+
+    def __hash__(self) -> int:
+        return hash(self._public_key)
+
+    def check(self, transport: asyncio.Transport) -> None:
+        """Abort a new TLS connection and raise PinMismatchError, unless its server has the pinned key."""
+        connection = transport.get_extra_info("ssl_object")
+        certificate = None if connection is None else connection.getpeercert(binary_form=True)
+        if _read_public_key(certificate or b"") != self._public_key:
+            transport.abort()
+            raise PinMismatchError("its certificate does not match its node key")
+
+
+FindPin = Callable[[str], KeyPin | None]  # None: only a trusted certificate is accepted
+
+
+def no_pin(_subject: str) -> None:
+    """Pin nothing."""
+
+
+@cache
+def unverified_tls_context() -> ssl.SSLContext:
+    """A client context that accepts any certificate: for use with a pin, or where no data is trusted or secret."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
+
+
+def create_node_key_context(data_dir: Path, configured: ssl.SSLContext | None) -> ssl.SSLContext:
+    """A server context that presents the node key: by SNI beside a `configured` certificate, else always.
+
+    Reads and writes the data folder; StorageError if that fails.
+    """
+    pem = load_or_create_key(data_dir).export_certificate(SERVER_NAME)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    try:
+        with tempfile.NamedTemporaryFile(
+            dir=data_dir / IDENTITY_FOLDER, prefix=TEMP_PREFIX
+        ) as file:  # ssl loads only files
+            file.write(pem)
+            file.flush()
+            context.load_cert_chain(file.name)
+    except OSError as error:
+        raise StorageError(
+            f"{data_dir / IDENTITY_FOLDER}: cannot create a certificate ({error}); check the disk"
+        ) from error
+    if configured is None:
+        return context
+
+    def select(connection: ssl.SSLObject, name: str | None, _context: ssl.SSLContext) -> None:
+        if name == SERVER_NAME:
+            connection.context = context
+
+    configured.sni_callback = select
+    return configured
+
+
+def _read_public_key(certificate: bytes) -> str | None:
+    try:
+        key = x509.load_der_x509_certificate(certificate).public_key()
+    except (ValueError, UnsupportedAlgorithm, x509.InvalidVersion):
+        return None
+    return encode_base64url(key.public_bytes_raw()) if isinstance(key, Ed25519PublicKey) else None

@@ -1,0 +1,27 @@
+"""Answers plain HTTP requests on a port with TLS with an error that says what to do, instead of a failed handshake.
+
+curl, browsers and nodes of every version display the error.
+"""
+
+from aiohttp import web
+
+CODE = "plain_http"
+MESSAGE = (
+    "this port expects https: use https:// in the URL; set --tls-cert and --tls-key on all nodes in the cluster, "
+    "or on none"
+)
+ALLOWED = "/cluster/relay"  # signed, without secrets; what follows is encrypted from end to end (relay_client.py)
+PACKAGE = "/package/"  # public; a rented machine checks it against the digest in its order
+
+
+def is_request_allowed(request: web.BaseRequest) -> bool:
+    """Whether a port with TLS serves a request."""
+    return request.secure or request.path == ALLOWED or request.path.startswith((f"{ALLOWED}/", PACKAGE))
+
+
+def https_required_response() -> web.Response:
+    """The error, in the same form as that of every route."""
+    error = {"code": CODE, "message": MESSAGE, "details": []}
+    response = web.json_response({"error": error}, status=400)
+    response.force_close()
+    return response
