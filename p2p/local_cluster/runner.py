@@ -25,7 +25,7 @@ from p2p.local_cluster.child_process import ClusterProcess, ProcessExitedError, 
 from p2p.local_cluster.cluster_view import LocalClusterView, NodeView, OutcomeDeduplicator, describe_missing_champions
 from p2p.local_cluster.plan import NodePlan
 from p2p.local_cluster.status_poller import POLL_S, TIMEOUT_S, StatusPoller
-from p2p.node.stop import ShutdownState, handle_stop_signals
+from p2p.node.shutdown_signals import ShutdownState, handle_stop_signals
 from p2p.transport.client.http_client import HttpClient
 
 BUDGET = RestartBudget(restarts_max=10, window_s=600.0, first_s=1.0, delay_max_s=30.0, jitter=0.0)

@@ -18,7 +18,7 @@ from pathlib import Path
 from time import monotonic
 
 from p2p.local_cluster.child_process import TETHER, describe_exit_code, kill_process_tree
-from p2p.node.stop import MessageDisplay, ShutdownState, handle_stop_signals
+from p2p.node.shutdown_signals import MessageDisplay, ShutdownState, handle_stop_signals
 from ringrift_core.backoff import backoff_s
 
 REPORT_BYTES = 4096

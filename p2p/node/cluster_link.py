@@ -45,7 +45,7 @@ ClusterEngine = ConsensusEngine[ClusterState, CommandResult]
 class ClusterLink:
     """The consensus of a node and its calls to others.
 
-    They need each other: a follower copies the state by calls, and the state has the addresses. p2p/node/voter_sync.py
+    They need each other: a follower copies the state by calls, and the state has the addresses. p2p/node/voter_reconciler.py
     decides when the kind of consensus changes; `founder`, `create_joining_voter` and `follower` create the new one.
     """
 

@@ -72,11 +72,11 @@ from p2p.membership.admin_token_sync import AdminTokenSync
 from p2p.membership.join.peer_client import KeyProofClient, PreJoinClient
 from p2p.membership.liveness.heartbeat import Clocks
 from p2p.node.cluster_link import wall_clock
-from p2p.node.http_watch import HttpServerMonitor
-from p2p.node.incident_monitor import IncidentMonitor
-from p2p.node.local_services import build_health_services
+from p2p.node.display import NodeDisplay
+from p2p.node.monitoring.health_services import build_health_services
+from p2p.node.monitoring.http_monitor import HttpServerMonitor
+from p2p.node.monitoring.incident_monitor import IncidentMonitor
 from p2p.node.orchestrator import Node
-from p2p.node.screen import NodeDisplay
 from p2p.rental.costs_api import costs_handlers
 from p2p.rental.spending_sync import SpendingSync
 from p2p.transport.server.json_io import Handlers

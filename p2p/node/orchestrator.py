@@ -72,13 +72,13 @@ from p2p.node.data_folder import (
     lock_data_folder,
 )
 from p2p.node.joining import ID_BYTES, JoinCluster, build_own_record, connect_to_cluster
-from p2p.node.member_life import MemberLifecycle
-from p2p.node.own_report import SelfReporter
-from p2p.node.path_watch import PathMtuMonitor
+from p2p.node.member_lifecycle import MemberLifecycle
+from p2p.node.monitoring.path_mtu import PathMtuMonitor
+from p2p.node.monitoring.self_report import SelfReporter
 from p2p.node.settings_conflicts import SettingsConflictMonitor
 from p2p.node.settings_sync import SettingsSync
-from p2p.node.voter_checks import VoterHealthMonitor
-from p2p.node.voter_sync import VoterReconciler
+from p2p.node.voter_health import VoterHealthMonitor
+from p2p.node.voter_reconciler import VoterReconciler
 from p2p.rental.keys import read_api_keys
 from p2p.rental.lost_cluster import orphan_watchdog_services
 from p2p.rental.renting import RentalService

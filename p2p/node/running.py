@@ -25,14 +25,14 @@ from p2p.membership.addresses.advertised import exclude_own_addresses, own_addre
 from p2p.membership.join.bootstrap import BootstrapResult
 from p2p.membership.join.stored_membership import FactStore, load_contacts
 from p2p.node.cluster_link import wall_clock
-from p2p.node.coordination_log import hide_secrets
 from p2p.node.data_folder import raise_when_folder_lost
+from p2p.node.display import NodeDisplay, NullDisplay
 from p2p.node.joining import JoinContext, join_or_found_cluster
+from p2p.node.monitoring.coordination_log import hide_secrets
+from p2p.node.monitoring.path_mtu import PathMtuMonitor
 from p2p.node.node_server import NodeServer
 from p2p.node.orchestrator import Node, open_node
-from p2p.node.path_watch import PathMtuMonitor
-from p2p.node.screen import NodeDisplay, NullDisplay
-from p2p.node.stop import ShutdownState, handle_stop_signals, preemption_signals
+from p2p.node.shutdown_signals import ShutdownState, handle_stop_signals, preemption_signals
 from p2p.node.systemd import report_to_systemd
 from ringrift_core.config.catalog import all_settings, get_setting
 from ringrift_core.config.environment import process_environment

@@ -15,7 +15,7 @@ from managers.events.transition_text import ActivityLine
 from managers.report.diagnostics.advice import build_advice
 from managers.report.status_records import NodeStatus
 from managers.state.printable_line import one_line
-from p2p.node.screen import NodeDisplay
+from p2p.node.display import NodeDisplay
 
 ALIVE_S = 10.0  # between two reports without a watchdog, or with one that waits for longer than three of them
 TEXT_MAX = 200

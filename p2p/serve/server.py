@@ -33,7 +33,7 @@ from p2p.api.routes import GAME_BYTES_MAX, MOVE_ROUTES, PROBE_ROUTES, get
 from p2p.api.schemas.responses import OpenApiResponse
 from p2p.api.server import bind_tcp_socket, describe_bind_error
 from p2p.auth.principals import EVERYBODY
-from p2p.node.stop import handle_sighup
+from p2p.node.shutdown_signals import handle_sighup
 from p2p.node.systemd import SystemdNotifier
 from p2p.notify.notifier import NotificationSender, build_notify_service
 from p2p.serve.access import ServeCredentials

@@ -21,7 +21,7 @@ from p2p.transport.dns_resolver import RESOLVER
 from p2p.transport.peer_address import is_loopback
 
 SAFE_BYTES = 1200  # with headers less than the 1,280 bytes that every IPv6 path, and nearly every VPN, carries
-# The largest segments that reach an IP address, as far as the node of this task has found limits (path_watch.py)
+# The largest segments that reach an IP address, as far as the node of this task has found limits (monitoring/path_mtu.py)
 SEGMENT_LIMITS: ContextVar[Mapping[str, int]] = ContextVar("segment limits", default=MappingProxyType({}))
 UNLIMITED = 0  # a segment size without a limit
 SEGMENT_BYTES_MIN = 536  # of a segment; every path carries these

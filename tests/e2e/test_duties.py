@@ -28,9 +28,9 @@ from p2p.backup import scheduler
 from p2p.exchange.retention import shard_merger
 from p2p.exchange.shard_reader_process import ShardReaderProcess
 from p2p.exchange.transfer.parallel_download import FetchError
+from p2p.node.display import NullDisplay
 from p2p.node.node_server import NodeServer
 from p2p.node.orchestrator import open_node
-from p2p.node.screen import NullDisplay
 from p2p.serve.champion_folder import ChampionCache
 from p2p.serve.follower import ChampionUpdater
 from p2p.serve.sources import ChampionUpdateError, NodeSource
@@ -63,7 +63,7 @@ SHORT_DELAYS = {
     "managers.cluster.learning_watchdog.QUIET_SHARE": 0, "managers.report.status_cache.FRESH_S": 0,
     "managers.report.diagnostics.incidents.DEBOUNCE_S": 0.01, "managers.report.diagnostics.incidents.QUIET_START_S": 0,
     "managers.report.diagnostics.incidents.STALE_S": 0, "managers.report.diagnostics.notifications.THROTTLED_S": 0,
-    "p2p.node.cluster_sender.NOTIFY_AFTER_S": 0, "p2p.notify.notifier.GROUP_WAIT_S": 0,
+    "p2p.node.monitoring.notification_sender.NOTIFY_AFTER_S": 0, "p2p.notify.notifier.GROUP_WAIT_S": 0,
     "p2p.backup.scheduler.RETRY_S": 0, "managers.rental.pending_actions.DESTROY_S": -10,
 }  # fmt: skip
 

@@ -19,11 +19,11 @@ from managers.report.status_cache import StatusCache
 from p2p.api.listener_security import ListenerSecurity
 from p2p.api.routes import ROUTES
 from p2p.auth.credentials import Credentials
+from p2p.node.display import NullDisplay
 from p2p.node.node_server import NodeServer
 from p2p.node.orchestrator import open_node
 from p2p.node.running import NodeRunOptions, serve_until_stopped
-from p2p.node.screen import NullDisplay
-from p2p.node.stop import ShutdownState
+from p2p.node.shutdown_signals import ShutdownState
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.readers.yaml_file import Plain
 from ringrift_core.config.schema import Settings

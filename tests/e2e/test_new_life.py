@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from p2p.membership.addresses.monitor import AddressMonitor
+from p2p.node.display import NullDisplay
 from p2p.node.running import NodeRunOptions, run_node
-from p2p.node.screen import NullDisplay
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.readers.yaml_file import Plain
 

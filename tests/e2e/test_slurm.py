@@ -19,7 +19,7 @@ COMMAND = [sys.executable, "-P", "-m", "managers.jobs.slurm_job"]
 NOTICE_LINES = re.findall("sbatch --signal.*", (ROOT / "docs" / "guide" / "service.md").read_text())
 NODE = f"""#!{sys.executable}
 import asyncio, os, pathlib, subprocess, types
-from p2p.node.stop import ShutdownState, preemption_signals, handle_stop_signals
+from p2p.node.shutdown_signals import ShutdownState, preemption_signals, handle_stop_signals
 async def main():
     with signals(stop := Stop(), types.SimpleNamespace(show_message=print), notices(os.environ)):
         child = subprocess.Popen(["sleep", "100"])

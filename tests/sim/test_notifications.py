@@ -13,7 +13,7 @@ from managers.runtime.condition import Condition, ConditionRegistry, ConditionTy
 from managers.runtime.duty import DutyStatus
 from managers.state.cluster_state import ClusterState
 from managers.state.records.members import LEADER, Member, NodeOrigin, RoleLease
-from p2p.node.cluster_sender import ClusterNotificationSender
+from p2p.node.monitoring.notification_sender import ClusterNotificationSender
 from p2p.notify.notifier import NotificationSender, Notifier, build_notify_service
 from p2p.notify.records import Delivery, NotificationLogs
 from p2p.notify.webhook import Webhook

@@ -144,7 +144,7 @@ def run_in_foreground(
     from p2p.auth.credentials import load_credentials
     from p2p.cli.views.displays import JsonLinesDisplay, choose_display
     from p2p.cli.views.status import LOOP_RENDERER
-    from p2p.node.coordination_log import log_to_folder
+    from p2p.node.monitoring.coordination_log import log_to_folder
     from p2p.node.running import run_node
     from ringrift_core.config.environment import process_environment
     from ringrift_core.errors import RingriftError

@@ -76,8 +76,8 @@ def promote(
     from managers.promotion.tickets import PromotionRequest
     from p2p.api.schemas.requests import RollbackRequest
     from p2p.cli.node_target import choose_node
-    from p2p.node import promotion_command as command
-    from p2p.node.promotion import games_with_champions, resolve_model_path, run_interruptible
+    from p2p.node import promote_command as command
+    from p2p.node.manual_promotion import games_with_champions, resolve_model_path, run_interruptible
     from ringrift_core.game.config_key import ConfigKey
 
     path, key = model or candidate, ConfigKey.parse(resolve_game(game, board_type, num_players))

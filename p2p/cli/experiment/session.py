@@ -139,7 +139,7 @@ def _is_node_running(data_dir: Path) -> bool:
 @contextmanager
 def _run_temporary_node(data_dir: Path, *, computes: bool) -> Iterator[None]:
     from managers.pipeline import EXPERIMENTS
-    from p2p.node.promotion_command import load_promote_settings
+    from p2p.node.promote_command import load_promote_settings
     from p2p.node.running import running_node
 
     settings, ready, stop = load_promote_settings(None, data_dir, daemon=False), Future[None](), Future[None]()

@@ -206,7 +206,7 @@ def run_and_display(spec: "LocalClusterSpec", folder: Path, *, plain: bool, as_j
     from p2p.cli.views.displays import choose_display
     from p2p.cli.views.local_cluster import CLUSTER_RENDERER, FinalJsonLine, JsonClusterDisplay
     from p2p.local_cluster.runner import run_cluster
-    from p2p.node.coordination_log import log_to_folder
+    from p2p.node.monitoring.coordination_log import log_to_folder
 
     with ExitStack() as stack:
         stack.enter_context(log_to_folder(folder / "logs", debug=False))

@@ -6,7 +6,7 @@ from managers.state.commands import Join
 from p2p.membership.addresses.moved_voters import MovedVoterFinder
 from p2p.membership.addresses.reachability import KeyProof, KeyProofRequest, sign_key_proof
 from p2p.membership.join.peer_client import PeerError
-from p2p.node.voter_sync import build_raft_peers
+from p2p.node.voter_reconciler import build_raft_peers
 from tests.commanded import StateBuilder
 from tests.mesh_nodes import node_key
 

@@ -18,7 +18,7 @@ from p2p.auth.secret_reloader import STALLED_S, SecretReloader
 from p2p.doctor.node_checks import check_tls
 from p2p.doctor.node_probe import probe_host_and_tls
 from p2p.membership.join.guest_tokens import create_join_token
-from p2p.node.coordination_log import NAME, hide_secrets, log_to_folder
+from p2p.node.monitoring.coordination_log import NAME, hide_secrets, log_to_folder
 from p2p.transport.tls.certificate_files import ReloadingTlsContexts
 from p2p.transport.tls.key_pins import SERVER_NAME, unverified_tls_context
 from ringrift_core.config.node_section import NodeSettings

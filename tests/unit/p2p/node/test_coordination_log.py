@@ -9,8 +9,14 @@ from pathlib import Path
 import pytest
 
 from managers.events.transition_text import ActivityLine
-from p2p.node import coordination_log
-from p2p.node.coordination_log import NAME, BoundedQueueHandler, RotatingLogHandler, SecretsFilter, log_to_folder
+from p2p.node.monitoring import coordination_log
+from p2p.node.monitoring.coordination_log import (
+    NAME,
+    BoundedQueueHandler,
+    RotatingLogHandler,
+    SecretsFilter,
+    log_to_folder,
+)
 from p2p.node.node_server import log_outcome
 from ringrift_core.errors import StorageError
 

@@ -8,7 +8,7 @@ import pytest
 from managers.machine.state_manager import StateManager
 from p2p.api.request_metrics import RequestMetrics
 from p2p.auth.refusal import Refusal
-from p2p.node.http_watch import HttpServerMonitor
+from p2p.node.monitoring.http_monitor import HttpServerMonitor
 from p2p.transport.server.refusal_log import RefusalLog
 from ringrift_core.errors import StorageError
 

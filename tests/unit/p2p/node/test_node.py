@@ -16,7 +16,7 @@ from managers.state.commands import Promote
 from managers.state.reducers.lifetime_counts import count_promotions
 from p2p.node.node_server import log_outcome
 from p2p.node.running import running_node
-from p2p.node.stop import ShutdownState, preemption_signals
+from p2p.node.shutdown_signals import ShutdownState, preemption_signals
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from tests.commanded import GAME, digest, rollback, single_node
@@ -129,7 +129,7 @@ def test_a_status_is_new_for_whoever_asks_though_nobody_has_asked_for_a_while(tm
 
 HANG_UP = """
 import asyncio, os, signal, subprocess, sys, types
-from p2p.node.stop import ShutdownState, handle_stop_signals
+from p2p.node.shutdown_signals import ShutdownState, handle_stop_signals
 async def main():
     with signals(stop := Stop(), types.SimpleNamespace(show_message=print)):
         stop.reload = (reloaded := asyncio.Event()).set

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from p2p.node import path_watch
-from p2p.node.path_watch import FIRST_MAX, ROUTINE_ROUNDS, PathMtuMonitor
+from p2p.node.monitoring import path_mtu
+from p2p.node.monitoring.path_mtu import FIRST_MAX, ROUTINE_ROUNDS, PathMtuMonitor
 from p2p.transport.path_mtu import MtuBlackHole
 
 MEMBERS = {"b:1": "b", "c:1": "c"}
@@ -47,7 +47,7 @@ class Probe:
 def paths(monkeypatch):
     made = Paths(PathMtuMonitor((), None))
     made.watch.members_by_address, made.watch.pop_failed_nodes = MEMBERS.copy, made.pop_failed_nodes
-    monkeypatch.setattr(path_watch, "PathMtuProbe", made)
+    monkeypatch.setattr(path_mtu, "PathMtuProbe", made)
     assert made.rounds(FIRST_MAX) == [*MEMBERS]
     return made
 

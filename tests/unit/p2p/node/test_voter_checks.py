@@ -12,7 +12,7 @@ from managers.cluster.machine_reports import OWN_VERSIONS
 from p2p.consensus.diverged_nodes import REASONS, DivergedNodes
 from p2p.consensus.raft.effects import DivergenceKind
 from p2p.consensus.raft_consensus import RaftConsensus
-from p2p.node.voter_checks import SET_CLOCK, VoterHealthMonitor, is_own_clock_wrong
+from p2p.node.voter_health import SET_CLOCK, VoterHealthMonitor, is_own_clock_wrong
 from p2p.transport.client.signed_calls import CallRefusedError, CallTimeoutError
 from tests.unit.p2p.node.test_voter_sync import state_of
 

@@ -32,8 +32,8 @@ from managers.state.records.tasks import GauntletOutcome, GauntletTask
 from p2p.api.schemas.requests import RollbackRequest
 from p2p.client.node_http import NodeHttp
 from p2p.client.promotion_client import PromotionClient, ShowMessage, promotion_client
-from p2p.node.coordination_log import log_to_folder
 from p2p.node.data_folder import open_stopped_state
+from p2p.node.monitoring.coordination_log import log_to_folder
 from p2p.node.node_server import log_outcome
 from p2p.node.orchestrator import open_node
 from p2p.transport.client.errors import NodeRefusal

@@ -20,7 +20,7 @@ from managers.runtime.every import periodic_service
 from managers.runtime.service import Service
 from managers.runtime.unschedulable import INTENDED, resolve_reason
 from managers.state.records.members import LEADER
-from p2p.node.cluster_sender import ClusterNotificationSender
+from p2p.node.monitoring.notification_sender import ClusterNotificationSender
 from p2p.node.orchestrator import Node
 from p2p.notify.notifier import Notifier
 from p2p.notify.records import NotificationLogs

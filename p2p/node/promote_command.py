@@ -15,7 +15,7 @@ from managers.promotion.tickets import PromotionRequest
 from p2p.api.schemas.requests import RollbackRequest
 from p2p.client.nets import NetClient
 from p2p.client.node_http import NodeHttp
-from p2p.node.promotion import (
+from p2p.node.manual_promotion import (
     dry_run_promotion,
     format_result_summary,
     promote,
