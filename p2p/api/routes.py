@@ -48,7 +48,7 @@ from p2p.membership.member_admin import MemberResponse, PauseRequest, SetPausedR
 from p2p.membership.upgrade_status import FinalizeRequest, FinalizeResponse, SupportedSchema, UpgradeStatus
 from p2p.membership.voters.divergence_check import StateDigests
 from p2p.membership.voters.reports import VoterReport, VotersResponse
-from p2p.notify.records import LOGS_BYTES_MAX, DeliveryReport, NotificationLogs
+from p2p.notify.schemas import LOGS_BYTES_MAX, DeliveryReport, NotificationLogs
 from p2p.training.ddp_invitation import GroupInvitation
 from p2p.training.weight_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
 from ringrift_core.config.sections import RollbackSettings

@@ -21,7 +21,7 @@ from managers.report.diagnostics.notifications import (
 from managers.runtime.condition import Condition, ConditionRegistry, ConditionType
 from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
-from p2p.notify.records import Delivery, DeliveryReport, NotificationLogs
+from p2p.notify.schemas import Delivery, DeliveryReport, NotificationLogs
 from p2p.notify.webhook import Webhook
 
 POLL_S = 1.0

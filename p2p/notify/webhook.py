@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 import aiohttp
 
-from p2p.notify.records import Delivery
+from p2p.notify.schemas import Delivery
 from p2p.transport.client.errors import describe_connect_error
 from p2p.transport.tls.contexts import create_client_context
 

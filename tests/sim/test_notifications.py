@@ -15,7 +15,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.records.members import LEADER, Member, NodeOrigin, RoleLease
 from p2p.node.monitoring.notification_sender import ClusterNotificationSender
 from p2p.notify.notifier import NotificationSender, Notifier, build_notify_service
-from p2p.notify.records import Delivery, NotificationLogs
+from p2p.notify.schemas import Delivery, NotificationLogs
 from p2p.notify.webhook import Webhook
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from tests.prepared_status import NOW, champion_status, game_status

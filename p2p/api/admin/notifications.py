@@ -8,7 +8,7 @@ from aiohttp import web
 
 from p2p.api.schemas.requests import EmptyBody
 from p2p.notify.notifier import Notifier
-from p2p.notify.records import NotificationLogs
+from p2p.notify.schemas import NotificationLogs
 from p2p.transport.server.error_responses import parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response
 

@@ -11,7 +11,7 @@ notify = typer.Typer(help="Check that notifications arrive.", no_args_is_help=Tr
 @notify.command("test")
 def send_test(url: UrlOption = None, data_dir: FolderOption = None, as_json: RawJsonOption = False) -> None:
     """Have a node post a test message to each of its notification URLs; fails unless all of them accept it."""
-    from p2p.notify.records import DeliveryReport
+    from p2p.notify.schemas import DeliveryReport
 
     content = call_node(choose_node(url, data_dir), "/admin/notify/test", "POST", {})
     report = parse_json(DeliveryReport, content)

@@ -23,7 +23,7 @@ from managers.state.records.members import LEADER
 from p2p.node.monitoring.notification_sender import ClusterNotificationSender
 from p2p.node.orchestrator import Node
 from p2p.notify.notifier import Notifier
-from p2p.notify.records import NotificationLogs
+from p2p.notify.schemas import NotificationLogs
 from ringrift_core.errors import RingriftError
 
 POLL_S = 1.0

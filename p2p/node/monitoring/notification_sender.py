@@ -21,7 +21,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.records.members import LEADER
 from p2p.consensus.nonvoter.replica import NodeRequester
 from p2p.notify.notifier import NotificationSender, Notifier
-from p2p.notify.records import LOGS_BYTES_MAX, NotificationLogs
+from p2p.notify.schemas import LOGS_BYTES_MAX, NotificationLogs
 from p2p.transport.client.signed_calls import CallError, CallRefusedError
 
 ROUTE = "/cluster/notifications"
