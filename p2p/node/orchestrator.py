@@ -79,9 +79,9 @@ from p2p.node.settings_conflicts import SettingsConflictMonitor
 from p2p.node.settings_sync import SettingsSync
 from p2p.node.voter_health import VoterHealthMonitor
 from p2p.node.voter_reconciler import VoterReconciler
-from p2p.rental.keys import read_api_keys
-from p2p.rental.lost_cluster import orphan_watchdog_services
-from p2p.rental.renting import RentalService
+from p2p.rental.orphan_shutdown import orphan_watchdog_services
+from p2p.rental.providers.api_keys import read_api_keys
+from p2p.rental.rental_service import RentalService
 from p2p.transport.tls.key_pins import KeyPin
 from p2p.transport.tls.pin_file import load_pins, save_pins
 from ringrift_core.config.cluster_patch import explicit_values

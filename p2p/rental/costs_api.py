@@ -15,7 +15,7 @@ from pydantic import ValidationError
 
 from managers.rental.cost_report import BudgetRequest, CostReport
 from p2p.api.peer_queries import PeerQueries
-from p2p.rental.renting import RentalService
+from p2p.rental.rental_service import RentalService
 from p2p.rental.traffic_poller import read_network_counters
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response

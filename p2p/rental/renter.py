@@ -1,6 +1,6 @@
 """Renter: carries out what managers/rental decides: it rents machines, watches them and destroys them.
 
-It exists on one node of the cluster at a time (renting.py). Each intent is on the disk before the order is sent.
+It exists on one node of the cluster at a time (rental_service.py). Each intent is on the disk before the order is sent.
 The ledger is only replaced atomically, between two awaits, so orders may be under way while machines are watched.
 """
 

@@ -12,7 +12,7 @@ from managers.rental.spending_history import BYTES_MAX, SpendingHistory, read_sp
 from managers.runtime.every import periodic_service
 from p2p.consensus.nonvoter.replica import NodeRequester
 from p2p.exchange.node_files import current_leader
-from p2p.rental.renting import COPY_S, RentalService
+from p2p.rental.rental_service import COPY_S, RentalService
 from p2p.transport.client.signed_calls import CallError
 from p2p.transport.server.json_io import Handlers, json_response
 

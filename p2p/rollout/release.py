@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from p2p.rental.own_package import build_archive
+from p2p.rental.source_package import build_archive
 from p2p.rollout.remote import run_as_root
 from ringrift_core.config.readers.hosts_file import SshHost
 

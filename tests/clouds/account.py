@@ -17,7 +17,7 @@ from managers.rental.provider import (
     ProviderError,
     meets_requirements,
 )
-from p2p.rental import vast
+from p2p.rental.providers import vast
 from tests.clouds.market import CallFault, Host, Market, MarketError, RentedMachine, State
 
 STATUSES = {

@@ -23,11 +23,11 @@ from managers.rental.provider import (
 from managers.rental.traffic_costs import TrafficPrice
 from p2p.auth.credentials import SecretToken
 from p2p.rental import own_machine
-from p2p.rental.order import build_machine_order
-from p2p.rental.provider_calls import ProviderClient
+from p2p.rental.machine_order import build_machine_order
+from p2p.rental.providers.api_client import ProviderClient
+from p2p.rental.providers.runpod import RunpodProvider
+from p2p.rental.providers.vast import VastProvider
 from p2p.rental.renter import Renter
-from p2p.rental.runpod import RunpodProvider
-from p2p.rental.vast import VastProvider
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from tests.clouds.market import MODERN, CallFault, Host, Market, MarketTimings
 from tests.clouds.provider_server import KEY, ProviderServer, own_key

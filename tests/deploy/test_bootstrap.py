@@ -18,8 +18,8 @@ import pytest
 from managers.rental.provider import MachineOrder, OfferSearch
 from p2p.auth.credentials import SecretToken
 from p2p.rental import own_machine
-from p2p.rental.accounts import open_account
-from p2p.rental.order import build_machine_order
+from p2p.rental.machine_order import build_machine_order
+from p2p.rental.providers.accounts import open_account
 from tests.clouds.container import Container
 from tests.clouds.market import Host, Market, MarketTimings
 from tests.clouds.provider_server import KEY, ProviderServer, own_key

@@ -9,7 +9,7 @@ import zipfile
 
 import pytest
 
-from p2p.rental.own_package import build_source_package
+from p2p.rental.source_package import build_source_package
 from ringrift_core.config.version import COMMIT_FILE, VERSION, read_commit
 from tests.tidy import PACKAGES, ROOT
 

@@ -14,7 +14,7 @@ import torch
 
 from managers.rental.provider import COMPUTE_CAPABILITY_MIN
 from p2p.doctor.machine_checks import DRIVER_MIN, PYTHON_MAX, PYTHON_MIN
-from p2p.rental.order import CUDA_MIN
+from p2p.rental.machine_order import CUDA_MIN
 from p2p.rollout import release
 from tests.tidy import ROOT
 

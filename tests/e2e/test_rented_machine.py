@@ -13,7 +13,7 @@ from time import monotonic
 
 import pytest
 
-from p2p.rental.order import PORT, build_machine_order
+from p2p.rental.machine_order import PORT, build_machine_order
 from tests.clouds.container import Container
 from tests.soak.servers import HOSTS, ServerCluster, hosts, require_hosts, servers
 from tests.tidy import ROOT

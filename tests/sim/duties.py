@@ -10,7 +10,7 @@ from managers.jobs.job_progress import JobProgress
 from managers.rental.pending_actions import find_upkeep_error
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import POLL_GAP_MAX_S, DutyRegistry
-from p2p.rental.renting import RENTAL, STEP_S
+from p2p.rental.rental_service import RENTAL, STEP_S
 from tests.sim.fleet import SimulatedFleet
 
 

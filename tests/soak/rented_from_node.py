@@ -14,7 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 from time import monotonic
 
-from p2p.rental.own_package import build_source_package
+from p2p.rental.source_package import build_source_package
 from ringrift_core.config.environment import process_environment
 from tests.clouds.container import Container
 from tests.clouds.market import Host

@@ -140,8 +140,8 @@ def show_forecast(loaded: "LoadedSettings", costs: "CostReport", *, as_json: boo
     import asyncio
 
     from p2p.cli.views.rental_costs import format_forecast
-    from p2p.rental.forecast import fetch_forecast
-    from p2p.rental.keys import read_api_keys
+    from p2p.rental.cost_forecast import fetch_forecast
+    from p2p.rental.providers.api_keys import read_api_keys
     from ringrift_core.config.environment import process_environment
 
     settings = loaded.settings
@@ -166,8 +166,8 @@ def run_renting_node(loaded: "LoadedSettings", *, as_json: bool) -> int:
 
     from p2p.cli.commands.loop import run_in_foreground
     from p2p.node.running import NodeRunOptions
+    from p2p.rental.offline_commands import store_plan
     from p2p.rental.sleep_inhibitor import inhibit_sleep, inhibitor_command
-    from p2p.rental.without_node import store_plan
 
     asyncio.run(store_plan(open_ledger_file(loaded), loaded.settings.rental.plan))
     token = loaded.settings.node.admin_token_file
@@ -213,8 +213,8 @@ def destroy_all_without_node(loaded: "LoadedSettings") -> int:
     """Destroy all machines that the node in this folder has rented, without running it; returns the exit code."""
     import asyncio
 
-    from p2p.rental.keys import read_api_keys
-    from p2p.rental.without_node import destroy_all_machines
+    from p2p.rental.offline_commands import destroy_all_machines
+    from p2p.rental.providers.api_keys import read_api_keys
     from ringrift_core.config.environment import process_environment
 
     settings = loaded.settings

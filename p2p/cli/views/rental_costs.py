@@ -12,7 +12,7 @@ from managers.state.printable_line import one_line
 from p2p.cli.views.table import TerminalTable
 
 if TYPE_CHECKING:
-    from p2p.rental.forecast import CostForecast
+    from p2p.rental.cost_forecast import CostForecast
 
 
 def render_costs(costs: CostReport) -> RenderableType:

@@ -4,7 +4,7 @@ import json
 from collections import deque
 from typing import Any
 
-from p2p.rental.provider_calls import ApiResponse, ProviderEndpoint
+from p2p.rental.providers.api_client import ApiResponse, ProviderEndpoint
 
 
 class ScriptedCalls:

@@ -6,7 +6,7 @@ import pytest
 
 from managers.rental.cost_report import CostReport, build_cost_report
 from p2p.cli.views.rental_costs import format_forecast
-from p2p.rental.forecast import fetch_forecast
+from p2p.rental.cost_forecast import fetch_forecast
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from tests.unit.managers.rental.renting import WISH, LedgerHarness
 

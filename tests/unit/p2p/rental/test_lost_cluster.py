@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from managers.cluster.last_contact import GossipObservation
-from p2p.rental.lost_cluster import POLL_S, OrphanWatchdog, orphan_watchdog_services
+from p2p.rental.orphan_shutdown import POLL_S, OrphanWatchdog, orphan_watchdog_services
 from tests.commanded import StateBuilder
 
 VAST = {"CONTAINER_ID": "7", "CONTAINER_API_KEY": "key", "RENTAL_LOST_MINUTES": "30"}

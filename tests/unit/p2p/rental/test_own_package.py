@@ -5,7 +5,7 @@ import shutil
 import tarfile
 from pathlib import Path
 
-from p2p.rental import own_package
+from p2p.rental import source_package
 from tests.tidy import ROOT
 
 
@@ -15,6 +15,6 @@ def test_the_package_has_what_an_installation_needs_and_no_settings_of_the_user(
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).touch()
     shutil.copy(ROOT / "pyproject.toml", tmp_path)
-    monkeypatch.setattr(own_package, "ROOT", tmp_path)
-    with tarfile.open(fileobj=io.BytesIO(own_package.build_source_package().archive)) as archive:
+    monkeypatch.setattr(source_package, "ROOT", tmp_path)
+    with tarfile.open(fileobj=io.BytesIO(source_package.build_source_package().archive)) as archive:
         assert set(archive.getnames()) == needed | {"pyproject.toml"}

@@ -9,8 +9,8 @@ from aiohttp.test_utils import TestServer
 
 from managers.rental.provider import OrderRefusedError, ProviderError
 from p2p.auth.credentials import SecretToken
-from p2p.rental import provider_calls
-from p2p.rental.provider_calls import ProviderClient, ProviderEndpoint
+from p2p.rental.providers import api_client
+from p2p.rental.providers.api_client import ProviderClient, ProviderEndpoint
 
 KEY = "secret-key-0123456789"
 LIST = ProviderEndpoint("GET", "/machines/{}/", 3.0, is_idempotent=True)
@@ -100,7 +100,7 @@ def test_a_question_is_repeated_after_growing_waits_and_an_order_never():
 def test_a_question_is_given_up_in_the_end():
     provider = Provider(status(503))
     assert provider.use(lambda calls: calls.request(LIST, "1")).status == 503
-    assert len(provider.calls) == 1 + len(provider_calls.WAITS_S)
+    assert len(provider.calls) == 1 + len(api_client.WAITS_S)
 
 
 def test_retry_after_is_obeyed_also_by_the_next_caller():
@@ -124,7 +124,7 @@ def test_retry_after_is_obeyed_also_by_the_next_caller():
 
 
 def test_answers_are_bounded(monkeypatch):
-    monkeypatch.setattr(provider_calls, "RESPONSE_BYTES_MAX", 1000)
+    monkeypatch.setattr(api_client, "RESPONSE_BYTES_MAX", 1000)
     with pytest.raises(ProviderError, match="more than 1000 bytes"):
         Provider(status(200, "x" * 1001)).use(lambda calls: calls.request(RENT, "1"))
 

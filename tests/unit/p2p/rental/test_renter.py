@@ -12,11 +12,11 @@ from managers.rental.ledger import Ledger, RentalPhase, machine_node_name
 from managers.rental.provider import MachineOrder, ProviderError
 from managers.rental.traffic_costs import EXPECTED_GB_PER_HOUR, GB, INSTALL_GB, READING_S, TrafficPrice
 from managers.runtime.every import every
-from p2p.rental.forecast import build_forecast
+from p2p.rental.cost_forecast import build_forecast
+from p2p.rental.offline_commands import OfflineCluster
+from p2p.rental.rental_service import STEP_S
 from p2p.rental.renter import POLL_S, Renter, fetch_offers
-from p2p.rental.renting import STEP_S
 from p2p.rental.traffic_poller import TrafficPoller
-from p2p.rental.without_node import OfflineCluster
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.errors import StorageError

@@ -11,12 +11,11 @@ from managers.state.commands import Join, SetVoters
 from managers.state.exclusive_role import LEASE_S
 from managers.state.records.members import RENTER
 from p2p.auth.credentials import SecretToken
+from p2p.rental.cluster_adapter import LiveClusterAdapter, is_reachable
 from p2p.rental.ledger_file import LedgerFile
-from p2p.rental.own_cluster import LiveClusterAdapter
-from p2p.rental.own_package import SourcePackage
-from p2p.rental.reachability import is_reachable
-from p2p.rental.renting import RentalService
-from p2p.rental.without_node import store_plan
+from p2p.rental.offline_commands import store_plan
+from p2p.rental.rental_service import RentalService
+from p2p.rental.source_package import SourcePackage
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan, RentalSettings

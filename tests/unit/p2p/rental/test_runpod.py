@@ -15,7 +15,7 @@ from managers.rental.provider import (
     OrderRefusedError,
     ProviderError,
 )
-from p2p.rental.runpod import CHANGE, DESTROY, MACHINE, MACHINES, OFFERS, RENT, RunpodProvider
+from p2p.rental.providers.runpod import CHANGE, DESTROY, MACHINE, MACHINES, OFFERS, RENT, RunpodProvider
 from tests.unit.p2p.rental.scripted_calls import ScriptedCalls
 
 GPU = "NVIDIA GeForce RTX 4090"

@@ -15,7 +15,7 @@ from managers.rental.provider import (
     OrderRefusedError,
     ProviderError,
 )
-from p2p.rental.vast import DESTROY, MACHINES, OFFERS, RENT, VastProvider
+from p2p.rental.providers.vast import DESTROY, MACHINES, OFFERS, RENT, VastProvider
 from tests.unit.p2p.rental.scripted_calls import ScriptedCalls
 
 OFFER = MachineOffer("vast", "7", "RTX 4090", 1, 16, spot=False, dollars_per_hour=0.4, host="31")

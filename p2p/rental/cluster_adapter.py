@@ -1,4 +1,4 @@
-"""LiveClusterAdapter: what renting needs from the cluster, on a running node.
+"""What renting needs from a running cluster: guest invitations, draining, and addresses that machines can reach.
 
 Rented machines join as guests, each with its own token: they compute, and never vote. Their owners can read
 everything on them, so the cluster token never goes there.
@@ -6,6 +6,9 @@ everything on them, so the cluster token never goes there.
 
 from collections.abc import Callable, Collection
 from contextlib import suppress
+from ipaddress import ip_address
+from typing import Literal
+from urllib.parse import urlsplit
 
 from managers.local_node import LocalNode
 from managers.rental.cluster_view import ClusterView
@@ -15,15 +18,35 @@ from managers.state.records.members import RENTER
 from p2p.membership.join.bootstrap import NodeContact, list_voter_contacts
 from p2p.membership.join.guest_tokens import create_join_token
 from p2p.membership.member_admin import MemberAdmin
-from p2p.rental.own_package import SourcePackage
-from p2p.rental.reachability import is_reachable
+from p2p.rental.source_package import SourcePackage
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import RingriftError
 
-ORDER_S = 180.0  # 120 s for an order (provider_calls.py), and 60 s by which the clocks of two nodes may differ
+LOCAL_ENDINGS = (".local", ".lan", ".localdomain", ".home", ".home.arpa", ".internal", ".corp", ".ts.net")
+ORDER_S = 180.0  # 120 s for an order (providers/api_client.py), and 60 s by which the clocks of two nodes may differ
 CONTACTS_MAX = 3  # that a token names
 ADVERTISE = "start a node with --host 0.0.0.0 and with --advertise set to its public address"
 NO_SOURCE = "rented machines could not download RingRift from this node: {why}; set rental.source"
+
+
+def is_reachable(address: str, apis: Collection[str]) -> bool:
+    """Whether machines of the providers with these API URLs may reach HOST:PORT.
+
+    A provider whose API is in a private network, or on this machine, is taken to have its machines there too.
+    """
+    scope = _network_scope(address.rpartition(":")[0].strip("[]"))
+    return scope == "internet" or {_network_scope(urlsplit(it).hostname or "") for it in apis} == {scope}
+
+
+def _network_scope(host: str) -> Literal["internet", "network", "machine"]:
+    try:
+        found = ip_address(host)
+    except ValueError:
+        name = host.strip(".").lower()
+        if f".{name}".endswith(".localhost"):
+            return "machine"
+        return "internet" if "." in name and not name.endswith(LOCAL_ENDINGS) else "network"
+    return "machine" if found.is_loopback else "internet" if found.is_global else "network"
 
 
 class LiveClusterAdapter:

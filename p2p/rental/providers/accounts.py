@@ -5,8 +5,8 @@ from contextlib import asynccontextmanager
 
 from managers.rental.provider import Provider
 from p2p.auth.credentials import SecretToken
-from p2p.rental import runpod, vast
-from p2p.rental.provider_calls import ProviderClient
+from p2p.rental.providers import runpod, vast
+from p2p.rental.providers.api_client import ProviderClient
 
 URLS: Mapping[str, str] = {vast.NAME: vast.URL, runpod.NAME: runpod.URL}
 

@@ -37,13 +37,13 @@ from managers.state.records.members import RENTER, RoleLease
 from p2p.auth.credentials import SecretToken
 from p2p.consensus.nonvoter.replica import NodeRequester
 from p2p.membership.member_admin import MemberAdmin
-from p2p.rental.accounts import URLS, open_account
+from p2p.rental.cluster_adapter import ORDER_S, LiveClusterAdapter
 from p2p.rental.ledger_file import BYTES_MAX, LedgerFile
-from p2p.rental.order import build_machine_order
-from p2p.rental.own_cluster import ORDER_S, LiveClusterAdapter
-from p2p.rental.own_package import SourcePackage, build_source_package
-from p2p.rental.rental_confirmation import confirm_rented_guests
+from p2p.rental.machine_order import build_machine_order
+from p2p.rental.providers.accounts import URLS, open_account
+from p2p.rental.rented_guest_check import confirm_rented_guests
 from p2p.rental.renter import Renter, poll_interval_s
+from p2p.rental.source_package import SourcePackage, build_source_package
 from p2p.rental.traffic_poller import TrafficPoller
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings

@@ -21,8 +21,8 @@ from managers.runtime.steady_clock import SteadyClock
 from managers.state.records.base import StateRecord
 from p2p.auth.credentials import SecretToken
 from p2p.exchange.audits.guest_shards import ARCHIVE_BYTES_S
-from p2p.rental import runpod, vast
-from p2p.rental.accounts import open_account
+from p2p.rental.providers import runpod, vast
+from p2p.rental.providers.accounts import open_account
 from p2p.rental.renter import fetch_offers
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 

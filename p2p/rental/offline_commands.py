@@ -11,8 +11,8 @@ from managers.rental.ledger_updates import RenterRoleGrant, take_over_ledger
 from managers.rental.provider import MachineOrder
 from managers.runtime.steady_clock import SteadyClock
 from p2p.auth.credentials import SecretToken
-from p2p.rental.accounts import open_account
 from p2p.rental.ledger_file import LedgerFile
+from p2p.rental.providers.accounts import open_account
 from p2p.rental.renter import Renter
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan, RentalSettings
 from ringrift_core.errors import InvariantError, RingriftError, StorageError
