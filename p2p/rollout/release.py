@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from p2p.rental.source_package import build_archive
-from p2p.rollout.remote import run_as_root
+from p2p.rollout.ssh import run_as_root
 from ringrift_core.config.readers.hosts_file import SshHost
 
 PARTS = (

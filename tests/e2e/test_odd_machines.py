@@ -12,7 +12,7 @@ import pytest
 
 from p2p.auth.node_key import load_or_create_key
 from p2p.doctor.machine_probe import probe_disk
-from p2p.rollout.remote import SshCommandError, run_as_root
+from p2p.rollout.ssh import SshCommandError, run_as_root
 from p2p.transport.unix_socket import make_socket_path
 from ringrift_core.config.environment import ensure_temporary_folder
 from ringrift_core.config.readers.hosts_file import SshHost
