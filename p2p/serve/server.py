@@ -1,4 +1,4 @@
-"""Puts the server together and runs it until a signal stops it.
+"""Puts the move server together, with its health probes, and runs it until a signal stops it.
 
 It listens only after a worker has started and the champions are loaded, so no request gets a weaker player because of
 a restart. On shutdown it stops listening, finishes open requests, and exits.
@@ -11,7 +11,7 @@ import signal
 import socket
 import time
 from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from pathlib import Path
 from typing import Literal
 
@@ -31,23 +31,23 @@ from p2p.api.public.moves import move_handlers
 from p2p.api.request_metrics import METRICS_TYPE
 from p2p.api.routes import GAME_BYTES_MAX, MOVE_ROUTES, PROBE_ROUTES, get
 from p2p.api.schemas.responses import OpenApiResponse
-from p2p.api.server import bind_tcp_socket, describe_bind_error
+from p2p.api.server import MONITORING_LIMITS, bind_tcp_socket, build_route_defs, describe_bind_error
 from p2p.auth.principals import EVERYBODY
 from p2p.node.shutdown_signals import handle_sighup
 from p2p.node.systemd import SystemdNotifier
 from p2p.notify.notifier import NotificationSender, build_notify_service
-from p2p.serve.access import ServeCredentials
-from p2p.serve.champion_folder import ChampionCache
-from p2p.serve.door import ServeRequestGuard
-from p2p.serve.follower import FOLLOWING, ChampionUpdater
+from p2p.serve.champion_cache import ChampionCache
+from p2p.serve.champion_sources import DOWNLOAD_S, ChampionUpstream, FolderSource, NodeSource
+from p2p.serve.champion_updater import FOLLOWING, ChampionUpdater
+from p2p.serve.credentials import ServeCredentials
 from p2p.serve.metrics import ServeMetrics
 from p2p.serve.options import ServeOptions
-from p2p.serve.probe_port import serve_health_probes
-from p2p.serve.sources import DOWNLOAD_S, ChampionUpstream, FolderSource, NodeSource
+from p2p.serve.request_guard import ServeRequestGuard
 from p2p.serve.web_game_api import WebGameApi
 from p2p.transport.server.acceptor import ConnectionAcceptor, create_limited_runner
 from p2p.transport.server.connection_slots import ConnectionLimits
-from p2p.transport.server.json_io import json_response, raw_json_response
+from p2p.transport.server.error_responses import error_middleware
+from p2p.transport.server.json_io import Handlers, json_response, raw_json_response
 from p2p.transport.server.refusal_log import RefusalLog
 from p2p.transport.tls.contexts import is_loopback_host
 from ringrift_core.config.environment import ConfigError, read_secret
@@ -67,6 +67,30 @@ SIGNALS = (signal.SIGINT, signal.SIGTERM)
 SPARE_FILES = 256  # file handles that connections leave to everything else
 
 logger = logging.getLogger(__name__)
+
+
+@asynccontextmanager
+async def serve_health_probes(handlers: Handlers, host: str, port: int | None) -> AsyncIterator[None]:
+    """Serve plain HTTP until the block ends, unless `port` is None.
+
+    A port in use is only a warning: the image sets the option, and several containers may share the host's network.
+    """
+    async with AsyncExitStack() as stack:
+        if port is not None:
+            try:
+                listener = stack.enter_context(await bind_tcp_socket(host, port))
+            except OSError as error:
+                logger.warning(
+                    "port %d cannot be used (%s); choose another --probe-port", port, describe_bind_error(error)
+                )
+            else:
+                app, refusals = web.Application(middlewares=[error_middleware]), RefusalLog(time.monotonic)
+                app.add_routes(build_route_defs(handlers))
+                runner = create_limited_runner(app, MONITORING_LIMITS, refusals)
+                await runner.setup()
+                stack.push_async_callback(runner.cleanup)
+                await stack.enter_async_context(ConnectionAcceptor(runner, listener, MONITORING_LIMITS, refusals, None))
+        yield
 
 
 class ServeHealth(BaseModel):

@@ -31,9 +31,9 @@ from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.node.display import NullDisplay
 from p2p.node.node_server import NodeServer
 from p2p.node.orchestrator import open_node
-from p2p.serve.champion_folder import ChampionCache
-from p2p.serve.follower import ChampionUpdater
-from p2p.serve.sources import ChampionUpdateError, NodeSource
+from p2p.serve.champion_cache import ChampionCache
+from p2p.serve.champion_sources import ChampionUpdateError, NodeSource
+from p2p.serve.champion_updater import ChampionUpdater
 from ringrift_core.config.sections import ExchangeSettings
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.selfplay.manifest import PARTS_MAX

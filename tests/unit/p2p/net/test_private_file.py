@@ -11,7 +11,7 @@ from p2p.auth.credentials import load_credentials
 from p2p.auth.node_key import load_or_create_key
 from p2p.auth.private_files import create_private_file, is_exposed_to_others
 from p2p.doctor.node_probe import probe_tokens
-from p2p.serve.callers import CallerTokens
+from p2p.serve.request_guard import CallerTokens
 from p2p.transport.unix_socket import ensure_private_folder
 from ringrift_core.config.environment import ConfigError, fallback_cache_dir
 from ringrift_core.config.node_section import NodeSettings

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from p2p.serve.callers import CallerRateLimiter, CallerTokens
 from p2p.serve.options import ServeOptions, parse_networks
+from p2p.serve.request_guard import CallerRateLimiter, CallerTokens
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.config.environment import ConfigError
 

@@ -20,10 +20,10 @@ from managers.serving.play_process import PlayResponse
 from p2p.api.public import node_champions
 from p2p.auth.credentials import Credentials, SecretToken
 from p2p.node.settings_sync import LastStartSettings
-from p2p.serve import champion_folder, sources
-from p2p.serve.champion_folder import ChampionCache
-from p2p.serve.follower import DEADLINE_S, ChampionUpdater
-from p2p.serve.sources import ChampionUpstream, FolderSource, NodeSource
+from p2p.serve import champion_cache, champion_sources
+from p2p.serve.champion_cache import ChampionCache
+from p2p.serve.champion_sources import ChampionUpstream, FolderSource, NodeSource
+from p2p.serve.champion_updater import DEADLINE_S, ChampionUpdater
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
@@ -198,7 +198,7 @@ def test_the_last_good_champion_survives_a_fault_and_a_restart(
             assert await running.poll() == b"good"
             node.become(**fault)
             if "hangs" in fault:
-                monkeypatch.setattr(sources, "STALL_S", 0.05)
+                monkeypatch.setattr(champion_sources, "STALL_S", 0.05)
             assert (await running.poll(), running.conditions.refresh()) == (b"good", ())
             await restarted.champions.restore()
             for server in (running, restarted):
@@ -261,7 +261,7 @@ def test_a_folder_that_is_deleted_or_taken_over_by_another_cluster_is_reported(t
 
 
 def test_a_failing_cache_is_reported_and_repaired(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(champion_folder, "SAVE_RETRY_S", 0.0)
+    monkeypatch.setattr(champion_cache, "SAVE_RETRY_S", 0.0)
     cache, copy = tmp_path / "cache", tmp_path / f"cache/canonical_{GAME}.pth"
     write_data_folder(tmp_path, "a", hex8_2p=b"good")
     server, restarted = (Server(FolderSource(tmp_path), cache) for _ in range(2))

@@ -10,7 +10,7 @@ import pytest
 from managers.report.diagnostics import incidents
 from managers.runtime.supervisor import Supervisor
 from p2p.notify import notifier
-from p2p.serve import follower
+from p2p.serve import champion_updater
 from p2p.serve.options import ServeOptions
 from p2p.serve.server import NOTIFY_VARIABLE, MoveServer
 from ringrift_core.config.environment import ConfigError
@@ -24,7 +24,7 @@ def build_server(folder: Path, url: str) -> MoveServer:
 
 
 def test_a_stalled_duty_is_reported_everywhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog):
-    monkeypatch.setattr(follower, "DEADLINE_S", 0.5)
+    monkeypatch.setattr(champion_updater, "DEADLINE_S", 0.5)
     for module, name in (
         (incidents, "DEBOUNCE_S"),
         (incidents, "QUIET_START_S"),

@@ -8,9 +8,8 @@ from managers.runtime.condition import Condition
 from p2p.auth.credentials import Credentials, load_cluster_tokens
 from p2p.auth.expiry_warnings import check_certificate_expiry
 from p2p.auth.secret_reloader import SecretReloader
-from p2p.serve.callers import CallerTokens
-from p2p.serve.door import ServeRequestGuard
 from p2p.serve.options import ServeOptions
+from p2p.serve.request_guard import CallerTokens, ServeRequestGuard
 from p2p.transport.tls.certificate_files import ReloadingTlsContexts
 from p2p.transport.tls.contexts import create_server_context
 from ringrift_core.config.environment import ConfigError

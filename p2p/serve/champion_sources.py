@@ -17,7 +17,7 @@ from managers.machine.node_folder import NodeFolder
 from managers.serving.move_workers import ChampionFile
 from p2p.auth.credentials import CLUSTER_VARIABLE, Credentials
 from p2p.node.settings_sync import load_last_start
-from p2p.serve.champion_folder import read_champion
+from p2p.serve.champion_cache import read_champion
 from p2p.transport.client.failure_reasons import describe_request_error
 from p2p.transport.client.http_client import HttpClient
 from p2p.transport.tls.contexts import create_client_context

@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from managers.runtime.condition import ConditionType
 from managers.runtime.duty import DutyRegistry, DutySpec
 from managers.state.ports import BusyError
-from p2p.serve.champion_folder import ChampionCache
-from p2p.serve.sources import ChampionListing, ChampionUpdateError, ChampionUpstream
+from p2p.serve.champion_cache import ChampionCache
+from p2p.serve.champion_sources import ChampionListing, ChampionUpdateError, ChampionUpstream
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import StorageError
 
