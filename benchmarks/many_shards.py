@@ -25,7 +25,7 @@ import numpy as np
 from benchmarks.node_process import NodeProcess, cpu_s, running_node
 from benchmarks.shards import finished, random_drafts
 from managers.machine.node_folder import NodeFolder
-from ringrift_core.blob import BlobRef
+from ringrift_core.blob_digest import BlobRef
 from ringrift_core.errors import RulesError
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey

@@ -19,8 +19,8 @@ from time import monotonic, sleep
 
 import psutil
 
-from ringrift_core.capacity import usable_cores
 from ringrift_core.errors import RulesError
+from ringrift_core.system.capacity import usable_cores
 
 COMMAND = Path(sys.executable).parent / "ringrift-p2p"
 HERE = "127.0.0.1"

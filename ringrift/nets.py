@@ -19,7 +19,7 @@ from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.players.names import EXPERT, expert_net_path
 from ringrift_core.search.evaluator import Positions
 from ringrift_core.selfplay.samples import Samples
-from ringrift_core.typed_text import normalize_keyword
+from ringrift_core.text_normalization import normalize_keyword
 
 
 @dataclass(frozen=True, slots=True)

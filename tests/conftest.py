@@ -14,7 +14,7 @@ from tests.skips import summarize_skips
 TESTS = Path(__file__).parent
 WAITING = ("contract/", "e2e/", "deploy/", "browser/", "conformance/test_documents.py")  # mostly for real processes
 LONGEST = ("test_train_command.py", "test_gpu_trial.py", "test_documents.py", "test_bootstrap.py")  # minutes each
-JOB_NICE = 10  # as in ringrift_core/priority.py, which is not imported before the variables below are set
+JOB_NICE = 10  # as in ringrift_core/system/cpu_priority.py, which is not imported before the variables below are set
 SHORT = ("unit/config/", "unit/managers/", "unit/p2p/")
 
 for key in ("VAST_API_KEY", "RUNPOD_API_KEY"):  # no test may spend the money of who runs it

@@ -22,7 +22,7 @@ from p2p.exchange.transfer.incoming_files import IncomingFiles
 from p2p.exchange.transfer.parallel_download import DownloadTimeouts
 from p2p.transport.client.signed_calls import SignedClient
 from p2p.transport.server.error_responses import Handler
-from ringrift_core.blob import CHUNK_BYTES, BlobRef, hash_file_chunks
+from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef, hash_file_chunks
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.registry.admission import AdmittedNet

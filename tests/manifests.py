@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-from ringrift_core.blob import BlobRef
+from ringrift_core.blob_digest import BlobRef
 from ringrift_core.game import Game
 from ringrift_core.selfplay.manifest import ShardCounts, ShardManifest
 from tests.played_games import shard_metadata

@@ -9,7 +9,7 @@ from typing import Any
 
 import numpy as np
 
-from ringrift_core.blob import BlobRef
+from ringrift_core.blob_digest import BlobRef
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer

@@ -30,8 +30,8 @@ from managers.runtime.circuit_breaker import CircuitBreaker, CircuitState
 from managers.state.commands import Join
 from managers.state.printable_line import one_line
 from managers.state.records.members import NodeOrigin
-from ringrift_core.capacity import usable_cores
 from ringrift_core.config.schema import Settings
+from ringrift_core.system.capacity import usable_cores
 
 REASON_CHARS_MAX = 200  # characters of the reason why a node starts no jobs
 

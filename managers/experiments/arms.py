@@ -24,7 +24,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.arch import NetArch
 from ringrift_core.players.levels import LEVEL_PREFIX, find_level
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERTS, NET_SIMS, normalize_player, parse_player
-from ringrift_core.typed_text import normalize_keyword
+from ringrift_core.text_normalization import normalize_keyword
 
 # These limits pace the loop. A trial's nets have no descendants, and may learn from the games of a stopped cluster.
 UNLIMITED = {"training.passes": 1000.0, "training.max_age_hours": 0.0}

@@ -8,7 +8,7 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
-from ringrift_core.cgroups import FS_ROOT
+from ringrift_core.system.cgroups import FS_ROOT
 
 VERSION = re.compile(r"^NVRM version:.*?\s(\d{3,}(?:\.\d+)+)\s", re.MULTILINE)
 MINOR = re.compile(r"^Device Minor:\s*(\d+)", re.MULTILINE)

@@ -18,8 +18,8 @@ from typing import Any, Protocol
 import pynvml
 
 from managers.machine.driver_diagnosis import explain_cuda_failure, explain_unusable_gpus, explain_version_mismatch
-from ringrift_core.cgroups import FS_ROOT
 from ringrift_core.config.environment import visible_gpus
+from ringrift_core.system.cgroups import FS_ROOT
 
 GPUS_MAX = 64  # of one machine; further ones are ignored
 WAIT_S = 3.0  # for an answer; without persistence mode the first one takes seconds

@@ -5,8 +5,8 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
-from ringrift_core.capacity import machine_cores
-from ringrift_core.cgroups import FS_ROOT
+from ringrift_core.system.capacity import machine_cores
+from ringrift_core.system.cgroups import FS_ROOT
 
 BOOT_ID = "proc/sys/kernel/random/boot_id"
 PROCESSORS = "proc/cpuinfo"

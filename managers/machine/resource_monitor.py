@@ -13,9 +13,9 @@ from managers.machine.node_folder import NodeFolder
 from managers.machine.throttling import ConditionStartTimes, find_throttling, wall_time
 from managers.runtime.condition import Condition
 from managers.runtime.unschedulable import DISK_PRESSURE, MEMORY_PRESSURE, unschedulable_condition
-from ringrift_core.capacity import CpuMeter, usable_memory
 from ringrift_core.config.schema import Settings
-from ringrift_core.slowdown import ThrottlingMeter
+from ringrift_core.system.capacity import CpuMeter, usable_memory
+from ringrift_core.system.cpu_throttling import ThrottlingMeter
 
 GB = 1e9
 SLURM_CORE_BYTES = 4 * GB  # of memory for the jobs of a node that runs them elsewhere: Slurm keeps to its own limits

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 from managers.machine.gpu_probe import Gpu
 from managers.runtime.condition import Condition, ConditionKey, ConditionType, Severity
-from ringrift_core.slowdown import CpuThrottling
+from ringrift_core.system.cpu_throttling import CpuThrottling
 
 STOPPED_SHARE = 0.1  # of the time in which a quota stops jobs: anything less may be just the node's own work
 HOT_SHARE = 0.1  # of the time in which heat slows the processor

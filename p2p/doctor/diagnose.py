@@ -16,11 +16,11 @@ from p2p.doctor import machine_checks, machine_probe, node_checks, node_probe
 from p2p.doctor.facts import ClockFacts, CoreFacts, DoctorFacts, ListeningFacts, SettingsFacts
 from p2p.doctor.peer_probe import probe_peers
 from p2p.transport.tls.contexts import create_client_context
-from ringrift_core.capacity import usable_cores
 from ringrift_core.config.cluster_patch import explicit_values
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
+from ringrift_core.system.capacity import usable_cores
 
 
 def collect_facts(

@@ -20,9 +20,9 @@ from managers.machine.gpu_probe import GpuProbe, create_gpu_probe
 from managers.machine.node_folder import NodeFolder
 from p2p.auth.private_files import check_permission_support
 from p2p.doctor.facts import DataFolderFacts, DiskFacts, FactModel, FileLimitFacts, GpuFacts, LibraryFacts, MemoryFacts
-from ringrift_core.capacity import usable_memory
-from ringrift_core.cgroups import FS_ROOT
 from ringrift_core.storage import ADVICE, TEMP_PREFIX, fsync_file
+from ringrift_core.system.capacity import usable_memory
+from ringrift_core.system.cgroups import FS_ROOT
 
 GB = 1e9
 CHILD_S = 120.0  # to load libraries and to read every net

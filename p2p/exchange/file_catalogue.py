@@ -20,7 +20,7 @@ from managers.files.shard_table import ShardTable
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.condition import Condition, ConditionType, Severity
 from p2p.exchange.messages import NET_CHUNK_BYTES, ChunkList, ManifestChangeLog, compute_root_digest
-from ringrift_core.blob import CHUNK_BYTES, BlobRef, hash_file_chunks
+from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef, hash_file_chunks
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.registry import ModelRegistry

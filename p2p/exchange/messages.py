@@ -19,7 +19,7 @@ from managers.files.file_ref import SIZE_MAX, FileRef, PeerMessage
 from managers.state.printable_line import Line
 from managers.state.records.base import Digest, Game, Time
 from managers.state.records.tokens import GUEST_NAME
-from ringrift_core.blob import CHUNK_BYTES
+from ringrift_core.blob_digest import CHUNK_BYTES
 
 NET_CHUNK_BYTES = 1 << 17  # chunks of nets: small, because each node passes them on to the next
 CHUNK_BYTES_MIN = 1 << 16  # bytes of the smallest chunks that a node can ask for

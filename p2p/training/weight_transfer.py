@@ -9,7 +9,7 @@ from pydantic import Field
 from managers.files.file_ref import PeerMessage
 from managers.state.records.base import Count, Digest, Name
 from p2p.exchange.node_files import NodeFiles
-from ringrift_core.blob import hash_file_chunks
+from ringrift_core.blob_digest import hash_file_chunks
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.sections import MACHINES_MAX
 from ringrift_core.storage import move_atomic

@@ -11,11 +11,11 @@ from time import perf_counter
 import numba
 import numpy as np
 
-from ringrift_core.capacity import usable_cores
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
+from ringrift_core.system.capacity import usable_cores
 
 GAMES = {"square8": 4000, "hex8": 4000, "square19": 320, "hexagonal": 160}  # about two seconds a run on one core
 RUNS = 5

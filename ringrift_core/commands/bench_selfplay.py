@@ -24,7 +24,7 @@ from ringrift_core.nn.tuning import choose_device, make_evaluator
 from ringrift_core.search.evaluator import Evaluation, Positions
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
-from ringrift_core.typed_text import normalize_keyword
+from ringrift_core.text_normalization import normalize_keyword
 
 Batch = TypeVar("Batch")
 

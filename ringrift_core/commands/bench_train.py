@@ -20,7 +20,6 @@ import numba
 import numpy as np
 import torch
 
-from ringrift_core.capacity import usable_cores
 from ringrift_core.commands.bench_engine import cpu_name, ratio_to_baseline
 from ringrift_core.commands.bench_ways import measure_run_settings, tuning_report
 from ringrift_core.config.net_sizes import NET_VERSION
@@ -30,6 +29,8 @@ from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn.instructions import detect_cpu_instruction_sets
 from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.nn.tuning import choose_device
+from ringrift_core.system.capacity import usable_cores
+from ringrift_core.text_normalization import normalize_keyword
 from ringrift_core.training.batches import BatchBuilder, TrainingTargets
 from ringrift_core.training.losses import compute_losses
 from ringrift_core.training.run_folder import TUNED_FILE
@@ -43,7 +44,6 @@ from ringrift_core.training.tuning import (
     tune_training_settings,
 )
 from ringrift_core.training.window import ShardReader, build_replay_window
-from ringrift_core.typed_text import normalize_keyword
 
 GAMES = 400  # played if no shards are given
 PRELOADED_BATCHES = 8  # batches that the bare loop uses in turn

@@ -18,7 +18,7 @@ from ringrift_core.evaluation.strength_gate import (
 from ringrift_core.evaluation.thresholds import GateThresholds
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.storage import fsync_folder, make_writable_folder, write_atomic
-from ringrift_core.typed_text import normalize_keyword
+from ringrift_core.text_normalization import normalize_keyword
 
 
 def run_gate_command(mode: str, game: str | None, model: Path | None, seed: int, output: Path | None) -> int:

@@ -19,7 +19,7 @@ from ringrift_core.play.hint import compute_hint
 from ringrift_core.play.lessons import LESSONS, Lesson, lessons_for_plies
 from ringrift_core.play.thinker import PlayEngine
 from ringrift_core.players.names import EXPERT
-from ringrift_core.typed_text import normalize_keyword
+from ringrift_core.text_normalization import normalize_keyword
 
 UNDO = "undo"
 RESIGN = "resign"

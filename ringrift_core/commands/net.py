@@ -19,7 +19,7 @@ from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_size import count_parameters
 from ringrift_core.nn.output_check import require_finite_outputs
 from ringrift_core.players.names import expert_net_path
-from ringrift_core.typed_text import normalize_keyword
+from ringrift_core.text_normalization import normalize_keyword
 
 
 def create_net_file(

@@ -11,7 +11,6 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from ringrift_core.capacity import usable_cores
 from ringrift_core.commands.progress import progress_display
 from ringrift_core.commands.worker_gpus import CUDA_DEVICE, worker_gpus
 from ringrift_core.commands.workers import SIGNAL_EXIT_BASE, WorkerProcesses
@@ -21,6 +20,7 @@ from ringrift_core.jobs.spec import OpponentSpec, SelfplaySpec, format_validatio
 from ringrift_core.players.names import NET_FREE_DIGESTS
 from ringrift_core.players.roster import load_evaluator
 from ringrift_core.storage import make_writable_folder
+from ringrift_core.system.capacity import usable_cores
 
 SEED_BITS = 48
 SUMMED_FIELDS = (

@@ -10,7 +10,7 @@ import numpy as np
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
-from ringrift_core.older_data import reject_original_data
+from ringrift_core.original_service_data import reject_original_data
 from ringrift_core.selfplay.check import FolderCheckResult, ShardVerdict, check_folder, check_shard, quarantine_shard
 from ringrift_core.selfplay.manifest import ShardManifest
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING

@@ -8,13 +8,13 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from ringrift_core.capacity import usable_cores
 from ringrift_core.commands.progress import progress_display
 from ringrift_core.commands.workers import JOB_ARGUMENTS, SIGNAL_EXIT_BASE, WorkerProcesses
 from ringrift_core.config.hyperparameters import Hyperparameters
 from ringrift_core.config.loading import parse_override
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.jobs.spec import TrainingSpec, format_validation_error
+from ringrift_core.system.capacity import usable_cores
 from ringrift_core.training.run_folder import RUN_FILE, read_run_settings
 
 SEED_BITS = 48

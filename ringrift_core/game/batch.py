@@ -10,7 +10,6 @@ import numba
 import numpy as np
 import numpy.typing as npt
 
-from ringrift_core.capacity import usable_cores
 from ringrift_core.errors import RulesError
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
@@ -18,6 +17,7 @@ from ringrift_core.game.game import Game
 from ringrift_core.game.rules import drivers, jit, observation, playout
 from ringrift_core.game.rules import layout as at
 from ringrift_core.game.state import END_REASONS, GameVariant, scratch_length, state_length
+from ringrift_core.system.capacity import usable_cores
 
 IntArray = npt.NDArray[np.int64]
 Uint16Array = npt.NDArray[np.uint16]

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game.geometry import BOARD_TYPES, PLAYER_COUNTS
-from ringrift_core.typed_text import normalize_keyword
+from ringrift_core.text_normalization import normalize_keyword
 
 
 @dataclass(frozen=True, slots=True)

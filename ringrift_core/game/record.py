@@ -17,8 +17,8 @@ from typing import Any
 from ringrift_core.config.readers.text_decoding import decode_text
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.older_data import GAMES, describe_original_data, is_original_game, reject_original_data
-from ringrift_core.typed_text import normalize_keyword
+from ringrift_core.original_service_data import GAMES, describe_original_data, is_original_game, reject_original_data
+from ringrift_core.text_normalization import normalize_keyword
 
 GameRecord = dict[str, Any]
 RECORD_VERSION = 1

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable
 
 from ringrift_core.game.explain import CELL, PLY_PATTERNS
-from ringrift_core.typed_text import normalize_text
+from ringrift_core.text_normalization import normalize_text
 
 SPACED_SIGN = re.compile(r" ?([,>*]|->) ?|(?<=@) ")
 JOINED = re.compile(r"^([A-Za-z]{1,2})(?=-?[0-9]+,)")  # the letter of a ply without a space before the first cell

@@ -15,7 +15,7 @@ import numba
 
 from ringrift_core.config.environment import disable_openmp_spinning, is_background_job
 from ringrift_core.errors import RingriftError
-from ringrift_core.fallback import reporting_fallbacks
+from ringrift_core.fallback_reports import reporting_fallbacks
 from ringrift_core.jobs.gpu_priority import MatchThrottle
 from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT, JobControl
 from ringrift_core.jobs.parent import exit_with_parent
@@ -34,7 +34,7 @@ from ringrift_core.jobs.spec import (
 )
 from ringrift_core.jobs.torchrun import choose_process_count, is_torchrun_worker, run_local_ranks
 from ringrift_core.kernel_cache import KernelSet, can_cache, compile_progress, ensure_compiled, is_compiled
-from ringrift_core.priority import lower_priority
+from ringrift_core.system.cpu_priority import lower_priority
 
 NET_FREE_MODELS = frozenset({"heuristic", "random"})  # models that are not nets
 NO_MEMORY = "out of memory: choose fewer slots or a smaller batch"

@@ -16,7 +16,7 @@ from time import monotonic, perf_counter, sleep, time  # noqa: TID251 - file tim
 from typing import IO, TypeVar
 
 from ringrift_core.config.environment import gpu_lease_path, is_background_job
-from ringrift_core.fallback import ComputeFallback
+from ringrift_core.fallback_reports import ComputeFallback
 from ringrift_core.jobs.selfplay_quota import PROCESSES_MAX, SelfplayQuota
 
 POLL_S = 0.02  # between two checks of a lease, and at least between two renewals

@@ -11,8 +11,8 @@ from pathlib import Path
 from ringrift_core.errors import RingriftError
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.jobs.training import TrainingSession
-from ringrift_core.priority import lower_priority
 from ringrift_core.storage import TEMP_PREFIX, fsync_folder
+from ringrift_core.system.cpu_priority import lower_priority
 from ringrift_core.training.rank import Rank
 from ringrift_core.training.run_copy import unpack_run
 

@@ -8,7 +8,7 @@ gauntlet's match.
 from collections.abc import Callable
 from datetime import UTC, datetime
 
-from ringrift_core.blob import hash_file_chunks
+from ringrift_core.blob_digest import hash_file_chunks
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.gauntlet import GameGauntlet, sort_opponents
 from ringrift_core.evaluation.parts import PART_PURPOSE

@@ -30,7 +30,7 @@ from ringrift_core.evaluation.thresholds import DEFAULT_THRESHOLDS, GateThreshol
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.storage import read_bounded
-from ringrift_core.typed_text import normalize_keyword
+from ringrift_core.text_normalization import normalize_keyword
 
 SPEC_BYTES_MAX = 1 << 20
 PLAYOUT_CAP_SIMS_MIN = 32  # simulations from which on some searches are cheap ones (playout-cap randomisation)

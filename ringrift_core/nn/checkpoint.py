@@ -46,7 +46,12 @@ from ringrift_core.nn.file_kind import (
 )
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_size import WEIGHT_BYTES, count_parameters
-from ringrift_core.older_data import CHECKPOINT, describe_original_data, is_original_checkpoint, reject_original_data
+from ringrift_core.original_service_data import (
+    CHECKPOINT,
+    describe_original_data,
+    is_original_checkpoint,
+    reject_original_data,
+)
 from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write_atomic
 
 CHECKPOINT_BYTES_MAX = 1 << 30

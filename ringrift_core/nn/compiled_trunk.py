@@ -17,7 +17,7 @@ from torch import Tensor
 
 from ringrift_core.config.environment import cache_dir
 from ringrift_core.errors import StorageError
-from ringrift_core.fallback import ComputeFallback
+from ringrift_core.fallback_reports import ComputeFallback
 from ringrift_core.nn.net import Net, TrunkFn
 from ringrift_core.storage import make_writable_folder
 

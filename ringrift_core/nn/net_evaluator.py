@@ -16,7 +16,7 @@ import numpy.typing as npt
 import torch
 
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.fallback import ComputeFallback
+from ringrift_core.fallback_reports import ComputeFallback
 from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit

@@ -8,7 +8,7 @@ from math import inf
 
 import torch
 
-from ringrift_core.fallback import ComputeFallback
+from ringrift_core.fallback_reports import ComputeFallback
 from ringrift_core.nn import cards
 from ringrift_core.nn.device_link import CPU
 from ringrift_core.nn.fastest import PRECISION_NAMES

@@ -14,7 +14,7 @@ from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.levels import LEVEL_PREFIX
 from ringrift_core.players.search_options import parse_search_options
-from ringrift_core.typed_text import normalize_keyword
+from ringrift_core.text_normalization import normalize_keyword
 
 HEURISTIC_V1_DIGEST = "f557dad18b93fabbf9f0d9075224837b52ac284a4c3d87456deb3afe19f7c6eb"
 UNIFORM_DIGEST = hashlib.sha256(b"uniform").hexdigest()  # of UniformEvaluator

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import numpy as np
 
-from ringrift_core.blob import BlobRef
+from ringrift_core.blob_digest import BlobRef
 from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.selfplay.columns import ShardColumns

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.older_data import identify_original_data
+from ringrift_core.original_service_data import identify_original_data
 from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, STEM
 from ringrift_core.storage import TEMP_PREFIX, exists
 

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import numpy as np
 
-from ringrift_core.blob import BlobRef
+from ringrift_core.blob_digest import BlobRef
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey

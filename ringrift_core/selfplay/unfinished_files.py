@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from ringrift_core.blob import BlobRef
+from ringrift_core.blob_digest import BlobRef
 from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.manifest import ShardManifest
 from ringrift_core.storage import make_folder, write_atomic

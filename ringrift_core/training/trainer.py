@@ -18,7 +18,7 @@ from torch import Tensor, nn
 from torch.nn.parallel import DistributedDataParallel
 
 from ringrift_core.config.hyperparameters import Hyperparameters
-from ringrift_core.fallback import ComputeFallback
+from ringrift_core.fallback_reports import ComputeFallback
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules import jit
 from ringrift_core.nn.cpu_learner import CpuTrainingNet

@@ -18,7 +18,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_valida
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.older_data import reject_original_data
+from ringrift_core.original_service_data import reject_original_data
 from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, GAMES_MAX, SAMPLES_MAX, STEM_DIGITS
 from ringrift_core.selfplay.shard import Shard
 from ringrift_core.storage import read_bounded

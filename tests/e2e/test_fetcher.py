@@ -13,7 +13,7 @@ from managers.files.file_ref import FileRef
 from p2p.exchange.transfer import fetcher as module
 from p2p.exchange.transfer.fetcher import SMALL_S, FileFetcher
 from p2p.exchange.transfer.parallel_download import FetchError
-from ringrift_core.blob import CHUNK_BYTES
+from ringrift_core.blob_digest import CHUNK_BYTES
 from ringrift_core.errors import StorageError
 from tests.exchange_files import (
     GAME,

@@ -12,7 +12,7 @@ from managers.state.records.jobs import Job
 from p2p.api.peer.training_runs import run_replica_handlers
 from p2p.exchange.messages import RunCopyRef
 from p2p.transport.client.signed_calls import CallRefusedError
-from ringrift_core.blob import BlobRef
+from ringrift_core.blob_digest import BlobRef
 from ringrift_core.storage import make_folder
 from ringrift_core.training.run_copy import RunArchiveHeader, pack_run, read_archive_header
 from ringrift_core.training.run_folder import read_saved_step

@@ -17,7 +17,7 @@ from p2p.exchange.transfer.fetcher import FileFetcher
 from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.transport.client.signed_calls import SignedClient
 from p2p.transport.server.error_responses import Handler
-from ringrift_core.blob import CHUNK_BYTES
+from ringrift_core.blob_digest import CHUNK_BYTES
 from tests.exchange_files import GAME, SHORT_LIMITS, FileHolder, corrupt_byte, fake_net_admitter, random_content
 from tests.mesh_nodes import InProcessMesh
 

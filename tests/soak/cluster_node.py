@@ -25,7 +25,7 @@ from managers.state.records.members import LEADER
 from managers.state.refusal import CommandRefused, RefusalCode
 from p2p.cli.node import main
 from p2p.node import orchestrator
-from ringrift_core.capacity import UsableMemory
+from ringrift_core.system.capacity import UsableMemory
 from tests.soak.cluster_job import PLANTED
 from tests.soak.easy_gate import ease
 

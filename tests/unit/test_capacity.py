@@ -8,8 +8,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from ringrift_core.capacity import CpuMeter, UsableMemory, oom_kill_count, usable_cores, usable_memory
 from ringrift_core.commands.train import default_threads
+from ringrift_core.system.capacity import CpuMeter, UsableMemory, oom_kill_count, usable_cores, usable_memory
 from tests.cgroup_files import GB, write_cgroups
 
 Machine = namedtuple("Machine", "total available")

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 
 from managers.runtime.condition import Condition, ConditionType, Severity
 from managers.state.ports import JobMessage
-from ringrift_core.fallback import FALLBACK_EVENT, ComputeFallback
+from ringrift_core.fallback_reports import FALLBACK_EVENT, ComputeFallback
 
 LINGER_S = 600.0  # after the job's last report: the next job probably falls back too, and must not raise a new alarm
 REMEDIES: Mapping[str, str] = {

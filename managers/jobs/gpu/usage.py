@@ -4,8 +4,8 @@ from collections import Counter
 
 from managers.jobs.job_manager import JobManager
 from managers.machine.gpu_monitor import GpuUse
-from ringrift_core.capacity import usable_cores
 from ringrift_core.config.schema import Settings
+from ringrift_core.system.capacity import usable_cores
 
 
 def count_jobs_per_gpu(jobs: JobManager, settings: Settings) -> GpuUse:

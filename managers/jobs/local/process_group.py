@@ -21,7 +21,7 @@ from pathlib import Path
 import psutil
 
 from managers.state.ports import LaunchError, LaunchMemoryError
-from ringrift_core.capacity import oom_kill_count
+from ringrift_core.system.capacity import oom_kill_count
 
 JOB_MARK_VAR = "RINGRIFT_JOB_MARK"  # environment variable of a job's processes
 PIPE_BUFFER_BYTES = 0  # the pipes are read by the event loop
@@ -69,7 +69,7 @@ class ProcessGroup:
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE,
                 bufsize=PIPE_BUFFER_BYTES,
-                process_group=0,  # in a session of its own, nice would have no effect (ringrift_core/priority.py)
+                process_group=0,  # in a session of its own, nice would have no effect (ringrift_core/system/cpu_priority.py)
             )
         except OSError as error:
             reason = f"{arguments[0]}: cannot be started ({error.strerror}); run fewer jobs here"

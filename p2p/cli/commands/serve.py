@@ -68,8 +68,8 @@ def serve(
 
     from p2p.serve.options import WORKERS_USUAL_MAX, ServeOptions, parse_networks
     from p2p.serve.server import serve as run
-    from ringrift_core.capacity import usable_cores
     from ringrift_core.config.environment import process_environment
+    from ringrift_core.system.capacity import usable_cores
 
     if (tls_cert is None) != (tls_key is None):
         raise typer.BadParameter("use --tls-cert and --tls-key together")

@@ -54,7 +54,7 @@ def up(
     """Run a cluster of several nodes on this machine until Ctrl-C; continues where it left off."""
     from p2p.cli.commands.loop import load_cli_settings, parse_game_options
     from p2p.local_cluster.plan import SharedOptions, parse_set_options, plan_nodes
-    from ringrift_core.capacity import usable_cores
+    from ringrift_core.system.capacity import usable_cores
 
     sets, games = parse_set_options(assignments or []), parse_game_options(game, None, None)
     overrides: dict[str, Plain] = {"node.data_dir": str(data_dir)}

@@ -36,10 +36,10 @@ from p2p.doctor.gpu.measurements import (
 )
 from p2p.doctor.gpu.monitors import GpuLoadMonitor, JobMonitor, mean_utilization
 from p2p.doctor.gpu.workload_meter import WorkloadMeter
-from ringrift_core.capacity import usable_cores
 from ringrift_core.config.environment import cache_dir
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
+from ringrift_core.system.capacity import usable_cores
 
 NET_COMMAND = (sys.executable, "-P", "-m", "p2p.doctor.gpu.bare_net")
 GAMES = 400  # of the heuristic, to learn from

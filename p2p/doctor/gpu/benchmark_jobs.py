@@ -19,8 +19,8 @@ from managers.state.records.jobs import Job
 from managers.state.records.tasks import SelfplayTask, Task, TrainingTask
 from p2p.doctor.gpu.measurements import JobLimit
 from p2p.doctor.gpu.monitors import JobMonitor
-from ringrift_core.capacity import usable_memory
 from ringrift_core.jobs.spec import SelfplaySpec
+from ringrift_core.system.capacity import usable_memory
 
 
 class BenchmarkJobs:

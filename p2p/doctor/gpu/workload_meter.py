@@ -13,7 +13,7 @@ from managers.machine.gpu_probe import Gpu
 from p2p.doctor.gpu.benchmark_jobs import BenchmarkJobs
 from p2p.doctor.gpu.measurements import JobThroughput
 from p2p.doctor.gpu.monitors import GpuLoadMonitor, JobMonitor
-from ringrift_core.capacity import CpuMeter
+from ringrift_core.system.capacity import CpuMeter
 
 NO_GPU_MEMORY = "no run could start: the GPU has too little free memory"
 

@@ -24,7 +24,7 @@ from p2p.exchange.transfer.incoming_files import IncomingFile, IncomingFiles
 from p2p.exchange.transfer.weight_compression import ENCODING, encode_frame
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import Handlers, get_query_param, parse_int_param, raw_json_response
-from ringrift_core.blob import CHUNK_BYTES
+from ringrift_core.blob_digest import CHUNK_BYTES
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 

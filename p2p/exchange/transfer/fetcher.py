@@ -51,7 +51,7 @@ from p2p.exchange.transfer.parallel_download import (
     no_throttle,
 )
 from p2p.transport.client.signed_calls import CallError, CallRefusedError, SignedClient
-from ringrift_core.blob import CHUNK_BYTES
+from ringrift_core.blob_digest import CHUNK_BYTES
 from ringrift_core.config.sections import SyncStrategyName
 from ringrift_core.selfplay.manifest import MANIFEST_BYTES_MAX
 

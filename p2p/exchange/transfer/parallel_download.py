@@ -14,7 +14,7 @@ from p2p.exchange.transfer.chunk_queue import ChunkQueue
 from p2p.exchange.transfer.incoming_files import IncomingFile
 from p2p.exchange.transfer.weight_compression import ENCODING, InvalidFrameError, decode_frames
 from p2p.transport.client.signed_calls import CallError, ContentEncoding, SignedClient
-from ringrift_core.blob import CHUNK_BYTES
+from ringrift_core.blob_digest import CHUNK_BYTES
 from ringrift_core.errors import RingriftError
 
 BYTE_PLANES = ContentEncoding(ENCODING, decode_frames)

@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator
 
 import numpy as np
 
-from ringrift_core.blob import CHUNK_BYTES
+from ringrift_core.blob_digest import CHUNK_BYTES
 from ringrift_core.errors import RingriftError
 
 ENCODING = "ringrift-planes"  # in Accept-Encoding and Content-Encoding

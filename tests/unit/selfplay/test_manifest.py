@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
 
-from ringrift_core.blob import BlobRef
+from ringrift_core.blob_digest import BlobRef
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
 from ringrift_core.selfplay.manifest import ShardCounts, ShardManifest

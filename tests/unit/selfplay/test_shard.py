@@ -7,7 +7,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from ringrift_core.blob import CHUNK_BYTES, BlobRef
+from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef
 from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.selfplay.check import check_folder
 from ringrift_core.selfplay.columns import dequantize_policy, quantize_policy

@@ -5,7 +5,7 @@ import logging
 import pytest
 
 from managers.jobs.gpu.fallback_tracker import LINGER_S, GpuFallbackTracker
-from ringrift_core.fallback import ComputeFallback, reporting_fallbacks
+from ringrift_core.fallback_reports import ComputeFallback, reporting_fallbacks
 
 
 @pytest.mark.parametrize("kind", ComputeFallback)

@@ -11,7 +11,7 @@ from managers.machine.hardware import detect_hardware
 from managers.machine.throttling import ConditionStartTimes, find_throttling
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.unschedulable import DISK_PRESSURE, unschedulable_condition
-from ringrift_core.slowdown import HEAT_FILE, MEASURE_S, CpuThrottling, ThrottlingMeter
+from ringrift_core.system.cpu_throttling import HEAT_FILE, MEASURE_S, CpuThrottling, ThrottlingMeter
 from tests.cgroup_files import write_cgroups
 from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
 

@@ -9,7 +9,7 @@ import pytest
 from aiohttp.test_utils import make_mocked_request
 
 from p2p.exchange.messages import compute_root_digest
-from ringrift_core.blob import CHUNK_BYTES, BlobRef, hash_file_chunks
+from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef, hash_file_chunks
 from tests.exchange_files import GAME, FileHolder, advancing_clock, build_catalogue, random_content, write_fake_shard
 
 

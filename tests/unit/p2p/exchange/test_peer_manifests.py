@@ -12,7 +12,7 @@ from managers.files.file_ref import FileRef
 from p2p.exchange import peer_manifests
 from p2p.exchange.messages import PAGE_MAX, ChunkList, ManifestPage, compute_root_digest, paginate_refs
 from p2p.exchange.peer_manifests import MISMATCHES_MAX, ManifestLimits, PeerManifest, PeerManifestCache
-from ringrift_core.blob import CHUNK_BYTES, BlobRef
+from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef
 
 
 def ref(number: int, at: int | None = None) -> FileRef:

@@ -19,7 +19,7 @@ from p2p.exchange.messages import ChunkList
 from p2p.exchange.replication.sync_progress import SyncPassTracker
 from p2p.exchange.transfer.bandwidth import BandwidthLimiter
 from p2p.exchange.transfer.incoming_files import PartialFile
-from ringrift_core.blob import BlobRef
+from ringrift_core.blob_digest import BlobRef
 
 GAME = "hex8_2p"
 A, B, C, D = (letter * 64 for letter in "abcd")

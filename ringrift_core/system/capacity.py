@@ -13,7 +13,7 @@ from threading import Lock
 
 import psutil
 
-from ringrift_core.cgroups import FS_ROOT, read_cgroups
+from ringrift_core.system.cgroups import FS_ROOT, read_cgroups
 
 BUSY_CPU_TIMES = ("user", "nice", "system", "irq", "softirq", "steal")  # kinds of CPU time in which a CPU is busy
 SAMPLE_INTERVAL_MIN_S = 0.1  # shortest time between two samples; the system counts in hundredths of a second

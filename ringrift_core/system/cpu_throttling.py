@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
-from ringrift_core.cgroups import FS_ROOT, read_cgroups
+from ringrift_core.system.cgroups import FS_ROOT, read_cgroups
 
 MEASURE_S = 30.0  # over which a share is measured: a quota works in periods of 0.1 s, heat comes and goes
 # Milliseconds in which the whole processor was slowed by heat; only Linux on Intel processors counts them
