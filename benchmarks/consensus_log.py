@@ -22,7 +22,7 @@ from time import perf_counter
 from managers.log.durable_log import DurableLog
 from managers.log.local_consensus import LocalConsensus, LogSettings
 from managers.log.log_files import DiskFolder
-from ringrift_core.commands.bench_engine import cpu_name
+from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.storage import fsync_file
 from ringrift_core.system.capacity import usable_cores
 

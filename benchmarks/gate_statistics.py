@@ -18,7 +18,7 @@ from typing import Any, Protocol
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from ringrift_core.commands.bench_engine import cpu_name
+from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.evaluation.intervals import clopper_pearson
 from ringrift_core.evaluation.odds import elo_to_win_rate, scale_win_rate
 from ringrift_core.evaluation.sprt import Sprt

@@ -41,7 +41,7 @@ import psutil
 from managers.machine.node_folder import NodeFolder
 from p2p.transport.client.local_node import NodeNotRunningError, fetch_blocking
 from p2p.transport.server.error_responses import RequestError
-from ringrift_core.commands.bench_engine import cpu_name
+from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint_head import parse_zip_comment

@@ -31,7 +31,7 @@ from managers.state.commands import AddNet, CommandPayload, Promote
 from managers.state.ports import JobMessage
 from managers.state.records.jobs import Job
 from p2p.node.running import running_node
-from ringrift_core.commands.bench_engine import cpu_name
+from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.config.loading import load_settings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry

@@ -30,7 +30,7 @@ from aiohttp import web
 from aiohttp.typedefs import Handler
 
 from benchmarks.node_process import Connection, NodeProcess, cpu_s, load_of_machine, running_node
-from ringrift_core.commands.bench_engine import cpu_name
+from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.errors import RulesError
 from ringrift_core.system.capacity import usable_cores
 

@@ -20,7 +20,7 @@ from pathlib import Path
 from benchmarks.learn import SIMS, LearningRun, net_at, played
 from benchmarks.scaling_law import GAME, RatedNet, fit_law
 from managers.deciders.learning.pace import SIMS_MIN
-from ringrift_core.commands.bench_engine import cpu_name
+from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.evaluation.intervals import Z
 from ringrift_core.evaluation.odds import win_rate_to_elo
 from ringrift_core.game.config_key import ConfigKey

@@ -114,7 +114,7 @@ def learn(
     """Learn the game in the terminal: short lessons with a move to find, then a game against the beginner."""
     from rich.console import Console
 
-    from ringrift_core.commands.learn import run_tutorial as teach
+    from ringrift_core.commands.tutorial import run_tutorial as teach
     from ringrift_core.play.lessons import find_lesson
 
     first = find_lesson(lesson)
@@ -134,7 +134,7 @@ def show(
     svg: Annotated[str | None, typer.Option(help="Write a picture to this file (- for standard output).")] = None,
 ) -> None:
     """Show a position of a recorded game, as text or as an SVG picture."""
-    from ringrift_core.commands.show import show_position as show_position
+    from ringrift_core.commands.show_position import show_position as show_position
 
     compile_kernels()
     typer.echo(show_position(target, svg))
@@ -143,7 +143,7 @@ def show(
 @app.command("verify-traces")
 def verify_traces(paths: PathsArgument) -> None:
     """Check the rules against recorded games of the reference engine, move by move."""
-    from ringrift_core.commands.verify_traces import verify_traces as verify
+    from ringrift_core.commands.verify.traces import verify_traces as verify
 
     compile_kernels()
     raise typer.Exit(verify(paths, typer.echo))
@@ -152,7 +152,7 @@ def verify_traces(paths: PathsArgument) -> None:
 @app.command("verify-vectors")
 def verify_vectors(paths: PathsArgument) -> None:
     """Check the rules against the reference engine's test cases: a position, a move and its expected result."""
-    from ringrift_core.commands.verify_vectors import verify_vectors as verify
+    from ringrift_core.commands.verify.vectors import verify_vectors as verify
 
     compile_kernels()
     raise typer.Exit(verify(paths, typer.echo))
@@ -361,7 +361,7 @@ def gate(
 @results.command("check")
 def results_check(paths: PathsArgument, as_json: JsonOption = False) -> None:
     """Check stored matches and gauntlets: names, openings, every game replayed, every count and verdict."""
-    from ringrift_core.commands.results import check_results
+    from ringrift_core.commands.verify.match_results import check_results
 
     compile_kernels()
     raise typer.Exit(check_results(paths, typer.echo, as_json=as_json))

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from ringrift_core.commands.progress import progress_display
-from ringrift_core.commands.workers import SIGNAL_EXIT_BASE
+from ringrift_core.commands.worker_processes import SIGNAL_EXIT_BASE
 from ringrift_core.config.environment import gauntlet_games_min, promotion_win_rates
 from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletSettings, MatchupProgress, gauntlet_opponents
 from ringrift_core.evaluation.gauntlet_result import GauntletResult

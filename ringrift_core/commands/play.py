@@ -9,7 +9,7 @@ from typing import Protocol
 import numpy as np
 from rich.console import Console
 
-from ringrift_core.commands.human import RESIGN, UNDO, HumanPlayer, print_plain, save_game_file, show_board
+from ringrift_core.commands.human_player import RESIGN, UNDO, HumanPlayer, print_plain, save_game_file, show_board
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey

@@ -12,8 +12,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from ringrift_core.commands.progress import progress_display
-from ringrift_core.commands.worker_gpus import CUDA_DEVICE, worker_gpus
-from ringrift_core.commands.workers import SIGNAL_EXIT_BASE, WorkerProcesses
+from ringrift_core.commands.worker_processes import CUDA_DEVICE, SIGNAL_EXIT_BASE, WorkerProcesses, worker_gpus
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import OpponentSpec, SelfplaySpec, format_validation_error

@@ -9,7 +9,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from ringrift_core.commands.progress import progress_display
-from ringrift_core.commands.workers import JOB_ARGUMENTS, SIGNAL_EXIT_BASE, WorkerProcesses
+from ringrift_core.commands.worker_processes import JOB_ARGUMENTS, SIGNAL_EXIT_BASE, WorkerProcesses
 from ringrift_core.config.hyperparameters import Hyperparameters
 from ringrift_core.config.loading import parse_override
 from ringrift_core.errors import InvalidArgumentError

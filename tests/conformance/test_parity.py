@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 
-from ringrift_core.commands.verify_traces import RAW, verify_file, verify_game, verify_traces
-from ringrift_core.commands.verify_vectors import verify_vectors
+from ringrift_core.commands.verify.traces import RAW, verify_file, verify_game, verify_traces
+from ringrift_core.commands.verify.vectors import verify_vectors
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.game.record import read_records
 

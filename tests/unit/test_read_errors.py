@@ -19,7 +19,7 @@ from p2p.exchange.shard_reader_process import ShardReaderProcess
 from p2p.node.data_folder import has_raft_log, has_single_node_log
 from p2p.transport.client.local_node import NodeNotRunningError, fetch_blocking
 from p2p.transport.unix_socket import RECORD, socket_file_name, write_socket_record
-from ringrift_core.commands.paths import find_input_files
+from ringrift_core.commands.verify.input_files import find_input_files
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.unrated import read_unrated
 from ringrift_core.game.config_key import ConfigKey

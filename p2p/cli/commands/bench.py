@@ -22,7 +22,7 @@ def engine(
     as_json: JsonOption = False,
 ) -> None:
     """Measure random legal play: plies and games per second, on one core and on all."""
-    from ringrift_core.commands.bench_engine import bench_engine, format_engine_report, report_to_dict
+    from ringrift_core.commands.bench.engine import bench_engine, format_engine_report, report_to_dict
     from ringrift_core.game.config_key import ConfigKey
 
     compile_kernels()
@@ -43,8 +43,8 @@ def bench_search(
     as_json: JsonOption = False,
 ) -> None:
     """Measure what a search of n simulations costs: positions evaluated, cache hits, batch fill."""
-    from ringrift_core.commands.bench_search import bench_search as run
-    from ringrift_core.commands.bench_search import format_search_report
+    from ringrift_core.commands.bench.search import bench_search as run
+    from ringrift_core.commands.bench.search import format_search_report
 
     compile_kernels()
     report = run(resolve_game(game, board_type, num_players), model, sims or [16, 64], slots, seed)
@@ -66,8 +66,8 @@ def bench_selfplay(
     as_json: JsonOption = False,
 ) -> None:
     """Compare the speed of selfplay on one core with the bare forward pass of the same net."""
-    from ringrift_core.commands.bench_selfplay import bench_selfplay as run
-    from ringrift_core.commands.bench_selfplay import format_selfplay_report
+    from ringrift_core.commands.bench.selfplay import bench_selfplay as run
+    from ringrift_core.commands.bench.selfplay import format_selfplay_report
 
     compile_kernels()
     report = run(resolve_game(game, board_type, num_players), size or ["micro", "nano"], sims, seconds, runs, seed)
@@ -94,8 +94,8 @@ def bench_train(
     from ringrift_core.config.environment import disable_openmp_spinning
 
     disable_openmp_spinning()  # as in a job; torch reads the setting when it is imported
-    from ringrift_core.commands.bench_train import bench_train as run
-    from ringrift_core.commands.bench_train import format_train_report
+    from ringrift_core.commands.bench.train import bench_train as run
+    from ringrift_core.commands.bench.train import format_train_report
 
     compile_kernels()
     sizes = size or ["nano", "micro"]

@@ -110,7 +110,7 @@ def curve(
 ) -> None:
     """Show how nets got stronger: win rates and Elo over the positions evaluated in selfplay."""
     from managers.files.game_folders import list_match_folders
-    from ringrift_core.commands.curve import show_learning_curve as run
+    from ringrift_core.commands.learning_curve import show_learning_curve as run
 
     _require_paths_or_data_dir(results, data_dir)
     if data_dir is not None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from ringrift_core.commands.bench_engine import bench_engine, format_engine_report, ratio_to_baseline, report_to_dict
+from ringrift_core.commands.bench.engine import bench_engine, format_engine_report, ratio_to_baseline, report_to_dict
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 

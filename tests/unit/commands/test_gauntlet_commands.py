@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from ringrift_core.commands.gauntlet import GauntletArguments, build_settings, run_gauntlet_command
-from ringrift_core.commands.results import check_results
-from ringrift_core.commands.show import show_position
+from ringrift_core.commands.show_position import show_position
+from ringrift_core.commands.verify.match_results import check_results
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletSettings
 from ringrift_core.evaluation.gauntlet_result import read_gauntlet

@@ -4,7 +4,7 @@ import io
 
 from rich.console import Console
 
-from ringrift_core.commands.learn import run_tutorial
+from ringrift_core.commands.tutorial import run_tutorial
 from ringrift_core.play.lessons import LESSONS, find_lesson
 
 SOLUTIONS = (

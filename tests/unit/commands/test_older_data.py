@@ -12,7 +12,7 @@ import pytest
 import torch
 
 from ringrift_core.commands.shards import check_shards
-from ringrift_core.commands.show import show_position
+from ringrift_core.commands.show_position import show_position
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.loading import load_settings
 from ringrift_core.database import connect

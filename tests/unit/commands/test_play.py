@@ -9,7 +9,7 @@ import pytest
 from rich.console import Console
 
 from ringrift_core.commands import play as play_command
-from ringrift_core.commands.human import show_board
+from ringrift_core.commands.human_player import show_board
 from ringrift_core.commands.play import TerminalGame, make_agents
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from ringrift_core.commands import bench_selfplay as selfplay_bench
-from ringrift_core.commands.bench_search import bench_search
-from ringrift_core.commands.bench_search import format_search_report as search_text
-from ringrift_core.commands.bench_selfplay import bench_selfplay, format_selfplay_report
+from ringrift_core.commands.bench import selfplay as selfplay_bench
+from ringrift_core.commands.bench.search import bench_search
+from ringrift_core.commands.bench.search import format_search_report as search_text
+from ringrift_core.commands.bench.selfplay import bench_selfplay, format_selfplay_report
 from ringrift_core.commands.match import run_match_command
 from ringrift_core.commands.net import create_net_file, show_net
 from ringrift_core.commands.play import play_in_terminal

@@ -6,7 +6,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from ringrift_core.commands.curve import show_learning_curve
+from ringrift_core.commands.learning_curve import show_learning_curve
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.commands.tournament import TournamentArguments, format_standings, newest_nets, run_tournament_command
 from ringrift_core.errors import RulesError, StorageError

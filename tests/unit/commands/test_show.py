@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from ringrift_core.commands.show import parse_position_target, show_position
+from ringrift_core.commands.show_position import parse_position_target, show_position
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.play.game_file import game_file_path, write_game
 from tests.played_games import played_games

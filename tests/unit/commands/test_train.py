@@ -9,10 +9,10 @@ import pytest
 from typer.testing import CliRunner
 
 from p2p.cli.main import app
-from ringrift_core.commands import bench_train as bench
-from ringrift_core.commands import bench_ways
 from ringrift_core.commands import train as command
-from ringrift_core.commands.bench_ways import TrainingSpeed, doubling_counts, tuning_report
+from ringrift_core.commands.bench import train
+from ringrift_core.commands.bench import train as bench
+from ringrift_core.commands.bench.train import TrainingSpeed, doubling_counts, tuning_report
 from ringrift_core.commands.train import default_threads, format_progress, format_summary, run_train_command
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.nn.fastest import RunSettings
@@ -174,7 +174,7 @@ def test_threads_are_shared_among_processes():
 
 def test_the_benchmark_compares_with_a_bare_loop_and_says_which_way_is_fastest(tmp_path, monkeypatch):
     monkeypatch.setattr(bench, "tune_training_settings", lambda *_asked: RunSettings("bf16", 16, 1.0))
-    monkeypatch.setattr(bench_ways, "measure_samples_per_s", lambda trainer, *_rest: 1.0 + trainer.step_number)
+    monkeypatch.setattr(train, "measure_samples_per_s", lambda trainer, *_rest: 1.0 + trainer.step_number)
     monkeypatch.setattr(bench, "usable_cores", lambda: 1)
     monkeypatch.setattr(bench, "detect_cpu_instruction_sets", lambda: {"torch": "AVX2"})
     shard(tmp_path, games(count=16))

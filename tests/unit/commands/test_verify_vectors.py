@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from ringrift_core.commands.verify_vectors import find_line_by_index, read_position, verify_vectors
+from ringrift_core.commands.verify.vectors import find_line_by_index, read_position, verify_vectors
 from ringrift_core.errors import StorageError
 
 CAPTURE: dict[str, Any] = {

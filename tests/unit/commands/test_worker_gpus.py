@@ -10,8 +10,7 @@ import torch
 from pydantic import BaseModel
 
 from ringrift_core.commands.selfplay import WorkerTotals, run_selfplay_command
-from ringrift_core.commands.worker_gpus import visible_gpu_names, worker_gpus
-from ringrift_core.commands.workers import WorkerProcesses
+from ringrift_core.commands.worker_processes import WorkerProcesses, visible_gpu_names, worker_gpus
 from ringrift_core.nn import cards, tuning
 from tests.e2e.card_job import UUIDS
 from tests.unit.commands.test_workers import own_handlers

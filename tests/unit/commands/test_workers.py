@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from pydantic import BaseModel
 
-from ringrift_core.commands.workers import WorkerError, WorkerProcesses, ended_by_signal, failure_reason
+from ringrift_core.commands.worker_processes import WorkerError, WorkerProcesses, ended_by_signal, failure_reason
 
 LISTENING = "import signal, sys, time; {handler}; print('{{}}', flush=True); time.sleep(60)"
 

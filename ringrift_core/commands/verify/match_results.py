@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from ringrift_core.commands.paths import find_input_files
+from ringrift_core.commands.verify.input_files import find_input_files
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.check import check_gauntlet, check_match
 from ringrift_core.evaluation.gauntlet_result import FOLDER, read_gauntlet

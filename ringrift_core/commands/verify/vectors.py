@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from ringrift_core.commands.paths import find_input_files
-from ringrift_core.commands.verify_traces import TRACE_REASONS, MismatchError
+from ringrift_core.commands.verify.input_files import find_input_files
+from ringrift_core.commands.verify.traces import TRACE_REASONS, MismatchError
 from ringrift_core.config.readers.text_decoding import decode_text
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.actions import ActionKind, GameAction, SpecialAction

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from ringrift_core.commands.paths import find_input_files
+from ringrift_core.commands.verify.input_files import find_input_files
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.record import GameRecord, read_records

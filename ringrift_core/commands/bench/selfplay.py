@@ -15,7 +15,7 @@ from typing import TypeVar
 import numba
 import torch
 
-from ringrift_core.commands.bench_engine import cpu_name, ratio_to_baseline
+from ringrift_core.commands.bench.engine import cpu_name, ratio_to_baseline
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Net, NetInputs

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from rich.console import Console
 
-from ringrift_core.commands.human import RESIGN, UNDO, HumanPlayer, print_plain, show_board
+from ringrift_core.commands.human_player import RESIGN, UNDO, HumanPlayer, print_plain, show_board
 from ringrift_core.commands.play import TerminalGame, make_agents
 from ringrift_core.game import Game
 from ringrift_core.game.text_board import LEGEND

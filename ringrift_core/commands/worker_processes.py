@@ -1,6 +1,7 @@
-"""Runs the worker processes of a command: starts one per job spec, reads their reports and stops them."""
+"""Runs a command's worker processes, one per job spec: assigns their GPUs, reads their reports and stops them."""
 
 import json
+import re
 import signal
 import subprocess
 import sys
@@ -14,13 +15,37 @@ from typing import IO, Any, NoReturn
 
 from pydantic import BaseModel
 
-from ringrift_core.config.environment import process_environment
+from ringrift_core.config.environment import process_environment, visible_gpus
 from ringrift_core.errors import RingriftError
 
+CUDA_DEVICE = re.compile(r"cuda:[0-9]+")  # one device, as PyTorch names it
 SIGNAL_EXIT_BASE = 128  # plus the number of the signal: the usual exit code of a command that a signal ended
 STOP_TIMEOUT_S = 60.0  # how long a worker may take to write what it has finished
 JOB_ARGUMENTS = ["-m", "ringrift_core.jobs"]
 OnReport = Callable[[int, dict[str, Any]], None]
+
+
+def worker_gpus(device: str) -> tuple[str, ...]:
+    """The GPUs that workers take in turn, each as CUDA_VISIBLE_DEVICES names it; none if they compute on cores.
+
+    `device` is auto, cpu, cuda (all GPUs) or cuda:N (one of them). Loads torch, which counts the GPUs.
+    """
+    if device == "cpu":
+        return ()
+    from ringrift_core.nn import cards  # noqa: PLC0415 - torch takes seconds to import
+
+    names = visible_gpu_names(visible_gpus(), cards.gpu_count())
+    return (names[int(device.partition(":")[2])],) if CUDA_DEVICE.fullmatch(device) else names
+
+
+def visible_gpu_names(visible: str | None, count: int) -> tuple[str, ...]:
+    """The names for a child process of the `count` GPUs that this process sees; `visible` is its CUDA_VISIBLE_DEVICES.
+
+    Without that variable the numbers of this process hold in the child too, since both count in the same order.
+    """
+    if visible is None:
+        return tuple(map(str, range(count)))
+    return tuple(name.strip() for name in visible.split(",")[:count])
 
 
 class WorkerError(RingriftError):
