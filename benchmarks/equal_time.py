@@ -13,9 +13,9 @@ from time import process_time
 
 import numpy as np
 
-from ringrift_core.evaluation.match import MatchResult, play_match
+from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
+from ringrift_core.evaluation.matches.match import MatchResult, play_match
 from ringrift_core.evaluation.openings import choose_openings
-from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey

@@ -3,7 +3,7 @@
     python benchmarks/gate_statistics.py [--trials 20000] [--markdown FILE]
 
 Blocks of games are drawn from models of how the games of an opening depend on each other, with a mean at H0 or H1, and
-given to the sequential test of the gate (sprt.py). `--markdown` writes tables.
+given to the sequential test of the gate (gate/sprt.py). `--markdown` writes tables.
 """
 
 import argparse
@@ -19,10 +19,10 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from ringrift_core.commands.bench.engine import cpu_name
-from ringrift_core.evaluation.intervals import clopper_pearson
-from ringrift_core.evaluation.odds import elo_to_win_rate, scale_win_rate
-from ringrift_core.evaluation.sprt import Sprt
-from ringrift_core.evaluation.thresholds import (
+from ringrift_core.evaluation.confidence_intervals import clopper_pearson
+from ringrift_core.evaluation.elo_conversion import elo_to_win_rate, scale_win_rate
+from ringrift_core.evaluation.gate.sprt import Sprt
+from ringrift_core.evaluation.gate.thresholds import (
     GAMES_MIN,
     MatchupRule,
     OpponentRole,

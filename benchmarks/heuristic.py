@@ -12,8 +12,8 @@ from typing import Any
 import numba
 import numpy as np
 
-from ringrift_core.evaluation.match import play_match
-from ringrift_core.evaluation.odds import win_rate_to_elo
+from ringrift_core.evaluation.elo_conversion import win_rate_to_elo
+from ringrift_core.evaluation.matches.match import play_match
 from ringrift_core.evaluation.openings import random_openings
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey

@@ -16,8 +16,8 @@ from time import process_time
 import numpy as np
 from scipy.optimize import brentq
 
-from ringrift_core.evaluation.match import play_match
-from ringrift_core.evaluation.odds import ELO_SCALE
+from ringrift_core.evaluation.elo_conversion import ELO_SCALE
+from ringrift_core.evaluation.matches.match import play_match
 from ringrift_core.evaluation.openings import choose_openings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.levels import LEVEL_NAMES, LEVEL_PREFIX, LEVELS

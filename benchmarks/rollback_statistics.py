@@ -17,7 +17,7 @@ import numpy as np
 import numpy.typing as npt
 from scipy.stats import beta
 
-from ringrift_core.evaluation.odds import win_rate_after_drop
+from ringrift_core.evaluation.elo_conversion import win_rate_after_drop
 from ringrift_core.registry.rollback_policy import (
     ALPHA_BASELINES,
     ERROR_BUDGET,

@@ -21,8 +21,8 @@ from benchmarks.learn import SIMS, LearningRun, net_at, played
 from benchmarks.scaling_law import GAME, RatedNet, fit_law
 from managers.deciders.learning.pace import SIMS_MIN
 from ringrift_core.commands.bench.engine import cpu_name
-from ringrift_core.evaluation.intervals import Z
-from ringrift_core.evaluation.odds import win_rate_to_elo
+from ringrift_core.evaluation.confidence_intervals import Z
+from ringrift_core.evaluation.elo_conversion import win_rate_to_elo
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.checkpoint_head import parse_zip_comment
 from ringrift_core.players.names import EXPERT_V1, expert_net_path

@@ -13,7 +13,7 @@ import numpy as np
 import numpy.typing as npt
 from scipy.optimize import least_squares
 
-from ringrift_core.evaluation.odds import ELO_SCALE
+from ringrift_core.evaluation.elo_conversion import ELO_SCALE
 from ringrift_core.nn.net_size import inference_cost
 
 GAME = "hex8_2p"

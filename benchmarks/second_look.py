@@ -21,9 +21,9 @@ import numpy as np
 import torch
 
 from benchmarks.audited_players import PRECISIONS, CheatingPlayer, evaluator_in, perturbed
-from ringrift_core.evaluation.match import play_match
+from ringrift_core.audit.match_decisions import recompute_decisions
+from ringrift_core.evaluation.matches.match import play_match
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, OpeningBook
-from ringrift_core.evaluation.second_look import recompute_decisions
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.evidence import make_net_examiner
 from ringrift_core.jobs.selfplay import selfplay_settings

@@ -49,7 +49,7 @@ _NAMES_BY_MODULE = {
     "ringrift.nets": ["encode", "evaluate", "load_net", "new_net", "save_net"],
     "ringrift.players": ["choose_action", "load_player", "play_match"],
     "ringrift_core.errors": ["RingriftError", "RulesError", "StorageError"],
-    "ringrift_core.evaluation.match": ["MatchResult"],
+    "ringrift_core.evaluation.matches.match": ["MatchResult"],
     "ringrift_core.game": ["Board", "Game", "GameBatch"],
     "ringrift_core.nn.net": ["Net"],
     "ringrift_core.players.player": ["Player"],
@@ -64,7 +64,7 @@ if TYPE_CHECKING:
     from ringrift.nets import encode, evaluate, load_net, new_net, save_net
     from ringrift.players import choose_action, load_player, play_match
     from ringrift_core.errors import RingriftError, RulesError, StorageError
-    from ringrift_core.evaluation.match import MatchResult
+    from ringrift_core.evaluation.matches.match import MatchResult
     from ringrift_core.game import Board, Game, GameBatch
     from ringrift_core.nn.net import Net
     from ringrift_core.players.player import Player

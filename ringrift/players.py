@@ -6,7 +6,7 @@ from pathlib import Path
 import numpy as np
 
 from ringrift_core.errors import InvalidArgumentError, RulesError
-from ringrift_core.evaluation import match
+from ringrift_core.evaluation.matches import match
 from ringrift_core.evaluation.openings import choose_openings
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey

@@ -36,9 +36,9 @@ from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.learners import Learner, NetRecord
 from managers.state.records.tasks import CanaryOutcome, GauntletOutcome, GauntletTask
 from ringrift_core.errors import RingriftError, StorageError
-from ringrift_core.evaluation.gauntlet_result import GauntletResult, read_gauntlet
-from ringrift_core.evaluation.sprt import SprtOutcome
-from ringrift_core.evaluation.unrated import read_unrated, write_unrated
+from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, read_gauntlet
+from ringrift_core.evaluation.gate.sprt import SprtOutcome
+from ringrift_core.evaluation.matches.stored_match import read_unrated, write_unrated
 from ringrift_core.jobs.spec import GauntletSpec, VerificationSpec
 
 REFUTED = "refuted"  # in place of a guest's name

@@ -28,7 +28,7 @@ from managers.events.event import (
 )
 from managers.runtime.condition import Condition
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.record import Digest, GameName, Label
+from ringrift_core.evaluation.result_file import Digest, GameName, Label
 
 
 class WorkEvent(Event):

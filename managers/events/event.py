@@ -20,7 +20,7 @@ from pydantic import (
 
 from managers.state.records.base import Time
 from ringrift_core.errors import InvalidArgumentError, RulesError
-from ringrift_core.evaluation.record import GameName, Label
+from ringrift_core.evaluation.result_file import GameName, Label
 from ringrift_core.game.config_key import ConfigKey
 
 ENTRIES_MAX = 100  # in a mapping that an event contains

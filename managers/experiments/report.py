@@ -12,7 +12,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.reason_text import job_reason
 from managers.state.records.experiments import Experiment, ExperimentPlan, ExperimentStatus
 from managers.state.records.jobs import ASSIGNED
-from ringrift_core.evaluation.verdict import (
+from ringrift_core.evaluation.matches.variant_comparison import (
     POWER,
     compare_players,
     compare_seeds,

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from pathlib import Path
 
-from ringrift_core.evaluation.gauntlet_result import FOLDER
+from ringrift_core.evaluation.gate.gauntlet_result import FOLDER
 
 NODE_LOG = "coordination.log"
 

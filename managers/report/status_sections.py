@@ -26,7 +26,7 @@ from managers.state.cluster_state import SMALL_CLUSTER_MAX, ClusterState
 from managers.state.records.learners import Learner, NetStatus
 from managers.state.records.ratings import promotion_elo
 from ringrift_core.config.schema import Settings
-from ringrift_core.evaluation.odds import scale_win_rate
+from ringrift_core.evaluation.elo_conversion import scale_win_rate
 from ringrift_core.game.config_key import ConfigKey
 
 WAITING = (NetStatus.PASSED, NetStatus.CANDIDATE)  # nearest to promotion first

@@ -10,8 +10,8 @@ from typing import Literal
 
 from managers.machine.node_folder import NodeFolder
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.gauntlet_result import read_gauntlet
-from ringrift_core.evaluation.stored_match import read_match
+from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
+from ringrift_core.evaluation.matches.stored_match import read_match
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.selfplay.fault import ShardError

@@ -82,7 +82,7 @@ if TYPE_CHECKING:
     from p2p.client.sync_facade import SyncFacade as DistributedSyncCoordinator
     from p2p.client.sync_facade import SyncFacade as SyncCoordinator
     from p2p.transport.client.errors import NodeRefusal, NodeUnreachable
-    from ringrift_core.evaluation.gauntlet import GameGauntlet
+    from ringrift_core.evaluation.gate.gauntlet import GameGauntlet
     from ringrift_core.registry import ModelRegistry, RollbackThresholds, create_rollback_alert_rules
 
 __all__ = [

@@ -120,7 +120,7 @@ IMPORTS = (
     Documented(
         "app.training.game_gauntlet.GameGauntlet",
         "runs a gauntlet in this process, as `ringrift gauntlet` does",
-        "ringrift_core.evaluation.gauntlet:GameGauntlet",
+        "ringrift_core.evaluation.gate.gauntlet:GameGauntlet",
     ),
     Documented(
         "app.training.unified_signals.UnifiedSignalComputer",

@@ -5,7 +5,7 @@ from pathlib import Path
 from ringrift_core.commands.progress import progress_display
 from ringrift_core.config.environment import promotion_win_rates
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.strength_gate import (
+from ringrift_core.evaluation.gate.ci_regression import (
     CI_GAMES,
     NIGHTLY_GAMES,
     GateMode,
@@ -15,7 +15,7 @@ from ringrift_core.evaluation.strength_gate import (
     model_matches,
     run_gate,
 )
-from ringrift_core.evaluation.thresholds import GateThresholds
+from ringrift_core.evaluation.gate.thresholds import GateThresholds
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.storage import fsync_folder, make_writable_folder, write_atomic
 from ringrift_core.text_normalization import normalize_keyword

@@ -8,11 +8,11 @@ from pathlib import Path
 from ringrift_core.commands.progress import progress_display
 from ringrift_core.commands.worker_processes import SIGNAL_EXIT_BASE
 from ringrift_core.config.environment import gauntlet_games_min, promotion_win_rates
-from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletSettings, MatchupProgress, gauntlet_opponents
-from ringrift_core.evaluation.gauntlet_result import GauntletResult
+from ringrift_core.evaluation.gate.gauntlet import GameGauntlet, GauntletSettings, MatchupProgress, gauntlet_opponents
+from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult
+from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
+from ringrift_core.evaluation.gate.thresholds import GateThresholds
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH
-from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.thresholds import GateThresholds
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import Agent, load_agent
 

@@ -3,9 +3,9 @@
 import json
 from pathlib import Path
 
-from ringrift_core.evaluation.curve import build_learning_curve, curve_to_json, format_curve_table
-from ringrift_core.evaluation.curve_svg import render_curve_svg
-from ringrift_core.evaluation.leaderboard import read_tally
+from ringrift_core.evaluation.ratings.curve_svg import render_curve_svg
+from ringrift_core.evaluation.ratings.leaderboard import read_tally
+from ringrift_core.evaluation.ratings.learning_curve import build_learning_curve, curve_to_json, format_curve_table
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.storage import make_folder, write_atomic
 

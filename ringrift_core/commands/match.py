@@ -7,9 +7,9 @@ import numpy as np
 
 from ringrift_core.commands.play import parse_agent_names
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.match import MatchResult, play_match
+from ringrift_core.evaluation.matches.match import MatchResult, play_match
+from ringrift_core.evaluation.matches.variant_comparison import EloComparison, compare_players
 from ringrift_core.evaluation.openings import choose_openings
-from ringrift_core.evaluation.verdict import EloComparison, compare_players
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import build_player
 

@@ -8,15 +8,15 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from ringrift_core.commands.play import parse_agent_names
-from ringrift_core.evaluation.leaderboard import (
+from ringrift_core.evaluation.matches.tournament import Tournament, play_tournament
+from ringrift_core.evaluation.ratings.leaderboard import (
     NAME_COLUMNS_MAX,
     build_leaderboard,
     format_leaderboard,
     leaderboard_to_json,
     read_tally,
 )
-from ringrift_core.evaluation.record import replace_unprintable
-from ringrift_core.evaluation.tournament import Tournament, play_tournament
+from ringrift_core.evaluation.result_file import replace_unprintable
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import Agent, load_agent
 from ringrift_core.registry import ModelRegistry

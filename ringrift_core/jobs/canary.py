@@ -7,10 +7,10 @@ against the same opponent, until the book is used up.
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 
-from ringrift_core.evaluation.gauntlet import CHUNK_GAMES
+from ringrift_core.evaluation.gate.gauntlet import CHUNK_GAMES
+from ringrift_core.evaluation.matches.series import MatchSeries, SeriesHooks
+from ringrift_core.evaluation.matches.stored_match import write_match
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, Opening, OpeningBook
-from ringrift_core.evaluation.series import MatchSeries, SeriesHooks
-from ringrift_core.evaluation.stored_match import write_match
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.device_report import DeviceReporter
 from ringrift_core.jobs.job_control import EmitReport, JobStopped, make_stop_check

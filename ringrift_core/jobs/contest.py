@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.equal_time import STAGES, is_weaker, play_equal_time, required_win_rate
+from ringrift_core.evaluation.matches.equal_time import STAGES, is_weaker, play_equal_time, required_win_rate
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.gpu_priority import GpuPriorityLease
 from ringrift_core.jobs.job_control import EmitReport, JobStopped, make_stop_check

@@ -7,17 +7,17 @@ from pathlib import Path
 import numpy as np
 import torch
 
-from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.evidence import RequestedGauntlet, audit_decisions, verify_gauntlet
-from ringrift_core.evaluation.openings import OpeningBook
-from ringrift_core.evaluation.second_look import (
+from ringrift_core.audit.gauntlet_verification import RequestedGauntlet, audit_decisions, verify_gauntlet
+from ringrift_core.audit.match_decisions import (
     DecisionChecker,
     MismatchMask,
     check_heuristic_moves,
     either_agent_checker,
     search_checker,
 )
-from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch
+from ringrift_core.errors import StorageError
+from ringrift_core.evaluation.matches.stored_match import MatchAgent, StoredMatch
+from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey

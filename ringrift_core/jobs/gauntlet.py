@@ -10,8 +10,8 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
-from ringrift_core.evaluation.chunk_file import ChunkJournal
-from ringrift_core.evaluation.gauntlet import (
+from ringrift_core.evaluation.elo_conversion import win_rate_to_elo
+from ringrift_core.evaluation.gate.gauntlet import (
     CHUNK_GAMES,
     GameGauntlet,
     GauntletOpponent,
@@ -20,15 +20,14 @@ from ringrift_core.evaluation.gauntlet import (
     check_opponents,
     gauntlet_opponents,
 )
-from ringrift_core.evaluation.gauntlet_result import MatchupResult
-from ringrift_core.evaluation.odds import win_rate_to_elo
+from ringrift_core.evaluation.gate.gauntlet_result import MatchupResult
+from ringrift_core.evaluation.gate.split_matchup import NO_HELPERS, ChunkStarted, HelperHooks, OfferFilePartSource
+from ringrift_core.evaluation.matches.chunk_journal import ChunkJournal
+from ringrift_core.evaluation.matches.series import MatchSeries, SeriesHooks
+from ringrift_core.evaluation.matches.stored_match import write_match
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, OpeningBook
-from ringrift_core.evaluation.parts import OfferFilePartSource
-from ringrift_core.evaluation.rating import AnchorConnectivity, fit_ratings
-from ringrift_core.evaluation.row_player import NO_HELPERS, ChunkStarted, HelperHooks
-from ringrift_core.evaluation.series import MatchSeries, SeriesHooks
-from ringrift_core.evaluation.stored_match import write_match
-from ringrift_core.evaluation.tally import GameTally
+from ringrift_core.evaluation.ratings.elo import AnchorConnectivity, fit_ratings
+from ringrift_core.evaluation.ratings.tally import GameTally
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.device_report import DeviceReporter

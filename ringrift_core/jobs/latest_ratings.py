@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from ringrift_core.errors import RingriftError, StorageError
-from ringrift_core.evaluation.rating import fit_ratings
-from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch, list_rated_files, read_match
-from ringrift_core.evaluation.tally import GameTally, tally_config
+from ringrift_core.evaluation.matches.stored_match import MatchAgent, StoredMatch, list_rated_files, read_match
+from ringrift_core.evaluation.ratings.elo import fit_ratings
+from ringrift_core.evaluation.ratings.tally import GameTally, tally_config
 from ringrift_core.game.config_key import ConfigKey
 
 MATCH_BYTES_MAX = 32 << 20  # of match files read: about 30,000 games on a small board, seconds of work

@@ -10,10 +10,10 @@ from datetime import UTC, datetime
 
 from ringrift_core.blob_digest import hash_file_chunks
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.gauntlet import GameGauntlet, sort_opponents
-from ringrift_core.evaluation.parts import PART_PURPOSE
-from ringrift_core.evaluation.series import SeriesHooks
-from ringrift_core.evaluation.stored_match import write_match
+from ringrift_core.evaluation.gate.gauntlet import GameGauntlet, sort_opponents
+from ringrift_core.evaluation.gate.split_matchup import PART_PURPOSE
+from ringrift_core.evaluation.matches.series import SeriesHooks
+from ringrift_core.evaluation.matches.stored_match import write_match
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.device_report import DeviceReporter
 from ringrift_core.jobs.gauntlet import gauntlet_settings, load_gauntlet_agents

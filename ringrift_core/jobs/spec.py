@@ -24,9 +24,9 @@ from ringrift_core.config.hyperparameters import Hyperparameters
 from ringrift_core.config.input_coercion import coerce_fields
 from ringrift_core.config.readers.text_decoding import decode_text
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.evaluation.record import SearchVersion
-from ringrift_core.evaluation.sprt import SprtOutcome
-from ringrift_core.evaluation.thresholds import DEFAULT_THRESHOLDS, GateThresholds
+from ringrift_core.evaluation.gate.sprt import SprtOutcome
+from ringrift_core.evaluation.gate.thresholds import DEFAULT_THRESHOLDS, GateThresholds
+from ringrift_core.evaluation.result_file import SearchVersion
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.storage import read_bounded

@@ -10,7 +10,7 @@ from functools import partial
 import numpy as np
 
 from ringrift_core.errors import DivergedError, TrainingError
-from ringrift_core.evaluation.match import play_match
+from ringrift_core.evaluation.matches.match import play_match
 from ringrift_core.evaluation.openings import Opening, OpeningBook, random_openings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.canary import draw_fresh_openings

@@ -16,7 +16,7 @@ import orjson
 from pydantic import Field, ValidationError, model_validator
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.record import FrozenModel, GameName
+from ringrift_core.evaluation.result_file import FrozenModel, GameName
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.play.records import GameKind, SeatInfo

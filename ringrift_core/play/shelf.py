@@ -14,7 +14,7 @@ from typing import NamedTuple
 import numpy as np
 
 from ringrift_core.errors import InvalidArgumentError, StorageError
-from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch, read_match
+from ringrift_core.evaluation.matches.stored_match import MatchAgent, StoredMatch, read_match
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.state import END_REASONS
 from ringrift_core.play.game_file import KINDS, LIVE, SUFFIX, GameFile, SearchSummary, read_game

@@ -15,7 +15,7 @@ from pathlib import Path
 import numpy as np
 
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.stored_match import MatchAgent
+from ringrift_core.evaluation.matches.stored_match import MatchAgent
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.level_player import create_level_player

@@ -10,10 +10,10 @@ from dataclasses import dataclass
 from enum import Enum
 
 from ringrift_core.errors import InvalidArgumentError, RulesError
-from ringrift_core.evaluation.gauntlet_result import GauntletResult, MatchupResult
-from ringrift_core.evaluation.odds import PLAYERS
-from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.thresholds import (
+from ringrift_core.evaluation.elo_conversion import PLAYERS
+from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, MatchupResult
+from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
+from ringrift_core.evaluation.gate.thresholds import (
     BETA,
     DEFAULT_THRESHOLDS,
     GateThresholds,

@@ -16,7 +16,7 @@ from enum import Enum, StrEnum
 import numpy as np
 
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.odds import win_rate_after_drop
+from ringrift_core.evaluation.elo_conversion import win_rate_after_drop
 from ringrift_core.registry.canary import (
     HOUR_S,
     Baseline,

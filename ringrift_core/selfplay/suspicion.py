@@ -6,7 +6,7 @@ from typing import Annotated
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
+from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
 
 LAST_SAMPLES = 6  # samples of each game that are compared, at most
 FIRST_SAMPLES = 750  # positions of a new player that are compared before less of its games is searched again

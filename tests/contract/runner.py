@@ -22,7 +22,7 @@ from tests.unpacking import unpack
 
 PARALLEL = 4  # parts spend much of their time waiting
 PRELOADED = (*ENTRY_POINTS.values(), "p2p.orchestrator", "p2p.client", "ringrift_core.nn.checkpoint",
-             "ringrift_core.evaluation.gauntlet")  # fmt: skip
+             "ringrift_core.evaluation.gate.gauntlet")  # fmt: skip
 
 
 @dataclass(frozen=True)

@@ -18,7 +18,7 @@ from p2p.exchange.transfer.incoming_files import PartialFile
 from p2p.file_services import job_inputs
 from ringrift_core.blob_digest import hash_file_chunks
 from ringrift_core.config.node_section import NodeSettings
-from ringrift_core.evaluation.gauntlet_result import write_gauntlet
+from ringrift_core.evaluation.gate.gauntlet_result import write_gauntlet
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.manifest import PARTS_MAX
 from ringrift_core.selfplay.shard import read_manifest

@@ -35,9 +35,9 @@ from p2p.auth.node_key import load_or_create_key
 from p2p.membership.join.guest_tokens import redeem_join_token
 from p2p.transport.client.signed_calls import CallerIdentity, CallRefusedError, SignedClient
 from p2p.transport.server.refusal_log import RefusalLog
-from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletOpponent, GauntletSettings
-from ringrift_core.evaluation.stored_match import MatchAgent
-from ringrift_core.evaluation.thresholds import OpponentRole
+from ringrift_core.evaluation.gate.gauntlet import GameGauntlet, GauntletOpponent, GauntletSettings
+from ringrift_core.evaluation.gate.thresholds import OpponentRole
+from ringrift_core.evaluation.matches.stored_match import MatchAgent
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.player import HeuristicPlayer, RandomPlayer
 from ringrift_core.players.roster import Agent, load_agent

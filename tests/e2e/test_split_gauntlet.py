@@ -6,8 +6,8 @@ from pathlib import Path
 
 from managers.state.commands import Assign, Cancel, Complete, Enqueue
 from managers.state.records.tasks import GauntletPartOutcome, GauntletPartTask, GauntletTask
-from ringrift_core.evaluation.part_offer import OfferedPart, read_offer
-from ringrift_core.evaluation.stored_match import write_match
+from ringrift_core.evaluation.gate.part_offer import OfferedPart, read_offer
+from ringrift_core.evaluation.matches.stored_match import write_match
 from ringrift_core.storage import make_folder
 from tests.commanded import digest
 from tests.e2e.test_exchange import ExchangeCluster, run

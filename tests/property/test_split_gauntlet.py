@@ -11,15 +11,21 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from ringrift_core.evaluation import gauntlet as gauntlets
-from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletSettings, gauntlet_opponents
-from ringrift_core.evaluation.gauntlet_result import GauntletResult
-from ringrift_core.evaluation.match import MatchGame
-from ringrift_core.evaluation.parts import PART_PURPOSE, ChunkRange, OfferFilePartSource
-from ringrift_core.evaluation.row_player import TIMEOUT_FACTOR, UNMEASURED_S, HelperHooks
-from ringrift_core.evaluation.series import MatchSeries
-from ringrift_core.evaluation.stored_match import StoredMatch, read_rated_matches, write_match
-from ringrift_core.evaluation.thresholds import GateThresholds
+from ringrift_core.evaluation.gate import gauntlet as gauntlets
+from ringrift_core.evaluation.gate.gauntlet import GameGauntlet, GauntletSettings, gauntlet_opponents
+from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult
+from ringrift_core.evaluation.gate.split_matchup import (
+    PART_PURPOSE,
+    TIMEOUT_FACTOR,
+    UNMEASURED_S,
+    ChunkRange,
+    HelperHooks,
+    OfferFilePartSource,
+)
+from ringrift_core.evaluation.gate.thresholds import GateThresholds
+from ringrift_core.evaluation.matches.match import MatchGame
+from ringrift_core.evaluation.matches.series import MatchSeries
+from ringrift_core.evaluation.matches.stored_match import StoredMatch, read_rated_matches, write_match
 from ringrift_core.game.config_key import ConfigKey
 from tests.property import SCALE
 from tests.unit.evaluation.results import NOW, strong, weak

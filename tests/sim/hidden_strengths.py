@@ -18,13 +18,13 @@ from managers.state.records.tasks import (
     GauntletTask,
     TrainingTask,
 )
-from ringrift_core.evaluation.gauntlet import CHUNK_GAMES, GauntletSettings, build_matchup_result, explain_verdict
-from ringrift_core.evaluation.gauntlet_result import GauntletResult, SearchParameters, overall_verdict
-from ringrift_core.evaluation.gauntlet_result import MatchupResult as StoredRow
-from ringrift_core.evaluation.odds import elo_to_win_rate
-from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.stored_match import BookRef, MatchAgent
-from ringrift_core.evaluation.thresholds import BETA, GateThresholds, OpponentRole, candidate_alpha, matchup_rules
+from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
+from ringrift_core.evaluation.gate.gauntlet import CHUNK_GAMES, GauntletSettings, build_matchup_result, explain_verdict
+from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, SearchParameters, overall_verdict
+from ringrift_core.evaluation.gate.gauntlet_result import MatchupResult as StoredRow
+from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
+from ringrift_core.evaluation.gate.thresholds import BETA, GateThresholds, OpponentRole, candidate_alpha, matchup_rules
+from ringrift_core.evaluation.matches.stored_match import BookRef, MatchAgent
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS
 

@@ -11,7 +11,7 @@ from managers.deciders.audit.schedule import AuditAssignment, AuditResult, Audit
 from managers.deciders.learning.promotion_controller import PromotionBlocker
 from managers.state.records.learners import Learner, NetRecord
 from managers.state.records.tasks import GauntletOutcome, GauntletTask
-from ringrift_core.evaluation import evidence
+from ringrift_core.audit import gauntlet_verification
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.selfplay.suspicion import AuditCounts, CheatingTest
 from tests.sim.shards import Shard
@@ -82,7 +82,10 @@ class Verification:
         if self._is_verifying or not self._gauntlets or not self._budget.fill_level(sim.t):
             return
         task, outcome = self._gauntlets.pop(next(iter(self._gauntlets)))
-        games = sum(max(evidence.GAMES_MIN, evidence.AUDITED_SHARE * row.games) for row in outcome.rows)
+        games = sum(
+            max(gauntlet_verification.GAMES_MIN, gauntlet_verification.AUDITED_SHARE * row.games)
+            for row in outcome.rows
+        )
         search_s = games * self._cpu_s_per_game(task.candidate, NET_SIMS) / AUDITED_SHARE
         cpu_s = EVIDENCE_START_S + min(search_s, search_limit_s(len(sim.settings.games)))
 

@@ -11,8 +11,8 @@ from managers.deciders.learning import feedback_loop_controller, training_coordi
 from managers.deciders.learning.training_coordinator import gate_options
 from managers.state.records.tasks import GateOptions
 from ringrift_core.config.schema import Settings
-from ringrift_core.evaluation import thresholds
-from ringrift_core.evaluation.thresholds import MatchupRule, OpponentRole, PassRule
+from ringrift_core.evaluation.gate import thresholds
+from ringrift_core.evaluation.gate.thresholds import MatchupRule, OpponentRole, PassRule
 from ringrift_core.jobs.spec import CanarySpec, GauntletSpec
 from ringrift_core.registry import promotion_policy
 

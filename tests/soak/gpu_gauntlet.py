@@ -37,9 +37,9 @@ def selfplay(options: argparse.Namespace) -> None:
 def play(options: argparse.Namespace, folder: Path) -> Iterator[tuple[str, int, int]]:
     """Yield the name of each finished stage, with the batches and positions so far."""
     plug_in("gauntlet")  # before the imports, which bind the clock
-    from ringrift_core.evaluation.gauntlet import CHUNK_GAMES, GameGauntlet, GauntletSettings, gauntlet_opponents
+    from ringrift_core.evaluation.gate.gauntlet import CHUNK_GAMES, GameGauntlet, GauntletSettings, gauntlet_opponents
+    from ringrift_core.evaluation.matches.series import MatchSeries
     from ringrift_core.evaluation.openings import OpeningBook
-    from ringrift_core.evaluation.series import MatchSeries
     from ringrift_core.nn import tuning
     from ringrift_core.nn.checkpoint import save_checkpoint
     from ringrift_core.nn.checkpoint_head import CheckpointMetadata

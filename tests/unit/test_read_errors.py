@@ -21,7 +21,7 @@ from p2p.transport.client.local_node import NodeNotRunningError, fetch_blocking
 from p2p.transport.unix_socket import RECORD, socket_file_name, write_socket_record
 from ringrift_core.commands.verify.input_files import find_input_files
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.unrated import read_unrated
+from ringrift_core.evaluation.matches.stored_match import read_unrated
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.contest import is_net_of_size
 from ringrift_core.jobs.evidence import run_verification

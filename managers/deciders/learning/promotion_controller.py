@@ -20,8 +20,8 @@ from managers.state.records.learners import Learner, NetRecord, NetStatus
 from managers.state.records.tasks import GauntletTask
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.gauntlet_result import GauntletResult
-from ringrift_core.evaluation.thresholds import GateThresholds
+from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult
+from ringrift_core.evaluation.gate.thresholds import GateThresholds
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.registry import PresentState, PromotionPolicy

@@ -19,8 +19,8 @@ from managers.state.records.tasks import (
     TrainingTask,
 )
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.gauntlet_result import GauntletResult, read_gauntlet
-from ringrift_core.evaluation.thresholds import GateThresholds, OpponentRole, matchup_rules
+from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, read_gauntlet
+from ringrift_core.evaluation.gate.thresholds import GateThresholds, OpponentRole, matchup_rules
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_version import ModelVersion

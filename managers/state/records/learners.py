@@ -42,7 +42,7 @@ from managers.state.refusal import CommandRefused, RefusalCode
 from managers.state.schema import added_in
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.sections import SyncStrategyName
-from ringrift_core.evaluation.odds import elo_to_win_rate
+from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
 from ringrift_core.game.config_key import ConfigKey
 
 NETS_MAX = 2_000  # candidates that are remembered per configuration

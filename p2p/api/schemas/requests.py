@@ -13,7 +13,7 @@ from p2p.transport.server.error_responses import RequestError
 from ringrift_core.config.field_types import NetSize
 from ringrift_core.config.sections import SyncStrategyName
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.record import Label
+from ringrift_core.evaluation.result_file import Label
 from ringrift_core.game.config_key import ConfigKey
 
 NO_REASON = "no reason given"

@@ -1,6 +1,6 @@
 """PART_SYNC: fetches the chunks of this node's gauntlets that other nodes have played.
 
-Beside each gauntlet lies an offer (evaluation/part_offer.py): the chunks that other nodes are playing, and the files of
+Beside each gauntlet lies an offer (evaluation/gate/part_offer.py): the chunks that other nodes are playing, and the files of
 those that are finished and here. A chunk that cannot be fetched is not offered, so this node plays it itself.
 """
 
@@ -18,7 +18,7 @@ from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.transfer.download_installer import destination_path
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.part_offer import PARTS_MAX, OfferedPart, PartOffer, write_offer
+from ringrift_core.evaluation.gate.part_offer import PARTS_MAX, OfferedPart, PartOffer, write_offer
 from ringrift_core.game.config_key import CONFIG_KEYS
 
 PASS_S = 1.0

@@ -37,7 +37,7 @@ from p2p.exchange.retention.net_eviction import experiment_nets
 from p2p.exchange.transfer.download_installer import find_local_file
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.gauntlet_result import read_gauntlet
+from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
 
 DEADLINE_MIN_S = 600.0  # without a new chunk; a download may have to wait for its turn
 DISTRIBUTION = DutySpec(

@@ -11,8 +11,8 @@ from managers.machine.node_folder import NodeFolder
 from p2p.exchange.transfer.incoming_files import PartialFile
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.evaluation.gauntlet_result import read_gauntlet
-from ringrift_core.evaluation.stored_match import read_match
+from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
+from ringrift_core.evaluation.matches.stored_match import read_match
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.registry.admission import AdmittedNet

@@ -8,10 +8,10 @@ from pathlib import Path
 
 from ringrift_core.commands.verify.input_files import find_input_files
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.check import check_gauntlet, check_match
-from ringrift_core.evaluation.gauntlet_result import FOLDER, read_gauntlet
-from ringrift_core.evaluation.record import STEM_DIGITS, replace_unprintable
-from ringrift_core.evaluation.stored_match import read_match
+from ringrift_core.evaluation.gate.gauntlet_result import FOLDER, read_gauntlet
+from ringrift_core.evaluation.gate.replay_check import check_gauntlet, check_match
+from ringrift_core.evaluation.matches.stored_match import read_match
+from ringrift_core.evaluation.result_file import STEM_DIGITS, replace_unprintable
 
 NODE_DATABASE = "node.sqlite"  # beside the results folder of a node
 STEM = re.compile(f"[0-9a-f]{{{STEM_DIGITS}}}")

@@ -10,10 +10,10 @@ from ringrift_core.commands.gauntlet import GauntletArguments, build_settings, r
 from ringrift_core.commands.show_position import show_position
 from ringrift_core.commands.verify.match_results import check_results
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletSettings
-from ringrift_core.evaluation.gauntlet_result import read_gauntlet
-from ringrift_core.evaluation.stored_match import read_match, write_match
-from ringrift_core.evaluation.thresholds import GateThresholds
+from ringrift_core.evaluation.gate.gauntlet import GameGauntlet, GauntletSettings
+from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
+from ringrift_core.evaluation.gate.thresholds import GateThresholds
+from ringrift_core.evaluation.matches.stored_match import read_match, write_match
 from ringrift_core.game import Game
 from tests.unit.evaluation.results import stored_match
 

@@ -10,7 +10,7 @@ from ringrift_core.commands.learning_curve import show_learning_curve
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.commands.tournament import TournamentArguments, format_standings, newest_nets, run_tournament_command
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.evaluation.stored_match import write_match
+from ringrift_core.evaluation.matches.stored_match import write_match
 from ringrift_core.registry import ModelRegistry
 from tests.unit.evaluation.tournaments import HEURISTIC, net, stored
 from tests.unit.registry.nets import KEY, NOW, saved_net

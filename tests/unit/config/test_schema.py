@@ -20,8 +20,8 @@ from ringrift_core.config.sections import (
     SelfplaySettings,
     TrainingSettings,
 )
-from ringrift_core.evaluation.gauntlet import GauntletSettings
-from ringrift_core.evaluation.thresholds import DEFAULT_THRESHOLDS
+from ringrift_core.evaluation.gate.gauntlet import GauntletSettings
+from ringrift_core.evaluation.gate.thresholds import DEFAULT_THRESHOLDS
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.geometry import BOARD_TYPES as BOARDS
 from ringrift_core.jobs.spec import SelfplaySpec, TrainingSpec

@@ -6,9 +6,9 @@ from functools import cache
 
 import numpy as np
 
-from ringrift_core.evaluation.match import play_match, to_stored_match
+from ringrift_core.evaluation.matches.match import play_match, to_stored_match
+from ringrift_core.evaluation.matches.stored_match import MatchAgent, StoredMatch
 from ringrift_core.evaluation.openings import OpeningBook
-from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey

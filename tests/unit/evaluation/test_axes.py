@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringrift_core.evaluation.axes import (
+from ringrift_core.evaluation.ratings.curve_svg import (
     AxisScale,
     axis_from_zero,
     format_compact,

@@ -6,13 +6,13 @@ from typing import Any
 import pytest
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation import check
-from ringrift_core.evaluation.check import check_gauntlet, check_match
-from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletOpponent, GauntletSettings
-from ringrift_core.evaluation.gauntlet_result import GauntletResult
-from ringrift_core.evaluation.sprt import SprtOutcome
-from ringrift_core.evaluation.stored_match import BookRef, StoredMatch, read_match, write_match
-from ringrift_core.evaluation.thresholds import OpponentRole
+from ringrift_core.evaluation.gate import replay_check
+from ringrift_core.evaluation.gate.gauntlet import GameGauntlet, GauntletOpponent, GauntletSettings
+from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult
+from ringrift_core.evaluation.gate.replay_check import check_gauntlet, check_match
+from ringrift_core.evaluation.gate.sprt import SprtOutcome
+from ringrift_core.evaluation.gate.thresholds import OpponentRole
+from ringrift_core.evaluation.matches.stored_match import BookRef, StoredMatch, read_match, write_match
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import load_agent
 from tests.unit.evaluation.results import NOW, stored_match, strong
@@ -28,7 +28,7 @@ def lying(match: StoredMatch, number: int, **changes: Any) -> StoredMatch:
 @pytest.mark.parametrize("key", ["hex8_2p", "square8_3p"])
 def test_a_match_that_was_played_is_right(key, monkeypatch: pytest.MonkeyPatch):
     check_match(stored_match(key))
-    monkeypatch.setattr(check, "GAMES_AT_ONCE", 2)
+    monkeypatch.setattr(replay_check, "GAMES_AT_ONCE", 2)
     check_match(stored_match(key))
     check_match(stored_match(key).model_copy(update={"book": None}))
 
@@ -56,7 +56,7 @@ def test_the_first_of_several_lies_is_named(monkeypatch: pytest.MonkeyPatch):
     match = lying(lying(stored_match(), 4, plies=7), 2, decisions=stored_match().games[2].decisions[:-1])
     with pytest.raises(StorageError, match=r"^game 2"):
         check_match(match)
-    monkeypatch.setattr(check, "GAMES_AT_ONCE", 3)
+    monkeypatch.setattr(replay_check, "GAMES_AT_ONCE", 3)
     with pytest.raises(StorageError, match=r"^game 2"):
         check_match(match)
 

@@ -3,9 +3,9 @@
 import numpy as np
 import pytest
 
-from ringrift_core.evaluation.consistency import check_fit
-from ringrift_core.evaluation.rating import fit_ratings
-from ringrift_core.evaluation.tally import FinishOrder
+from ringrift_core.evaluation.ratings.elo import fit_ratings
+from ringrift_core.evaluation.ratings.goodness_of_fit import check_fit
+from ringrift_core.evaluation.ratings.tally import FinishOrder
 from tests.unit.evaluation.tournaments import name, round_robin, simulate, tally
 
 

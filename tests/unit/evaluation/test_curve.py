@@ -8,7 +8,11 @@ from itertools import pairwise
 import pytest
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.curve import (
+from ringrift_core.evaluation.confidence_intervals import block_interval
+from ringrift_core.evaluation.matches.stored_match import MatchAgent, StoredMatch
+from ringrift_core.evaluation.ratings.curve_svg import render_curve_svg
+from ringrift_core.evaluation.ratings.elo import AnchorConnectivity
+from ringrift_core.evaluation.ratings.learning_curve import (
     RANDOM,
     CurveXAxis,
     LearningCurve,
@@ -17,11 +21,7 @@ from ringrift_core.evaluation.curve import (
     curve_to_json,
     format_curve_table,
 )
-from ringrift_core.evaluation.curve_svg import render_curve_svg
-from ringrift_core.evaluation.intervals import block_interval
-from ringrift_core.evaluation.rating import AnchorConnectivity
-from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch
-from ringrift_core.evaluation.tally import tally_config
+from ringrift_core.evaluation.ratings.tally import tally_config
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import load_agent
 from tests.unit.evaluation.tournaments import HEURISTIC, net, stored

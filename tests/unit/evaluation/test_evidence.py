@@ -7,17 +7,17 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from ringrift_core.audit import match_decisions
+from ringrift_core.audit.gauntlet_verification import RequestedGauntlet, audit_decisions, verify_gauntlet
+from ringrift_core.audit.match_decisions import check_heuristic_moves, search_checker
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation import gauntlet as gauntlets
-from ringrift_core.evaluation import second_look
-from ringrift_core.evaluation.evidence import RequestedGauntlet, audit_decisions, verify_gauntlet
-from ringrift_core.evaluation.gauntlet import GameGauntlet, GauntletSettings, gauntlet_opponents
-from ringrift_core.evaluation.gauntlet_result import GauntletResult, read_gauntlet, write_gauntlet
+from ringrift_core.evaluation.gate import gauntlet as gauntlets
+from ringrift_core.evaluation.gate.gauntlet import GameGauntlet, GauntletSettings, gauntlet_opponents
+from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, read_gauntlet, write_gauntlet
+from ringrift_core.evaluation.gate.sprt import SprtOutcome
+from ringrift_core.evaluation.gate.thresholds import GateThresholds
+from ringrift_core.evaluation.matches.stored_match import StoredMatch, read_match, write_match
 from ringrift_core.evaluation.openings import OpeningBook
-from ringrift_core.evaluation.second_look import check_heuristic_moves, search_checker
-from ringrift_core.evaluation.sprt import SprtOutcome
-from ringrift_core.evaluation.stored_match import StoredMatch, read_match, write_match
-from ringrift_core.evaluation.thresholds import GateThresholds
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.player import RandomPlayer
@@ -147,7 +147,7 @@ def test_a_search_is_recognised_by_its_decisions(tmp_path: Path):
 @pytest.mark.parametrize("odd_every", [1000, 6])
 def test_a_slow_net_is_examined_within_the_limit_and_all_matches_count_together(folder, stem, monkeypatch, odd_every):
     searched = []
-    monkeypatch.setattr(second_look, "monotonic", lambda: 3.0 * len(searched))
+    monkeypatch.setattr(match_decisions, "monotonic", lambda: 3.0 * len(searched))
 
     def examine(_batch, made):
         searched.extend(made)

@@ -7,20 +7,20 @@ import pytest
 from pydantic import ValidationError
 
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.evaluation import gauntlet as gauntlets
-from ringrift_core.evaluation.check import check_gauntlet
-from ringrift_core.evaluation.gauntlet import (
+from ringrift_core.evaluation.gate import gauntlet as gauntlets
+from ringrift_core.evaluation.gate.gauntlet import (
     GameGauntlet,
     GauntletOpponent,
     GauntletSettings,
     MatchupProgress,
     gauntlet_opponents,
 )
-from ringrift_core.evaluation.gauntlet_result import GauntletResult, read_gauntlet
+from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, read_gauntlet
+from ringrift_core.evaluation.gate.replay_check import check_gauntlet
+from ringrift_core.evaluation.gate.sprt import SprtOutcome
+from ringrift_core.evaluation.gate.thresholds import GateThresholds, OpponentRole
+from ringrift_core.evaluation.matches.stored_match import read_match, read_rated_matches
 from ringrift_core.evaluation.openings import OpeningBook
-from ringrift_core.evaluation.sprt import SprtOutcome
-from ringrift_core.evaluation.stored_match import read_match, read_rated_matches
-from ringrift_core.evaluation.thresholds import GateThresholds, OpponentRole
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import Agent, load_agent
 from tests.unit.evaluation.results import NOW, IllegalMovePlayer, agent, strong, weak

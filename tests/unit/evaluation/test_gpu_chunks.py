@@ -7,13 +7,13 @@ from threading import get_ident
 import numpy as np
 import pytest
 
+from ringrift_core.audit.gauntlet_verification import verify_gauntlet
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation import gauntlet as gauntlets
-from ringrift_core.evaluation.evidence import verify_gauntlet
-from ringrift_core.evaluation.gauntlet import CHUNK_GAMES, join_chunks
-from ringrift_core.evaluation.match import play_match
+from ringrift_core.evaluation.gate import gauntlet as gauntlets
+from ringrift_core.evaluation.gate.gauntlet import CHUNK_GAMES, join_chunks
+from ringrift_core.evaluation.matches.match import play_match
+from ringrift_core.evaluation.matches.series import MatchSeries
 from ringrift_core.evaluation.openings import OpeningBook
-from ringrift_core.evaluation.series import MatchSeries
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.roster import Agent, NamedEvaluator
 from ringrift_core.players.search_player import SearchPlayer

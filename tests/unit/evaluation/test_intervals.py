@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.intervals import block_interval, clopper_pearson
+from ringrift_core.evaluation.confidence_intervals import block_interval, clopper_pearson
 
 
 def test_clopper_pearson_to_the_digit():

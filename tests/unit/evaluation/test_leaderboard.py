@@ -6,9 +6,14 @@ from pathlib import Path
 import pytest
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.leaderboard import build_leaderboard, format_leaderboard, leaderboard_to_json, read_tally
-from ringrift_core.evaluation.stored_match import StoredMatch, write_match
-from ringrift_core.evaluation.tally import GameTally, tally_config
+from ringrift_core.evaluation.matches.stored_match import StoredMatch, write_match
+from ringrift_core.evaluation.ratings.leaderboard import (
+    build_leaderboard,
+    format_leaderboard,
+    leaderboard_to_json,
+    read_tally,
+)
+from ringrift_core.evaluation.ratings.tally import GameTally, tally_config
 from ringrift_core.game.config_key import ConfigKey
 from tests.unit.evaluation.tournaments import HEURISTIC, net, stored
 

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.intervals import block_interval
-from ringrift_core.evaluation.match import MatchResult, play_match, to_stored_match
+from ringrift_core.evaluation.confidence_intervals import block_interval
+from ringrift_core.evaluation.matches.match import MatchResult, play_match, to_stored_match
 from ringrift_core.evaluation.openings import OpeningBook, random_openings
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.batch import IntArray

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
+from ringrift_core.evaluation.gate.part_offer import OfferedPart, PartOffer, read_offer, write_offer
+from ringrift_core.evaluation.gate.split_matchup import OfferFilePartSource
+from ringrift_core.evaluation.matches.series import MatchSeries
+from ringrift_core.evaluation.matches.stored_match import StoredMatch, write_match
 from ringrift_core.evaluation.openings import OpeningBook
-from ringrift_core.evaluation.part_offer import OfferedPart, PartOffer, read_offer, write_offer
-from ringrift_core.evaluation.parts import OfferFilePartSource
-from ringrift_core.evaluation.series import MatchSeries
-from ringrift_core.evaluation.stored_match import StoredMatch, write_match
 from ringrift_core.game.config_key import ConfigKey
 from tests.unit.evaluation.results import NOW, strong, weak
 

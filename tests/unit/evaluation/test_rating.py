@@ -10,10 +10,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.odds import ELO_PER_UNIT
-from ringrift_core.evaluation.plackett_luce import Rankings, fit_strengths
-from ringrift_core.evaluation.rating import ANCHOR, AnchorConnectivity, Ratings, fit_ratings
-from ringrift_core.evaluation.tally import FinishOrder, GameTally
+from ringrift_core.evaluation.elo_conversion import ELO_PER_UNIT
+from ringrift_core.evaluation.ratings.elo import ANCHOR, AnchorConnectivity, Ratings, fit_ratings
+from ringrift_core.evaluation.ratings.plackett_luce import Rankings, fit_strengths
+from ringrift_core.evaluation.ratings.tally import FinishOrder, GameTally
 from ringrift_core.game.config_key import ConfigKey
 from tests.unit.evaluation.tournaments import name, round_robin, simulate, tally
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.stored_match import read_match, write_match
+from ringrift_core.evaluation.matches.stored_match import read_match, write_match
 from tests.unit.evaluation.tournaments import HEURISTIC, net, stored
 
 MATCH = stored([net(1), HEURISTIC], [0, 1])

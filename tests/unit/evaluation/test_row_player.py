@@ -6,20 +6,20 @@ from pathlib import Path
 
 import pytest
 
-from ringrift_core.evaluation.match import MatchGame
-from ringrift_core.evaluation.openings import OpeningBook
-from ringrift_core.evaluation.parts import ChunkRange
-from ringrift_core.evaluation.row_player import (
+from ringrift_core.evaluation.gate.split_matchup import (
     AHEAD_MAX,
     TIMEOUT_FACTOR,
     UNMEASURED_S,
+    ChunkRange,
     ChunkStarted,
     HelperHooks,
     HelperTimeout,
     MatchupRunner,
     choose_next_chunk,
 )
-from ringrift_core.evaluation.series import MatchSeries, SeriesHooks
+from ringrift_core.evaluation.matches.match import MatchGame
+from ringrift_core.evaluation.matches.series import MatchSeries, SeriesHooks
+from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game.config_key import ConfigKey
 from tests.unit.evaluation.results import weak
 

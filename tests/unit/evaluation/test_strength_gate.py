@@ -8,8 +8,8 @@ import pytest
 
 from ringrift_core.commands import gate as command
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.evaluation import strength_gate
-from ringrift_core.evaluation.strength_gate import (
+from ringrift_core.evaluation.gate import ci_regression
+from ringrift_core.evaluation.gate.ci_regression import (
     CI_GAMES,
     NIGHTLY_GAMES,
     FixedMatch,
@@ -19,7 +19,7 @@ from ringrift_core.evaluation.strength_gate import (
     model_matches,
     run_gate,
 )
-from ringrift_core.evaluation.thresholds import GateThresholds
+from ringrift_core.evaluation.gate.thresholds import GateThresholds
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.players.roster import load_agent
 
@@ -109,9 +109,9 @@ def test_a_model_plays_in_the_place_of_the_named_agent():
 
 
 def test_the_report_is_written_when_the_gate_fails_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys):
-    monkeypatch.setattr(strength_gate, "GAMES", dict.fromkeys(GateMode, 8))
-    monkeypatch.setattr(strength_gate, "SEARCH_GAMES", dict.fromkeys(GateMode, 4))
-    monkeypatch.setattr(strength_gate, "SEARCH_RATES", {"hex8_2p": 1.01})
+    monkeypatch.setattr(ci_regression, "GAMES", dict.fromkeys(GateMode, 8))
+    monkeypatch.setattr(ci_regression, "SEARCH_GAMES", dict.fromkeys(GateMode, 4))
+    monkeypatch.setattr(ci_regression, "SEARCH_RATES", {"hex8_2p": 1.01})
     path = tmp_path / "new" / "gate.json"
     assert command.run_gate_command("ci", "hex8_2p", None, 1, path) == 1
     report = json.loads(path.read_text())

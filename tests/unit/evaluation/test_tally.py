@@ -5,7 +5,7 @@ from datetime import datetime
 import pytest
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.tally import FinishOrder, tally_by_config, tally_config
+from ringrift_core.evaluation.ratings.tally import FinishOrder, tally_by_config, tally_config
 from ringrift_core.game.config_key import ConfigKey
 from tests.unit.evaluation.tournaments import HEURISTIC, net, stored
 

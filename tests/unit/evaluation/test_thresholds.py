@@ -5,9 +5,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.odds import scale_win_rate
-from ringrift_core.evaluation.sprt import Sprt
-from ringrift_core.evaluation.thresholds import (
+from ringrift_core.evaluation.elo_conversion import scale_win_rate
+from ringrift_core.evaluation.gate.sprt import Sprt
+from ringrift_core.evaluation.gate.thresholds import (
     DEFAULT_THRESHOLDS,
     GAMES_MIN,
     GateThresholds,

@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
-from ringrift_core.evaluation.odds import elo_to_win_rate
-from ringrift_core.evaluation.verdict import SEED_ELO, compare_players, compare_seeds, detectable_elo
+from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
+from ringrift_core.evaluation.matches.variant_comparison import SEED_ELO, compare_players, compare_seeds, detectable_elo
 
 EXPERIMENTS = 1000
 GAMES = 400

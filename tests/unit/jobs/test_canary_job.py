@@ -9,9 +9,9 @@ import pytest
 from pydantic import ValidationError
 
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.evaluation.check import check_match
+from ringrift_core.evaluation.gate.replay_check import check_match
+from ringrift_core.evaluation.matches.stored_match import read_match, read_rated_matches
 from ringrift_core.evaluation.openings import OpeningBook
-from ringrift_core.evaluation.stored_match import read_match, read_rated_matches
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.canary import draw_fresh_openings, run_canary
 from ringrift_core.jobs.spec import CanarySpec

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from ringrift_core.config.environment import GPU_LEASES
-from ringrift_core.evaluation.equal_time import EqualTimeResult
+from ringrift_core.evaluation.matches.equal_time import EqualTimeResult
 from ringrift_core.jobs import contest
 from ringrift_core.jobs.gpu_priority import GpuPriorityLease
 from ringrift_core.jobs.job_control import JobStopped

@@ -4,7 +4,7 @@ import numpy as np
 import torch
 
 from benchmarks.audited_players import evaluator_in
-from ringrift_core.evaluation.second_look import search_checker
+from ringrift_core.audit.match_decisions import search_checker
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import evidence

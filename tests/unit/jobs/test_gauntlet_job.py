@@ -15,12 +15,13 @@ from typing import Any, NamedTuple
 import pytest
 
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.evaluation import gauntlet, match
-from ringrift_core.evaluation.check import check_gauntlet, check_match
-from ringrift_core.evaluation.chunk_file import ChunkJournal
-from ringrift_core.evaluation.gauntlet_result import read_gauntlet
-from ringrift_core.evaluation.stored_match import StoredMatch, read_match, read_rated_matches
-from ringrift_core.evaluation.thresholds import GateThresholds
+from ringrift_core.evaluation.gate import gauntlet
+from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
+from ringrift_core.evaluation.gate.replay_check import check_gauntlet, check_match
+from ringrift_core.evaluation.gate.thresholds import GateThresholds
+from ringrift_core.evaluation.matches import match
+from ringrift_core.evaluation.matches.chunk_journal import ChunkJournal
+from ringrift_core.evaluation.matches.stored_match import StoredMatch, read_match, read_rated_matches
 from ringrift_core.jobs import gauntlet as job
 from ringrift_core.jobs.gauntlet import run_gauntlet
 from ringrift_core.jobs.spec import GauntletSpec, RequiredWinRates, read_spec

@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation import gauntlet
-from ringrift_core.evaluation.check import check_gauntlet
-from ringrift_core.evaluation.gauntlet_result import read_gauntlet
-from ringrift_core.evaluation.part_offer import OfferedPart, PartOffer, write_offer
-from ringrift_core.evaluation.stored_match import read_match
+from ringrift_core.evaluation.gate import gauntlet
+from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
+from ringrift_core.evaluation.gate.part_offer import OfferedPart, PartOffer, write_offer
+from ringrift_core.evaluation.gate.replay_check import check_gauntlet
+from ringrift_core.evaluation.matches.stored_match import read_match
 from ringrift_core.jobs import gauntlet as job
 from ringrift_core.jobs.part import run_gauntlet_part
 from ringrift_core.jobs.spec import GauntletPartSpec

@@ -3,7 +3,7 @@
 import os
 from pathlib import Path
 
-from ringrift_core.evaluation.stored_match import StoredMatch, write_match
+from ringrift_core.evaluation.matches.stored_match import StoredMatch, write_match
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.latest_ratings import rate_recent_matches
 from tests.unit.evaluation.tournaments import HEURISTIC, net, stored

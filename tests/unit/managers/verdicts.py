@@ -10,11 +10,11 @@ from managers.state.proposer import Proposer
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.tasks import GateOptions, GauntletOutcome, GauntletTask
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.gauntlet import build_matchup_result, explain_verdict
-from ringrift_core.evaluation.gauntlet_result import GauntletResult, SearchParameters, overall_verdict
-from ringrift_core.evaluation.sprt import Sprt
-from ringrift_core.evaluation.stored_match import BookRef
-from ringrift_core.evaluation.thresholds import GateThresholds, OpponentRole, candidate_alpha, matchup_rules
+from ringrift_core.evaluation.gate.gauntlet import build_matchup_result, explain_verdict
+from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, SearchParameters, overall_verdict
+from ringrift_core.evaluation.gate.sprt import Sprt
+from ringrift_core.evaluation.gate.thresholds import GateThresholds, OpponentRole, candidate_alpha, matchup_rules
+from ringrift_core.evaluation.matches.stored_match import BookRef
 from ringrift_core.players.roster import load_agent
 from tests.commanded import GAME, KEY, NODE, START, StateBuilder, add_net_command
 from tests.sim.hidden_strengths import net_agent, told_row

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.match import play_match
-from ringrift_core.evaluation.odds import scale_win_rate
+from ringrift_core.evaluation.elo_conversion import scale_win_rate
+from ringrift_core.evaluation.matches.match import play_match
 from ringrift_core.evaluation.openings import random_openings
 from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from ringrift_core.evaluation.match import MatchResult, play_match
+from ringrift_core.evaluation.matches.match import MatchResult, play_match
 from ringrift_core.evaluation.openings import random_openings
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import RaggedIds

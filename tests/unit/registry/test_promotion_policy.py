@@ -12,11 +12,22 @@ from hypothesis import strategies as st
 from pydantic import ValidationError
 
 from ringrift_core.errors import RulesError
-from ringrift_core.evaluation.gauntlet import build_matchup_result
-from ringrift_core.evaluation.gauntlet_result import GauntletResult, MatchupResult, SearchParameters, overall_verdict
-from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.stored_match import BookRef, MatchAgent
-from ringrift_core.evaluation.thresholds import GateThresholds, OpponentRole, PassRule, candidate_alpha, matchup_rules
+from ringrift_core.evaluation.gate.gauntlet import build_matchup_result
+from ringrift_core.evaluation.gate.gauntlet_result import (
+    GauntletResult,
+    MatchupResult,
+    SearchParameters,
+    overall_verdict,
+)
+from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
+from ringrift_core.evaluation.gate.thresholds import (
+    GateThresholds,
+    OpponentRole,
+    PassRule,
+    candidate_alpha,
+    matchup_rules,
+)
+from ringrift_core.evaluation.matches.stored_match import BookRef, MatchAgent
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import load_agent

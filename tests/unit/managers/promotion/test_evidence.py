@@ -17,8 +17,8 @@ from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Assign, Complete, QueueGauntlet, Release
 from managers.state.records.tasks import GauntletOutcome, GauntletPartOutcome
-from ringrift_core.evaluation.gauntlet_result import read_gauntlet, write_gauntlet
-from ringrift_core.evaluation.stored_match import list_rated_files
+from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet, write_gauntlet
+from ringrift_core.evaluation.matches.stored_match import list_rated_files
 from ringrift_core.storage import make_folder
 from tests.commanded import GAME, A
 from tests.game_settings import build_settings

@@ -9,7 +9,7 @@ from managers.state.records import learners as learn
 from managers.state.records.base import TEXT_MAX
 from managers.state.records.learners import ChampionBaseline, DataCount, NetStatus
 from managers.state.records.tasks import GateOptions, GauntletTask
-from ringrift_core.evaluation.odds import elo_to_win_rate
+from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
 from tests.commanded import (
     GAME,
     GAME_OF_THREE,

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from ringrift_core.errors import PreconditionError
-from ringrift_core.evaluation.stored_match import MatchAgent, StoredGame, StoredMatch
+from ringrift_core.evaluation.matches.stored_match import MatchAgent, StoredGame, StoredMatch
 from ringrift_core.game.config_key import ConfigKey
 
 GAME_DIGEST_BYTES = 16

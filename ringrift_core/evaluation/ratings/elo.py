@@ -16,11 +16,17 @@ from scipy.sparse import csr_array
 from scipy.sparse.csgraph import connected_components
 
 from ringrift_core.errors import InvalidArgumentError, PreconditionError
-from ringrift_core.evaluation.intervals import Z
-from ringrift_core.evaluation.odds import ELO_PER_UNIT
-from ringrift_core.evaluation.plackett_luce import FittedStrengths, FloatArray, IndexArray, Rankings, fit_strengths
-from ringrift_core.evaluation.record import STEM_DIGITS
-from ringrift_core.evaluation.tally import GameTally
+from ringrift_core.evaluation.confidence_intervals import Z
+from ringrift_core.evaluation.elo_conversion import ELO_PER_UNIT
+from ringrift_core.evaluation.ratings.plackett_luce import (
+    FittedStrengths,
+    FloatArray,
+    IndexArray,
+    Rankings,
+    fit_strengths,
+)
+from ringrift_core.evaluation.ratings.tally import GameTally
+from ringrift_core.evaluation.result_file import STEM_DIGITS
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 
 ANCHOR = f"{HEURISTIC_V1_DIGEST[:STEM_DIGITS]}:-"  # heuristic-v1 without a search

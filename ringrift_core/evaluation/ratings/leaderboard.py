@@ -7,12 +7,12 @@ from itertools import chain
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.consistency import GoodnessOfFit, check_fit
-from ringrift_core.evaluation.intervals import Z
-from ringrift_core.evaluation.rating import ANCHOR_ELO, AnchorConnectivity, Rating, Ratings, fit_ratings
-from ringrift_core.evaluation.record import replace_unprintable
-from ringrift_core.evaluation.stored_match import MatchAgent, StoredMatch, read_match, read_rated_matches
-from ringrift_core.evaluation.tally import GameTally, tally_by_config
+from ringrift_core.evaluation.confidence_intervals import Z
+from ringrift_core.evaluation.matches.stored_match import MatchAgent, StoredMatch, read_match, read_rated_matches
+from ringrift_core.evaluation.ratings.elo import ANCHOR_ELO, AnchorConnectivity, Rating, Ratings, fit_ratings
+from ringrift_core.evaluation.ratings.goodness_of_fit import GoodnessOfFit, check_fit
+from ringrift_core.evaluation.ratings.tally import GameTally, tally_by_config
+from ringrift_core.evaluation.result_file import replace_unprintable
 from ringrift_core.game.config_key import ConfigKey
 
 NAME_COLUMNS_MAX = 48

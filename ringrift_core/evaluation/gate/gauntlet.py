@@ -12,22 +12,23 @@ from itertools import chain, islice
 from pathlib import Path
 
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.gauntlet_result import (
+from ringrift_core.evaluation.confidence_intervals import block_interval
+from ringrift_core.evaluation.gate.gauntlet_result import (
     GauntletResult,
     MatchupResult,
     SearchParameters,
     overall_verdict,
     write_gauntlet,
 )
-from ringrift_core.evaluation.intervals import block_interval
-from ringrift_core.evaluation.match import MatchGame, MatchResult
-from ringrift_core.evaluation.openings import NEWEST_BOOK, Opening, OpeningBook
-from ringrift_core.evaluation.parts import ChunkRange
-from ringrift_core.evaluation.row_player import NO_HELPERS, HelperHooks, HelperTimeout, MatchupRunner
-from ringrift_core.evaluation.series import NO_HOOKS, MatchSeries, SeriesHooks
-from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.stored_match import MatchAgent, fits_v1_format, write_match
-from ringrift_core.evaluation.thresholds import (
+from ringrift_core.evaluation.gate.split_matchup import (
+    NO_HELPERS,
+    ChunkRange,
+    HelperHooks,
+    HelperTimeout,
+    MatchupRunner,
+)
+from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
+from ringrift_core.evaluation.gate.thresholds import (
     BETA,
     DEFAULT_THRESHOLDS,
     GAMES_MIN,
@@ -37,6 +38,10 @@ from ringrift_core.evaluation.thresholds import (
     candidate_alpha,
     matchup_rules,
 )
+from ringrift_core.evaluation.matches.match import MatchGame, MatchResult
+from ringrift_core.evaluation.matches.series import NO_HOOKS, MatchSeries, SeriesHooks
+from ringrift_core.evaluation.matches.stored_match import MatchAgent, fits_v1_format, write_match
+from ringrift_core.evaluation.openings import NEWEST_BOOK, Opening, OpeningBook
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.roster import Agent, load_agent
 from ringrift_core.search.settings import GumbelSettings

@@ -11,10 +11,10 @@ from typing import Annotated, ClassVar, Literal, Self
 
 from pydantic import Field, model_validator
 
-from ringrift_core.evaluation.record import FrozenModel, Label, ResultFile, Stem, read_record, write_record
-from ringrift_core.evaluation.sprt import SprtOutcome
-from ringrift_core.evaluation.stored_match import BookRef, MatchAgent
-from ringrift_core.evaluation.thresholds import OpponentRole, PassRule
+from ringrift_core.evaluation.gate.sprt import SprtOutcome
+from ringrift_core.evaluation.gate.thresholds import OpponentRole, PassRule
+from ringrift_core.evaluation.matches.stored_match import BookRef, MatchAgent
+from ringrift_core.evaluation.result_file import FrozenModel, Label, ResultFile, Stem, read_record, write_record
 from ringrift_core.game.config_key import ConfigKey
 
 FOLDER = "gauntlets"

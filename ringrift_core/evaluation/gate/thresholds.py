@@ -10,7 +10,7 @@ from enum import StrEnum
 from math import pi
 
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.odds import elo_to_win_rate, scale_win_rate
+from ringrift_core.evaluation.elo_conversion import elo_to_win_rate, scale_win_rate
 
 ALPHA = 0.05  # chance that any candidate no better than the champion is promoted while that champion stands
 BETA = 0.05  # chance that a row fails a candidate as strong as H1

@@ -11,9 +11,9 @@ from typing import Protocol
 
 import numpy as np
 
-from ringrift_core.evaluation.match import MatchGame, MatchResult, play_match, to_stored_match
+from ringrift_core.evaluation.matches.match import MatchGame, MatchResult, play_match, to_stored_match
+from ringrift_core.evaluation.matches.stored_match import MatchAgent, StoredGame, StoredMatch
 from ringrift_core.evaluation.openings import Opening, OpeningBook
-from ringrift_core.evaluation.stored_match import MatchAgent, StoredGame, StoredMatch
 from ringrift_core.play.game_watch import GameRecorder
 from ringrift_core.play.records import SeatInfo
 from ringrift_core.players.roster import Agent

@@ -12,16 +12,16 @@ from pathlib import Path
 
 import numpy as np
 
+from ringrift_core.audit.match_decisions import DecisionChecker, recompute_decisions
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.check import TOLERANCE, check_gauntlet
-from ringrift_core.evaluation.gauntlet import PURPOSE, GameGauntlet, GauntletSettings
-from ringrift_core.evaluation.gauntlet_result import FOLDER, MatchupResult, read_gauntlet
+from ringrift_core.evaluation.gate.gauntlet import PURPOSE, GameGauntlet, GauntletSettings
+from ringrift_core.evaluation.gate.gauntlet_result import FOLDER, MatchupResult, read_gauntlet
+from ringrift_core.evaluation.gate.replay_check import TOLERANCE, check_gauntlet
+from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
+from ringrift_core.evaluation.gate.thresholds import BETA, OpponentRole, candidate_alpha, matchup_rules
+from ringrift_core.evaluation.matches.series import is_complete_chunk
+from ringrift_core.evaluation.matches.stored_match import StoredMatch, block_counts
 from ringrift_core.evaluation.openings import OpeningBook
-from ringrift_core.evaluation.second_look import DecisionChecker, recompute_decisions
-from ringrift_core.evaluation.series import is_complete_chunk
-from ringrift_core.evaluation.sprt import Sprt, SprtOutcome
-from ringrift_core.evaluation.stored_match import StoredMatch, block_counts
-from ringrift_core.evaluation.thresholds import BETA, OpponentRole, candidate_alpha, matchup_rules
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS
 from ringrift_core.search.settings import NEWEST_SEARCH

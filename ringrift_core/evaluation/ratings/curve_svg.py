@@ -1,17 +1,28 @@
-"""Draws a learning curve as a self-contained SVG document for light and dark pages.
+"""Draws a learning curve, with its axes, as a self-contained SVG document for light and dark pages.
 
 The upper panel shows win rates against the yardsticks with 95 % intervals and the thresholds of the gate; the lower one
 shows Elo. A strip between them lists the version and number of games of each net; a tooltip shows them for each point.
 """
 
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from html import escape
+from itertools import pairwise
+from math import ceil, floor, log10
 
-from ringrift_core.evaluation.axes import AxisScale, axis_from_zero, format_compact, padded_axis, separate_labels
-from ringrift_core.evaluation.curve import REFERENCES, CurveXAxis, LearningCurve, LearningCurvePoint, WinRate
-from ringrift_core.evaluation.rating import AnchorConnectivity
-from ringrift_core.evaluation.record import replace_unprintable
+from ringrift_core.evaluation.ratings.elo import AnchorConnectivity
+from ringrift_core.evaluation.ratings.learning_curve import (
+    REFERENCES,
+    CurveXAxis,
+    LearningCurve,
+    LearningCurvePoint,
+    WinRate,
+)
+from ringrift_core.evaluation.result_file import replace_unprintable
 
+TICK_STEPS_MAX = 7  # maximum number of steps between ticks
+DECADES_MIN = 1.5  # positive values that span at least this many powers of ten get a logarithmic axis
+MANY_DECADES = 3
 WIDTH_PX = 960.0
 LEFT_PX, RIGHT_PX = 108.0, 826.0  # edges of the panels; the names of the lines are to the right
 SHARES_PX = (112.0, 372.0)  # top and bottom of the upper panel
@@ -32,6 +43,77 @@ STYLE = """<style>
 .paper{fill:#1c1b19} .ink{fill:#efeae2} .faint{fill:#aaa296} .grid{stroke:#37342f} .edge{stroke:#7d766c}
 .random{color:#6fb7ee} .heuristic{color:#f59a62} .elo{color:#bba3ea} .line{stroke:#aaa296}}
 </style>"""
+
+
+@dataclass(frozen=True, slots=True)
+class AxisScale:
+    """Maps values to px, linearly or by log(1 + value / knee), which also has a place for 0."""
+
+    low: float  # of the values shown
+    high: float
+    start: float  # px
+    end: float  # px
+    knee: float = 0.0  # 0: linear; else the least positive value, below which the axis is nearly linear
+
+    def to_px(self, value: float) -> float:
+        """Position of a value, px."""
+        low, high = self._log_transform(self.low), self._log_transform(self.high)
+        return self.start + (self.end - self.start) * (self._log_transform(value) - low) / (high - low)
+
+    def ticks(self) -> list[float]:
+        """Round values between `low` and `high`, for the ticks."""
+        if not self.knee:
+            return round_ticks(self.low, self.high)
+        decades = log10(self.high / self.knee)
+        steps = (1,) if decades >= MANY_DECADES else (1, 2, 5)
+        powers = range(floor(log10(self.knee)), ceil(log10(self.high)) + 1)
+        found = [0.0, *(float(step * 10**power) for power in powers for step in steps)]
+        return [value for value in found if self.low <= value <= self.high and (value == 0 or value >= self.knee / 2)]
+
+    def _log_transform(self, value: float) -> float:
+        return log10(1 + value / self.knee) if self.knee else value
+
+
+def axis_from_zero(values: Sequence[float], start: float, end: float) -> AxisScale:
+    """An axis for values >= 0, logarithmic if they span decades; it includes 0 if it is linear or if a value is 0."""
+    positive = [value for value in values if value > 0]
+    high = max(positive, default=1.0)
+    knee = min(positive, default=1.0)
+    if log10(high / knee) < DECADES_MIN:
+        return AxisScale(0.0, high * 1.04, start, end)
+    return AxisScale(0.0 if min(values) <= 0 else knee * 0.8, high * 1.2, start, end, knee)
+
+
+def padded_axis(values: Sequence[float], start: float, end: float, padding: float) -> AxisScale:
+    """A linear axis with `padding` (a share of the range of values) below the least and above the greatest value."""
+    low, high = min(values), max(values)
+    spare = (high - low) * padding or 1.0
+    return AxisScale(low - spare, high + spare, start, end)
+
+
+def round_ticks(low: float, high: float) -> list[float]:
+    """Multiples of 1, 2 or 5 times a power of ten between the two."""
+    rough = (high - low) / TICK_STEPS_MAX
+    power = 10 ** floor(log10(rough))
+    step = next(factor * power for factor in (1, 2, 5, 10) if factor * power >= rough)
+    return [number * step for number in range(ceil(low / step), floor(high / step) + 1)]
+
+
+def separate_labels(positions: Sequence[float], gap: float) -> list[float]:
+    """Increase places where needed, so that neighbours are at least `gap` apart; their order stays the same."""
+    order = sorted(range(len(positions)), key=positions.__getitem__)
+    moved = list(positions)
+    for before, after in pairwise(order):
+        moved[after] = max(moved[after], moved[before] + gap)
+    return moved
+
+
+def format_compact(value: float) -> str:
+    """Format a number briefly: 950, 12 k, 2.5 M."""
+    for unit, letter in ((1e9, "G"), (1e6, "M"), (1e3, "k")):
+        if abs(value) >= unit:
+            return f"{value / unit:.3g} {letter}"
+    return f"{value:.3g}"
 
 
 def render_curve_svg(curve: LearningCurve) -> str:

@@ -10,8 +10,8 @@ from math import sqrt
 from statistics import fmean, variance
 from typing import Literal
 
-from ringrift_core.evaluation.intervals import CONFIDENCE, block_interval, student_quantile, wilson_interval
-from ringrift_core.evaluation.odds import ELO_PER_UNIT, win_rate_to_elo
+from ringrift_core.evaluation.confidence_intervals import CONFIDENCE, block_interval, student_quantile, wilson_interval
+from ringrift_core.evaluation.elo_conversion import ELO_PER_UNIT, win_rate_to_elo
 
 POWER = 0.8  # the chance of detecting the smallest detectable difference
 SEED_ELO = 20.0  # assumed for planning only: the standard deviation of a variant's lead over the base between seeds

@@ -15,9 +15,9 @@ from time import monotonic
 import numpy as np
 import numpy.typing as npt
 
-from ringrift_core.evaluation.match import MatchGame
+from ringrift_core.evaluation.matches.match import MatchGame
+from ringrift_core.evaluation.matches.stored_match import StoredGame
 from ringrift_core.evaluation.openings import OpeningBook, play_openings
-from ringrift_core.evaluation.stored_match import StoredGame
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds
 from ringrift_core.players.heuristic import HEURISTIC_V1, score_positions

@@ -1,11 +1,11 @@
-"""Reads and writes stored matches: their agents, openings and all games, ready to replay (docs/formats/match.md).
+"""Reads and writes stored matches, and the list of those that do not count for ratings (docs/formats/match.md).
 
 A match is one JSON file named by the first 16 hex digits of its SHA-256. Ratings, gates and learning curves are made
 from such files alone, so a match also describes its agents.
 """
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
 from typing import Annotated, Literal, Self
@@ -13,7 +13,7 @@ from typing import Annotated, Literal, Self
 from pydantic import Field, model_validator
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.record import (
+from ringrift_core.evaluation.result_file import (
     STEM_DIGITS,
     Digest,
     FrozenModel,
@@ -23,12 +23,33 @@ from ringrift_core.evaluation.record import (
     read_record,
     write_record,
 )
-from ringrift_core.evaluation.unrated import read_unrated
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.storage import exists, make_folder, read_bounded, write_atomic
 
+UNRATED_FILE = "unrated.txt"
+UNRATED_FORMAT = (
+    "ringrift.unrated/1"  # in the first line, after "# ", which earlier releases read as the name of no match
+)
+UNRATED_BYTES_MAX = 1 << 24
 MATCH_BYTES_MAX = 1 << 28
 STEM = re.compile(f"[0-9a-f]{{{STEM_DIGITS}}}")  # how matches are named
 SearchOption = Annotated[str, Field(pattern="^[a-z_]{1,40}=[0-9.e+-]{1,30}$")]
+
+
+def read_unrated(folder: Path) -> dict[str, str]:
+    """Why each listed match does not count, by its stem; StorageError if the list exists but cannot be read."""
+    path = folder / UNRATED_FILE
+    lines = read_bounded(path, UNRATED_BYTES_MAX).decode("ascii", "replace").splitlines() if exists(path) else []
+    if lines and lines[0].startswith("# ringrift.") and lines[0] != f"# {UNRATED_FORMAT}":
+        raise StorageError(f"{path} has the unknown format {lines[0][2:42]}: upgrade RingRift")
+    return {stem: reason for stem, _, reason in (line.partition(" ") for line in lines) if stem != "#"}
+
+
+def write_unrated(folder: Path, unrated: Mapping[str, str]) -> None:
+    """Replace the list; StorageError if it cannot be written."""
+    make_folder(folder)
+    entries = "".join(f"{stem} {reason}\n" for stem, reason in unrated.items())
+    write_atomic(folder / UNRATED_FILE, f"# {UNRATED_FORMAT}\n{entries}".encode())
 
 
 class MatchAgent(FrozenModel):

@@ -14,11 +14,11 @@ import numpy as np
 from pydantic import BaseModel, ConfigDict
 
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.intervals import block_interval
-from ringrift_core.evaluation.match import play_match
-from ringrift_core.evaluation.odds import scale_win_rate
+from ringrift_core.evaluation.confidence_intervals import block_interval
+from ringrift_core.evaluation.elo_conversion import scale_win_rate
+from ringrift_core.evaluation.gate.thresholds import GateThresholds, OpponentRole, matchup_rules
+from ringrift_core.evaluation.matches.match import play_match
 from ringrift_core.evaluation.openings import OpeningBook
-from ringrift_core.evaluation.thresholds import GateThresholds, OpponentRole, matchup_rules
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import NET_SIMS

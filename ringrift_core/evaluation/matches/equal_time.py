@@ -15,8 +15,8 @@ from time import perf_counter
 
 import numpy as np
 
-from ringrift_core.evaluation.intervals import Z, design_effect
-from ringrift_core.evaluation.match import play_match
+from ringrift_core.evaluation.confidence_intervals import Z, design_effect
+from ringrift_core.evaluation.matches.match import play_match
 from ringrift_core.evaluation.openings import choose_openings, play_openings
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray

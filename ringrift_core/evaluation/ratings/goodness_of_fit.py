@@ -11,9 +11,9 @@ import numpy as np
 import numpy.typing as npt
 from scipy.special import chdtrc
 
-from ringrift_core.evaluation.intervals import Z
-from ringrift_core.evaluation.plackett_luce import FloatArray, IndexArray
-from ringrift_core.evaluation.rating import Ratings
+from ringrift_core.evaluation.confidence_intervals import Z
+from ringrift_core.evaluation.ratings.elo import Ratings
+from ringrift_core.evaluation.ratings.plackett_luce import FloatArray, IndexArray
 
 EXPECTED_MIN = 5.0  # expected wins of each agent at a table; with fewer its residual has no chi-square distribution
 FREEDOM_MIN = 0.5  # with fewer degrees of freedom the fit would explain any result

@@ -11,12 +11,12 @@ from pathlib import Path
 import numpy as np
 
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.evaluation.gauntlet_result import GauntletResult, MatchupResult
-from ringrift_core.evaluation.intervals import block_interval
-from ringrift_core.evaluation.match import MatchGameEnding, game_endings
+from ringrift_core.evaluation.confidence_intervals import block_interval
+from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, MatchupResult
+from ringrift_core.evaluation.gate.sprt import Sprt
+from ringrift_core.evaluation.matches.match import MatchGameEnding, game_endings
+from ringrift_core.evaluation.matches.stored_match import StoredGame, StoredMatch, read_match
 from ringrift_core.evaluation.openings import NEWEST_BOOK, OpeningBook, play_openings
-from ringrift_core.evaluation.sprt import Sprt
-from ringrift_core.evaluation.stored_match import StoredGame, StoredMatch, read_match
 from ringrift_core.game import GameBatch
 
 GAMES_AT_ONCE = 1024  # bounds the memory

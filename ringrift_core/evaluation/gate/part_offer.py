@@ -1,6 +1,6 @@
 """Reads and writes the offer file of a gauntlet: which chunks other nodes play, and the paths of finished ones.
 
-The control process of a node writes it, so this module must not load the game's compiler or torch. parts.py checks the
+The control process of a node writes it, so this module must not load the game's compiler or torch. split_matchup.py checks the
 offered files.
 """
 
@@ -10,7 +10,7 @@ from typing import Annotated, Literal
 from pydantic import Field, ValidationError
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.record import FrozenModel
+from ringrift_core.evaluation.result_file import FrozenModel
 from ringrift_core.storage import read_bounded, write_atomic
 
 OFFER_BYTES_MAX = 1 << 20

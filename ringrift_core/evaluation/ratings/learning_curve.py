@@ -12,11 +12,11 @@ from enum import Enum
 import numpy as np
 
 from ringrift_core.errors import PreconditionError
-from ringrift_core.evaluation.intervals import block_interval
-from ringrift_core.evaluation.rating import ANCHOR, AnchorConnectivity, Ratings, fit_ratings
-from ringrift_core.evaluation.stored_match import MatchAgent
-from ringrift_core.evaluation.tally import GameTally
-from ringrift_core.evaluation.thresholds import OpponentRole, matchup_rules
+from ringrift_core.evaluation.confidence_intervals import block_interval
+from ringrift_core.evaluation.gate.thresholds import OpponentRole, matchup_rules
+from ringrift_core.evaluation.matches.stored_match import MatchAgent
+from ringrift_core.evaluation.ratings.elo import ANCHOR, AnchorConnectivity, Ratings, fit_ratings
+from ringrift_core.evaluation.ratings.tally import GameTally
 from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS
 
 RANDOM = MatchAgent(name="random", sha256=BUILT_IN_PLAYERS["random"].sha256, sims=None).id

@@ -1,4 +1,4 @@
-"""Confidence intervals of win rates, for reports and matches of fixed length; gauntlets decide by sprt.py.
+"""Confidence intervals of win rates, for reports and matches of fixed length; gauntlets decide by gate/sprt.py.
 
 The intervals assume a number of games that was fixed beforehand; after a test that stopped early they are too narrow.
 """

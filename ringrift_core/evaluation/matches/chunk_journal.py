@@ -16,9 +16,9 @@ from typing import Literal, Self, TypeVar
 from pydantic import AwareDatetime, ValidationError
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.match import MatchGame
-from ringrift_core.evaluation.record import FrozenModel
-from ringrift_core.evaluation.stored_match import MATCH_BYTES_MAX, StoredGame
+from ringrift_core.evaluation.matches.match import MatchGame
+from ringrift_core.evaluation.matches.stored_match import MATCH_BYTES_MAX, StoredGame
+from ringrift_core.evaluation.result_file import FrozenModel
 from ringrift_core.storage import ADVICE, fsync_file, fsync_folder, make_folder, read_bounded
 
 CHUNK_FILE_BYTES_MAX = 2 * MATCH_BYTES_MAX  # usually it holds a few matches of a few megabytes

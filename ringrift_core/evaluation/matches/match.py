@@ -12,9 +12,15 @@ from datetime import datetime
 import numpy as np
 
 from ringrift_core.errors import InvalidArgumentError, RulesError
-from ringrift_core.evaluation.intervals import block_interval
+from ringrift_core.evaluation.confidence_intervals import block_interval
+from ringrift_core.evaluation.matches.stored_match import (
+    MatchAgent,
+    StoredGame,
+    StoredMatch,
+    block_counts,
+    fits_v1_format,
+)
 from ringrift_core.evaluation.openings import Opening, OpeningBook, play_openings
-from ringrift_core.evaluation.stored_match import MatchAgent, StoredGame, StoredMatch, block_counts, fits_v1_format
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
