@@ -17,10 +17,10 @@ import numpy.typing as npt
 from ringrift_core.commands.bench.engine import bench_engine, report_to_dict
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.rules import drivers
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.rules import batch_ops
 from ringrift_core.game.rules.jit import as_kernel_arg
-from ringrift_core.game.state import PHASE_NAMES, scratch_length
+from ringrift_core.game.state_vector import PHASE_NAMES, scratch_length
 
 DEFAULT = ("square8_2p", "hex8_2p", "square19_2p", "hexagonal_2p")
 UNCOMPILED_GAMES = 4
@@ -79,12 +79,12 @@ class PhaseClock:
         """Play one random decision in each of the given games, which are all in this phase."""
         board, states = self.board, self.states
         started = perf_counter()
-        drivers.legal_many(*arrays(board.flat, states, rows, self.scratch, self.lists, self.counts))
+        batch_ops.legal_many(*arrays(board.flat, states, rows, self.scratch, self.lists, self.counts))
         listed = perf_counter()
         picks = self.lists[rows, (self.rng.random(len(rows)) * self.counts[rows]).astype(np.int64)].astype(np.int64)
         out = np.zeros((1, board.actions.size), np.uint16)
         chosen = perf_counter()
-        drivers.apply_many(*arrays(board.flat, states, rows, self.scratch, out, picks, self.lists, self.counts))
+        batch_ops.apply_many(*arrays(board.flat, states, rows, self.scratch, out, picks, self.lists, self.counts))
         self.spent[phase][0] += len(rows)
         self.spent[phase][1] += listed - started
         self.spent[phase][2] += perf_counter() - chosen

@@ -23,7 +23,7 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.export import export_net
 from ringrift_core.nn.net_evaluator import split_positions

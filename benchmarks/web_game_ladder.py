@@ -22,7 +22,7 @@ import numpy as np
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.notation import Position
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.players.names import EXPERT_V1
 from ringrift_core.serving.judges import EvaluatorCache
 from ringrift_core.serving.searches import SearchQuery, SearchResult, SearchScheduler

@@ -11,7 +11,7 @@ from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game import Board, Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.state import state_length
+from ringrift_core.game.state_vector import state_length
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointMetadata
 from ringrift_core.nn.encoder import PositionEncoder

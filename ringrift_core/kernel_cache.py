@@ -28,8 +28,8 @@ import psutil
 from ringrift_core.config.environment import FALLBACK_CACHE, cache_dir, fallback_cache_dir
 from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.game import batch  # noqa: F401 - this import and the next ones register all entries
-from ringrift_core.game.rules import jit, kernel_folder
-from ringrift_core.game.rules.kernel_folder import COMPLETE
+from ringrift_core.game.rules import jit, jit_cache
+from ringrift_core.game.rules.jit_cache import COMPLETE
 from ringrift_core.jobs.parent import exit_with_parent
 from ringrift_core.nn.kernels import encode, forward, learning  # noqa: F401
 from ringrift_core.nn.tactics.kernels import observe  # noqa: F401
@@ -77,12 +77,12 @@ def never_stop() -> bool:
 
 def cache_folders() -> list[Path]:
     """The cache folders of all kernel folders."""
-    return sorted({kernel_folder.cache_folder(entry.folder) for entry in jit.ENTRIES.values()})
+    return sorted({jit_cache.cache_folder(entry.folder) for entry in jit.ENTRIES.values()})
 
 
 def can_cache() -> bool:
     """True when every cache folder is complete or can be written to."""
-    return jit.COMPILED and all(kernel_folder.can_cache(entry.folder) for entry in jit.ENTRIES.values())
+    return jit.COMPILED and all(jit_cache.can_cache(entry.folder) for entry in jit.ENTRIES.values())
 
 
 def cache_warning() -> str:

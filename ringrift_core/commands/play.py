@@ -13,7 +13,7 @@ from ringrift_core.commands.human_player import RESIGN, UNDO, HumanPlayer, print
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.words import PASSES, describe_victory
+from ringrift_core.game.ply_descriptions import PASSES, describe_victory
 from ringrift_core.play.tape import game_limits, narrate_ply
 from ringrift_core.players.names import normalize_player
 from ringrift_core.players.player import Player

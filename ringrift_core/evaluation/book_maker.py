@@ -18,7 +18,7 @@ from ringrift_core.evaluation.openings import NEWEST_BOOK, Opening, book_stem, p
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.player import to_positions
 from ringrift_core.search.kernels.bitboard import CELLS

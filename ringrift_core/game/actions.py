@@ -13,7 +13,7 @@ import numpy as np
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game.geometry import Int32Array
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 
 
 class ActionKind(StrEnum):

@@ -14,9 +14,9 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.game import Game
-from ringrift_core.game.rules import drivers, jit, observation, playout
-from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import END_REASONS, GameVariant, scratch_length, state_length
+from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.rules import batch_ops, jit, observation, playout
+from ringrift_core.game.state_vector import END_REASONS, GameVariant, scratch_length, state_length
 from ringrift_core.system.capacity import usable_cores
 
 IntArray = npt.NDArray[np.int64]
@@ -187,7 +187,7 @@ class GameBatch:
         which = self._unique_indices(rows)
         ranks = np.zeros((len(which), self.variant.players), np.int64)
         with limit_kernel_threads(len(which)):
-            drivers.rank_many(jit.as_kernel_arg(self._states), jit.as_kernel_arg(which), jit.as_kernel_arg(ranks))
+            batch_ops.rank_many(jit.as_kernel_arg(self._states), jit.as_kernel_arg(which), jit.as_kernel_arg(ranks))
         return ranks
 
     def hashes(self, rows: GameIndices = None) -> IntArray:
@@ -195,7 +195,7 @@ class GameBatch:
         which = self._unique_indices(rows)
         hashes = np.zeros(len(which), np.int64)
         with limit_kernel_threads(len(which)):
-            drivers.hash_many(*self._kernel_args(which), jit.as_kernel_arg(hashes))
+            batch_ops.hash_many(*self._kernel_args(which), jit.as_kernel_arg(hashes))
         return hashes
 
     def observe(self, rows: GameIndices = None) -> tuple[Int8Array, Int16Array]:
@@ -207,7 +207,7 @@ class GameBatch:
         cells = np.zeros((len(which), len(self.CELL_FIELDS) * self.board.cell_count), np.int8)
         values = np.zeros((len(which), len(self.GLOBAL_FIELDS)), np.int16)
         with limit_kernel_threads(len(which)):
-            drivers.observe_many(*self._kernel_args(which), jit.as_kernel_arg(cells), jit.as_kernel_arg(values))
+            batch_ops.observe_many(*self._kernel_args(which), jit.as_kernel_arg(cells), jit.as_kernel_arg(values))
         return cells.reshape(len(which), len(self.CELL_FIELDS), self.board.cell_count), values
 
     # ---- legal decisions and play ----
@@ -229,7 +229,7 @@ class GameBatch:
         self._fill_legal_cache(which)
         arrays = (self._scratch, self._out, chosen, self._lists, self._counts)
         with limit_kernel_threads(len(which)):
-            bad = drivers.apply_many(*self._kernel_args(which), *(jit.as_kernel_arg(array) for array in arrays))
+            bad = batch_ops.apply_many(*self._kernel_args(which), *(jit.as_kernel_arg(array) for array in arrays))
         if bad != at.NONE:
             listed = self.legal(which[bad : bad + 1])[0]
             raise RulesError(
@@ -248,7 +248,7 @@ class GameBatch:
         forced: Uint16Array = np.zeros((len(which), FORCED_PER_CALL), np.uint16)
         played = np.zeros(len(which), np.int64)
         with limit_kernel_threads(len(which)):
-            drivers.advance_many(
+            batch_ops.advance_many(
                 *self._kernel_args(which),
                 jit.as_kernel_arg(self._scratch),
                 jit.as_kernel_arg(self._lists),
@@ -311,7 +311,7 @@ class GameBatch:
         which = self._unique_indices(rows)
         images = np.zeros((len(which), self._states.shape[1]), np.int16)
         with limit_kernel_threads(len(which)):
-            drivers.map_states(
+            batch_ops.map_states(
                 *self._kernel_args(which),
                 jit.as_kernel_arg(self._validate_symmetries(symmetries, which)),
                 jit.as_kernel_arg(images),
@@ -330,7 +330,7 @@ class GameBatch:
             )
         ids = lists.ids.copy()
         with limit_kernel_threads(len(which)):
-            drivers.map_actions(
+            batch_ops.map_actions(
                 *self._kernel_args(which),
                 jit.as_kernel_arg(self._validate_symmetries(symmetries, which)),
                 jit.as_kernel_arg(self._scratch),
@@ -363,7 +363,7 @@ class GameBatch:
         if len(unknown):
             arrays = (self._scratch, self._lists, self._counts)
             with limit_kernel_threads(len(unknown)):
-                drivers.legal_many(*self._kernel_args(unknown), *(jit.as_kernel_arg(array) for array in arrays))
+                batch_ops.legal_many(*self._kernel_args(unknown), *(jit.as_kernel_arg(array) for array in arrays))
 
     @staticmethod
     def _gather_ragged(lists: Uint16Array, which: IntArray, counts: IntArray) -> RaggedIds:
@@ -371,7 +371,7 @@ class GameBatch:
         np.cumsum(counts, out=offsets[1:])
         ids: Uint16Array = np.zeros(offsets[-1], np.uint16)
         with limit_kernel_threads(len(which)):
-            drivers.gather_many(
+            batch_ops.gather_many(
                 jit.as_kernel_arg(lists), jit.as_kernel_arg(which), jit.as_kernel_arg(offsets), jit.as_kernel_arg(ids)
             )
         return RaggedIds(ids, offsets)

@@ -8,7 +8,7 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game import geometry as geo
 from ringrift_core.game.actions import ActionTable, GameAction
 from ringrift_core.game.geometry import Cell, Int32Array
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 
 CELL = re.compile(r"(0|-?[1-9][0-9]?),(0|-?[1-9][0-9]?)")  # no leading zeros: each cell has one spelling
 
@@ -35,7 +35,7 @@ class Board:
     symmetries: Int32Array  # [8 or 12, cells] image of each cell, the identity first
     exact_symmetries: tuple[int, ...]  # indices of those that preserve border growth (R145): 4 on hex8, else all
     actions: ActionTable
-    flat: Int32Array  # all tables in one array for the kernels, see rules/layout.py
+    flat: Int32Array  # all tables in one array for the kernels, see rules/array_layout.py
     cell_text: tuple[str, ...]  # "x,y" of each cell
 
     @staticmethod

@@ -6,14 +6,15 @@ from typing import Any
 from ringrift_core.errors import RulesError
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.explain import explain_illegal_ply
 from ringrift_core.game.game_view import GameOutcome, GameView
+from ringrift_core.game.illegal_ply_reasons import explain_illegal_ply
 from ringrift_core.game.notation import Ids, Position, format_ply, guess_action_id, iter_legal_plies
-from ringrift_core.game.record import RECORD_VERSION, GameRecord, coerce_int, extract_plies, parse_header
-from ringrift_core.game.rules import entries, jit
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.ply_input import normalise_ply
+from ringrift_core.game.record_reader import RECORD_VERSION, GameRecord, coerce_int, extract_plies, parse_header
+from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.rules import entry_points, jit
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.game.state import (
+from ringrift_core.game.state_vector import (
     END_REASONS,
     PHASE_NAMES,
     GameVariant,
@@ -23,9 +24,8 @@ from ringrift_core.game.state import (
     seat_values,
     state_to_json,
 )
-from ringrift_core.game.svg import render_svg
+from ringrift_core.game.svg_board import render_svg
 from ringrift_core.game.text_board import render_text_board
-from ringrift_core.game.typed_ply import normalise_ply
 
 SHORT_PLY_CHARS = 32  # placements, moves and captures are shorter
 
@@ -155,7 +155,7 @@ class Game:
                     "invalid game state: a game can only begin at the start of a turn ('f' must be rp, without "
                     "'mm', 'cc', 'le' or 'rt')"
                 )
-        entries.begin_game(jit.as_kernel_arg(board.flat), jit.as_kernel_arg(vector))
+        entry_points.begin_game(jit.as_kernel_arg(board.flat), jit.as_kernel_arg(vector))
         return cls(board, variant, vector, state)
 
     # ---- state ----
@@ -207,7 +207,7 @@ class Game:
 
     @property
     def row(self) -> StateVector:
-        """A copy of the state row (rules/layout.py)."""
+        """A copy of the state row (rules/array_layout.py)."""
         return self._position.state.copy()
 
     def state(self) -> dict[str, Any]:
@@ -216,7 +216,7 @@ class Game:
 
     def hash(self) -> int:
         """62-bit hash of the state, stable across versions and machines."""
-        return int(entries.hash_state(self._position.g, self._position.s))
+        return int(entry_points.hash_state(self._position.g, self._position.s))
 
     @property
     def outcome(self) -> GameOutcome | None:
@@ -224,7 +224,7 @@ class Game:
         if not self.over:
             return None
         state = self._position.state
-        entries.ranking(self._position.s, self._position.w)
+        entry_points.ranking(self._position.s, self._position.w)
         ranks = list(self._position.w[: self.variant.players])
         hands = (
             seat_values(state, at.HAND) if state[at.REASON] >= at.STALEMATE_TERRITORY else [0] * self.variant.players
@@ -266,7 +266,7 @@ class Game:
     # ---- play ----
 
     def play(self, ply: str) -> None:
-        """Play a ply in text notation; case, spacing and similar details do not matter (typed_ply.py).
+        """Play a ply in text notation; case, spacing and similar details do not matter (ply_input.py).
 
         RulesError names the broken rule and similar legal plies.
         """

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.notation import Ids
-from ringrift_core.game.state import GameVariant, StateVector
+from ringrift_core.game.state_vector import GameVariant, StateVector
 
 
 @dataclass(frozen=True, slots=True)

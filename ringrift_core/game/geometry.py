@@ -1,7 +1,7 @@
 """Computes the cells, rays, neighbours, axes and symmetries of each board type (R001, R020, R061).
 
 Plain numpy and Python, no kernels. board.py calls these functions once per process and board type; `pack_kernel_tables` packs the
-tables into the array `g` that the kernels read (rules/layout.py lists its fields).
+tables into the array `g` that the kernels read (rules/array_layout.py lists its fields).
 """
 
 from dataclasses import dataclass
@@ -9,7 +9,7 @@ from dataclasses import dataclass
 import numpy as np
 import numpy.typing as npt
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 
 Int32Array = npt.NDArray[np.int32]
 Cell = tuple[int, int]

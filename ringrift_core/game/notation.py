@@ -13,9 +13,9 @@ import numpy.typing as npt
 
 from ringrift_core.game.actions import ActionKind, GameAction, SpecialAction
 from ringrift_core.game.board import Board
-from ringrift_core.game.rules import entries, jit
-from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import StateVector, scratch_length
+from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.rules import entry_points, jit
+from ringrift_core.game.state_vector import StateVector, scratch_length
 
 Ids = tuple[int, ...]
 Uint16Array = npt.NDArray[np.uint16]
@@ -50,24 +50,24 @@ class Position:
 
     def legal_decisions(self) -> list[int]:
         """Ids of the legal decisions, ascending; empty when the game is over."""
-        count = entries.legal_decisions(self.g, self.s, self.w, self.out)
+        count = entry_points.legal_decisions(self.g, self.s, self.w, self.out)
         ids: list[int] = self._list[:count].tolist()
         return ids
 
     def apply(self, action_id: int) -> None:
         """Play a decision without checking it; it must be legal."""
-        entries.apply_decision(self.g, self.s, self.w, self.out, action_id)
+        entry_points.apply_decision(self.g, self.s, self.w, self.out, action_id)
 
     def region_cells(self, action_id: int) -> list[int]:
         """Cells of a REGION id, ascending."""
-        size = entries.region_cells(self.g, self.s, self.w, action_id)
+        size = entry_points.region_cells(self.g, self.s, self.w, action_id)
         return sorted(self.w[:size].tolist())
 
     def line_cells(self, cell: int, axis: int, *, whole: bool) -> list[int]:
         """Cells of a LINE_ALL (`whole`) or LINE_SEG decision, in the line phase or during a recovery slide."""
         length = self.fields[at.LINE_LENGTH]
         if whole:
-            length = entries.run_length(self.g, self.s, cell, axis)
+            length = entry_points.run_length(self.g, self.s, cell, axis)
         cells = [cell]
         while len(cells) < length:
             cells.append(int(self.board.axis_next[cells[-1], axis]))
@@ -195,7 +195,7 @@ def _format_recovery_slide(position: Position, ids: Ids) -> str:
     letter = "RL1"
     if position.fields[at.CODE + landing] != at.EMPTY:
         letter = "RS"
-    elif len(ids) == 2 and not entries.slide_forms_line(position.g, position.s, source, landing):
+    elif len(ids) == 2 and not entry_points.slide_forms_line(position.g, position.s, source, landing):
         letter = "RF"
     return f"{letter} {slide} @{board.cell_text[last.cell]}"
 

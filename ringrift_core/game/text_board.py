@@ -3,8 +3,8 @@
 from collections.abc import Iterable
 
 from ringrift_core.game.game_view import GameView
-from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import rings_at, seat_values
+from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.state_vector import rings_at, seat_values
 
 CELL_WIDTH = 6
 CELL_WIDTH_MIN = 4

@@ -8,7 +8,7 @@ import torch
 from llvmlite.binding import get_host_cpu_features, get_host_cpu_name
 
 from ringrift_core.config.environment import onednn_isa_max
-from ringrift_core.game.rules.kernel_folder import target_cpu
+from ringrift_core.game.rules.jit_cache import target_cpu
 from ringrift_core.nn import cards
 from ringrift_core.nn.device_link import CPU
 

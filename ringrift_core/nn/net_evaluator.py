@@ -19,8 +19,8 @@ from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.fallback_reports import ComputeFallback
 from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.board import Board
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import jit
-from ringrift_core.game.rules import layout as at
 from ringrift_core.nn import card_net, cards
 from ringrift_core.nn.cpu_net import CpuNet
 from ringrift_core.nn.device_link import CPU, tensor_device_name

@@ -9,7 +9,7 @@ from functools import lru_cache
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game import geometry as geo
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.nn.arch import DISTANCES, FINISH_ROUNDS, POOL_EVERY, RAY_WIDTH, NetArch
 
 PLANES = {1: 58, 2: 107}  # of a cell by net version, as features.py defines them

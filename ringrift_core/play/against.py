@@ -9,7 +9,7 @@ from typing import NamedTuple
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate.gauntlet_result import FOLDER, read_gauntlet
 from ringrift_core.evaluation.matches.stored_match import StoredGame, StoredMatch, read_match
-from ringrift_core.game.words import describe_ply
+from ringrift_core.game.ply_descriptions import describe_ply
 from ringrift_core.play.records import DecisivePosition, DecisivePositionsResponse, NetMoveChoice, short_player_name
 from ringrift_core.play.tape import GameReplay, parse_ply_cells
 

@@ -7,7 +7,7 @@ from typing import Any
 from ringrift_core.errors import PreconditionError
 from ringrift_core.game import Board, Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.state import initial_state
+from ringrift_core.game.state_vector import initial_state
 from ringrift_core.play.lessons import GAME, Lesson
 from ringrift_core.play.records import LessonState, LessonVerdict
 from ringrift_core.play.tables import build_legal_ply

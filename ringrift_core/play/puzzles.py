@@ -8,7 +8,7 @@ harder the puzzle.
 from collections.abc import Sequence
 
 from ringrift_core.game import Game
-from ringrift_core.game.words import turn_prompt
+from ringrift_core.game.ply_descriptions import turn_prompt
 from ringrift_core.play.records import Difficulty, Puzzle, PuzzleOption, PuzzlesResponse
 from ringrift_core.play.review import ChosenPly, ProgressCallback, evaluate_games, game_after_plies, list_chosen_plies
 from ringrift_core.play.tables import build_legal_ply

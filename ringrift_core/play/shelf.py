@@ -16,7 +16,7 @@ import numpy as np
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.evaluation.matches.stored_match import MatchAgent, StoredMatch, read_match
 from ringrift_core.game.config_key import CONFIG_KEYS
-from ringrift_core.game.state import END_REASONS
+from ringrift_core.game.state_vector import END_REASONS
 from ringrift_core.play.game_file import KINDS, LIVE, SUFFIX, GameFile, SearchSummary, read_game
 from ringrift_core.play.games_query import GamesQuery, matches_query
 from ringrift_core.play.records import (

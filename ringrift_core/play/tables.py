@@ -13,9 +13,9 @@ from typing import NamedTuple
 
 from ringrift_core.errors import InvalidArgumentError, RingriftError, StorageError
 from ringrift_core.game import Board
+from ringrift_core.game.ply_descriptions import describe_ply, turn_prompt
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.game.state import StateVector
-from ringrift_core.game.words import describe_ply, turn_prompt
+from ringrift_core.game.state_vector import StateVector
 from ringrift_core.play.game_file import GAME_FORMAT, game_file_path, new_game_id, prune_oldest_games, write_game
 from ringrift_core.play.hint import compute_hint
 from ringrift_core.play.records import (

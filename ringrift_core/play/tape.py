@@ -11,9 +11,9 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game import Board, Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.notation import Position, format_ply, iter_legal_plies
-from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import StateVector, rings_at, seat_values
-from ringrift_core.game.words import PASSES, describe_gains, describe_ply, describe_victory
+from ringrift_core.game.ply_descriptions import PASSES, describe_gains, describe_ply, describe_victory
+from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.state_vector import StateVector, rings_at, seat_values
 from ringrift_core.play.game_file import SearchSummary
 from ringrift_core.play.records import RESIGNED, BoardShape, GameLimits, Phase, PlyDetails, SearchedPly, SeatScore
 

@@ -13,9 +13,9 @@ import numpy as np
 
 from ringrift_core.game import Board, Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
-from ringrift_core.game.state import GameVariant, StateVector
+from ringrift_core.game.state_vector import GameVariant, StateVector
 from ringrift_core.play.game_file import SearchSummary
 from ringrift_core.play.winning_line import extend_winning_line
 from ringrift_core.players.level_player import create_level_player

@@ -3,7 +3,7 @@
 import numpy as np
 
 from ringrift_core.game import GameBatch
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.search.kernels.bitboard import CELLS
 from ringrift_core.search.kernels.graph_proofs import EFFORT_MAX, LARGE_BOARD_DIVISOR, MID_TURN_FACTOR
 from ringrift_core.search.lines import RootBranch

@@ -12,9 +12,9 @@ import numpy as np
 import numpy.typing as npt
 
 from ringrift_core.game.batch import IntArray
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import jit
-from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import scratch_length
+from ringrift_core.game.state_vector import scratch_length
 from ringrift_core.players.kernels import features, heuristic
 from ringrift_core.search.evaluator import Evaluation, Positions
 

@@ -10,7 +10,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ringrift_core.game.batch import GameBatch, IntArray, RaggedIds
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.players.heuristic import GREEDY, HEURISTIC_V1, FeatureWeights, score_positions
 from ringrift_core.search.evaluator import Evaluator, Positions
 

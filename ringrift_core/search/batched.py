@@ -22,7 +22,7 @@ from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds, Uint16Arra
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
-from ringrift_core.game.state import scratch_length, state_length
+from ringrift_core.game.state_vector import scratch_length, state_length
 from ringrift_core.search.evaluator import Evaluation, Evaluator, Float32Array, Positions
 from ringrift_core.search.kernels import simulate, tree
 from ringrift_core.search.kernels.cache import EvaluationCache

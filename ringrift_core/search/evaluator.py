@@ -21,7 +21,7 @@ class Positions:
 
     board: Board
     players: int
-    states: Int16Array  # [many, words], see game/rules/layout.py
+    states: Int16Array  # [many, words], see game/rules/array_layout.py
     rows: IntArray  # [k] indices into `states`; may repeat
     legal: RaggedIds  # k ascending lists of action ids
 

@@ -15,7 +15,7 @@ from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds, Uint16Array
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
-from ringrift_core.game.state import state_length
+from ringrift_core.game.state_vector import state_length
 from ringrift_core.search.batched import NUMBER_MAX, BatchedSearch, RootResults, SearchCounters, allocate_cache
 from ringrift_core.search.evaluator import Float32Array
 from ringrift_core.search.kernels import simulate, tree

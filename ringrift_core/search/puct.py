@@ -12,8 +12,8 @@ import numpy.typing as npt
 
 from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds
 from ringrift_core.game.board import Board
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import jit
-from ringrift_core.game.rules import layout as at
 from ringrift_core.search.batched import BatchedSearch, RootResults, allocate_cache
 from ringrift_core.search.evaluator import Float32Array
 from ringrift_core.search.kernels import graph as gr

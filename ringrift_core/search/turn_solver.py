@@ -11,7 +11,7 @@ from ringrift_core.game import geometry
 from ringrift_core.game.batch import Int16Array, IntArray
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
-from ringrift_core.game.state import scratch_length, state_length
+from ringrift_core.game.state_vector import scratch_length, state_length
 from ringrift_core.search.kernels import bitboard, turn_claims, turn_frames
 from ringrift_core.search.kernels.turn_solver import WIN, SolverArrays, solve_turns
 

@@ -13,7 +13,7 @@ from ringrift_core.game import Board, GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import jit
-from ringrift_core.game.state import scratch_length
+from ringrift_core.game.state_vector import scratch_length
 from ringrift_core.search.gumbel import RootResults
 from ringrift_core.search.kernels.winning_turn import mark_wins
 

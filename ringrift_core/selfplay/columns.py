@@ -16,7 +16,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ringrift_core.errors import InvariantError, StorageError
-from ringrift_core.game.state import END_REASONS
+from ringrift_core.game.state_vector import END_REASONS
 from ringrift_core.selfplay.manifest import ShardCounts, ShardManifest
 from ringrift_core.selfplay.played_game import (
     CHOICES_MAX,

@@ -9,7 +9,7 @@ import numpy.typing as npt
 from ringrift_core.errors import InvariantError
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.state import END_REASONS
+from ringrift_core.game.state_vector import END_REASONS
 
 Uint8Array = npt.NDArray[np.uint8]
 Uint16Array = npt.NDArray[np.uint16]

@@ -7,8 +7,8 @@ import numpy.typing as npt
 
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import RaggedIds
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import jit
-from ringrift_core.game.rules import layout as at
 from ringrift_core.selfplay.columns import IntArray, dequantize_policy
 from ringrift_core.selfplay.kernels.replay import observe_samples
 from ringrift_core.selfplay.played_game import FULL, Float32Array

@@ -13,9 +13,9 @@ import numpy as np
 
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.batch import RaggedIds
-from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import PHASE_CODES
-from ringrift_core.game.words import describe_ply, describe_victory, turn_prompt
+from ringrift_core.game.ply_descriptions import describe_ply, describe_victory, turn_prompt
+from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.state_vector import PHASE_CODES
 from ringrift_core.play.tables import build_legal_ply
 from ringrift_core.play.tape import PHASES, build_board_shape
 from ringrift_core.play.winning_line import extend_winning_line

@@ -11,9 +11,9 @@ from contextlib import suppress
 
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game import Game
-from ringrift_core.game.record import GameRecord, extract_plies
+from ringrift_core.game.record_reader import GameRecord, extract_plies
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.game.state import StateVector
+from ringrift_core.game.state_vector import StateVector
 from ringrift_core.serving.records import PLIES_MAX, PositionRequest, UnplayableError
 
 POSITIONS_MAX = 4096  # remembered; on the largest board they take 30 MB

@@ -17,7 +17,7 @@ import pytest
 from ringrift_core.commands.verify.traces import RAW, verify_file, verify_game, verify_traces
 from ringrift_core.commands.verify.vectors import verify_vectors
 from ringrift_core.errors import RingriftError, StorageError
-from ringrift_core.game.record import read_records
+from ringrift_core.game.record_reader import read_records
 
 PARITY = Path(__file__).parent / "parity"
 ROOT = Path(__file__).parents[2]

@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 from ringrift_core.game import Game, GameBatch
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.search.evaluator import Evaluation, Evaluator, Positions
 from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings, RootResults

@@ -7,7 +7,7 @@ import numpy as np
 
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import CONFIG_KEYS
-from ringrift_core.game.record import extract_plies, read_records
+from ringrift_core.game.record_reader import extract_plies, read_records
 
 PARITY = Path(__file__).parent / "parity"
 SEEDED_GAMES = 64

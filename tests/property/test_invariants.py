@@ -3,8 +3,8 @@
 import pytest
 
 from ringrift_core.game import Board, Game
-from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import cell_codes, rings_at, seat_values
+from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.state_vector import cell_codes, rings_at, seat_values
 from tests.property import SCALE
 from tests.property.random_games import KEYS, SMALL, random_game
 

@@ -7,7 +7,7 @@ import pytest
 
 from ringrift_core.game import Game
 from ringrift_core.game.notation import Position, format_ply, iter_legal_plies
-from ringrift_core.game.record import read_records
+from ringrift_core.game.record_reader import read_records
 from tests.property import SCALE
 from tests.property.random_games import KEYS, random_game
 

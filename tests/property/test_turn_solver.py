@@ -6,7 +6,7 @@ import pytest
 from ringrift_core.errors import RulesError
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import CONFIG_KEYS
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.players.player import random_legal_ids
 from ringrift_core.search.kernels.turn_solver import NO_WIN, UNKNOWN, WIN
 from ringrift_core.search.turn_solver import solve_positions

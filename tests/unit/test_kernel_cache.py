@@ -58,7 +58,7 @@ def test_a_source_has_one_cache_and_an_edited_rule_another(tmp_path: Path):
     rule = tmp_path / "a" / "ringrift_core" / "game" / "rules" / "outcome.py"
     code = (
         "from ringrift_core.game.rules import entries; import numpy as np\n"
-        "from ringrift_core.game import Board; from ringrift_core.game.state import GameVariant, initial_state\n"
+        "from ringrift_core.game import Board; from ringrift_core.game.state_vector import GameVariant, initial_state\n"
         "row = new_row(Board.of('hex8'), Variant(2, 4, False)); row[31] = 5; ranks = np.zeros(9, np.int16)\n"
         "entries.ranking(row, ranks); print(ranks[:2].tolist(), entries.ranking.stats.cache_hits.total())"
     )

@@ -8,9 +8,9 @@ from typing import Any
 from ringrift_core.commands.verify.input_files import find_input_files
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.game import Game
-from ringrift_core.game.record import GameRecord, read_records
-from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import PHASE_CODES, PHASE_NAMES, seat_values
+from ringrift_core.game.record_reader import GameRecord, read_records
+from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.state_vector import PHASE_CODES, PHASE_NAMES, seat_values
 
 RAW = "-raw"  # part of the names of files that the unpatched reference recorded
 TRACE_REASONS = {  # reason code -> reason string of the reference engine

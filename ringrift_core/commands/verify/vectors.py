@@ -20,9 +20,9 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.actions import ActionKind, GameAction, SpecialAction
 from ringrift_core.game.board import Board
 from ringrift_core.game.notation import Position, format_ply, iter_legal_plies
-from ringrift_core.game.rules import entries
-from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import (
+from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.rules import entry_points
+from ringrift_core.game.state_vector import (
     END_REASONS,
     PHASE_CODES,
     PHASE_NAMES,
@@ -267,7 +267,7 @@ def _force_region_claim(position: Position, move: dict[str, Any]) -> None:
     cells = [parse_vector_cell(position.board, cell) for cell in move["disconnectedRegions"][0]["spaces"]]
     for i, cell in enumerate(cells):
         position.w[i] = cell
-    entries.claim_cells(position.g, position.s, position.w, len(cells))
+    entry_points.claim_cells(position.g, position.s, position.w, len(cells))
 
 
 def _force_elimination(position: Position, move: dict[str, Any]) -> None:

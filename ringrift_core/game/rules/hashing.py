@@ -5,7 +5,7 @@ change of the memory layout must not change the sequence. The clocks TURN and PL
 one position have one hash.
 """
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.stacks import ring_below, ring_owner, top
 

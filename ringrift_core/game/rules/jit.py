@@ -1,7 +1,7 @@
 """How kernels are compiled: two decorators, and the uncompiled form.
 
 `@kernel` marks a scalar function that other kernels call; `@entry` one that Python calls, which is cached on
-disk with all it calls (kernel_folder.py). Kernels stand in the rules and in folders named `kernels`, which import the
+disk with all it calls (jit_cache.py). Kernels stand in the rules and in folders named `kernels`, which import the
 rules and themselves only. With NUMBA_DISABLE_JIT=1 the same source runs as plain Python; `as_kernel_arg` then hands out
 memoryviews, whose items are exact Python ints (a value that would not fit the array raises instead of wrapping).
 """
@@ -16,7 +16,7 @@ import numpy.typing as npt
 from numba import config as numba_config
 from numba import types
 
-from ringrift_core.game.rules.kernel_folder import KernelDiskCache, can_cache, open_disk_cache
+from ringrift_core.game.rules.jit_cache import KernelDiskCache, can_cache, open_disk_cache
 
 # what kernels see: arrays when compiled, memoryviews of them when not
 Table = Sequence[int]
@@ -45,7 +45,7 @@ ARGUMENTS = {
 }
 COMPILED = not numba_config.DISABLE_JIT
 LINKED_VERSIONS = frozenset({"0.64", "0.65", "0.66", "0.67", "0.68"})
-"""Versions of numba for which linked_kernels.py compiles, in less than half the time; others compile the usual way."""
+"""Versions of numba for which numba_linking.py compiles, in less than half the time; others compile the usual way."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +69,7 @@ def uses_linked_kernels() -> bool:
 def kernel(function: F) -> F:
     """Compile a scalar function that only kernels call (not cached by itself)."""
     if uses_linked_kernels():
-        from ringrift_core.game.rules.linked_kernels import KernelDispatcher  # noqa: PLC0415 - fails with other versions
+        from ringrift_core.game.rules.numba_linking import KernelDispatcher  # noqa: PLC0415 - fails with other versions
 
         return cast("F", KernelDispatcher(function))
     return cast("F", numba.njit(nogil=True, error_model="numpy")(function))
@@ -100,7 +100,7 @@ def entry(signature: str, *, parallel: bool = False) -> Callable[[F], F]:
 def compile_entry(function: Callable[..., Any], *, parallel: bool) -> Any:  # noqa: ANN401 - numba has no types
     """What numba makes of an entry."""
     if uses_linked_kernels():
-        from ringrift_core.game.rules.linked_kernels import compile_linked_entry  # noqa: PLC0415 - as above
+        from ringrift_core.game.rules.numba_linking import compile_linked_entry  # noqa: PLC0415 - as above
 
         return compile_linked_entry(function, parallel=parallel)
     return numba.njit(nogil=True, error_model="numpy", parallel=parallel)(function)

@@ -1,6 +1,6 @@
 """Lines of the mover's markers and their collapse (R120-R123)."""
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.stacks import collapse_cell
 

@@ -3,7 +3,7 @@
 One RAY id names both: a capture has exactly one stack between departure and landing, a move has none.
 """
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.stacks import (
     append_bottom,

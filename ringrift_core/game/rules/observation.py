@@ -4,7 +4,7 @@ Cell fields are int8, clipped at 127; global fields are int16. Relative seat r i
 mover; fields that hold a seat hold r + 1, and 0 for nobody. The names are in `CELL_FIELDS` and `GLOBAL_FIELDS`.
 """
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.stacks import bottom, cap_height, height, ring_below, ring_owner, top
 

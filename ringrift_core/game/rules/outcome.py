@@ -1,6 +1,6 @@
 """How a game ends, and the ranking (R060, R170-R178)."""
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.movement import can_move_or_capture
 

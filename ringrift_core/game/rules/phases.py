@@ -1,6 +1,6 @@
 """The two doors of the rules: which decisions are legal, and what a decision does (R070-R076)."""
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.lines import collapse_along, list_lines, marker_run_length
 from ringrift_core.game.rules.movement import list_movement, list_stack_moves, move_or_capture

@@ -5,7 +5,7 @@ A slide is one to three decisions: RAY (the slide), LINE_ALL or LINE_SEG when th
 the PENDING fields, so the eligible stacks are those before the slide.
 """
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.lines import collapse_along, next_on_axis
 from ringrift_core.game.rules.stacks import (

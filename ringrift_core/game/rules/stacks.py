@@ -5,7 +5,7 @@ because rings never come back to a hand. Every operation keeps the per-seat coun
 board, markers, territory) right, so the rules read them in O(1).
 """
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 
 

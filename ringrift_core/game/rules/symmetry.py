@@ -4,7 +4,7 @@ PLACE, RAY and ELIM ids move with their cells. A LINE or REGION id names a cell 
 cell of a run, the lowest of a region), so their image needs the state.
 """
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.lines import marker_run_length, next_on_axis
 from ringrift_core.game.rules.recovery import line_after_slide

@@ -5,7 +5,7 @@ n = CELLS + 1 so that the outside has a place too: [0, n) a queue of cells, then
 each border colour relative to the mover, none last. A label is BLOCKED, UNSEEN or the number of the component.
 """
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.stacks import collapse_cell, eliminate_stack, has_buried_ring
 

@@ -1,6 +1,6 @@
 """The turn: which phase comes next, the end of a turn, last player standing by rounds (R070-R076, R172, R200-R209)."""
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.lines import has_line
 from ringrift_core.game.rules.movement import has_capture

@@ -9,7 +9,7 @@ from numba import types
 from numba.core import cgutils
 from numba.extending import intrinsic
 
-from ringrift_core.game.rules.kernel_folder import target_cpu
+from ringrift_core.game.rules.jit_cache import target_cpu
 from ringrift_core.nn.kernels.products import FLOAT, HAS_WIDE_REGISTERS, INT, LANES, LONG, OUTPUTS, Value
 
 BYTE_MAX = 127

@@ -4,7 +4,7 @@ A LINE or REGION id names one cell of what it is about; the net scores it as the
 so that the naming cell does not matter.
 """
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.lines import marker_run_length, next_on_axis
 from ringrift_core.game.rules.observation import observe_cells, observe_globals

@@ -11,7 +11,7 @@ from numba import types
 from numba.core import cgutils
 from numba.extending import intrinsic
 
-from ringrift_core.game.rules.kernel_folder import target_cpu
+from ringrift_core.game.rules.jit_cache import target_cpu
 
 HAS_WIDE_REGISTERS = "+avx512f" in target_cpu()[2]
 LANES = 32 if HAS_WIDE_REGISTERS else 16  # positions that are computed at once

@@ -4,7 +4,7 @@ The judgement of a seat is the sum of features times `weights`, so every machine
 scan of the cells, and for each stack its rays up to the first obstacle.
 """
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.lines import next_on_axis
 from ringrift_core.game.rules.movement import first_obstacle

@@ -7,7 +7,7 @@ barrier between two open sides.
 Scores are those of the agent that decides, which after a swap sits elsewhere.
 """
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.phases import apply_action, list_legal
 from ringrift_core.game.rules.stacks import cap_height

@@ -4,7 +4,7 @@ The regions' rule floods the cells once per border colour. Here that is done onc
 those moves that leave a barrier between two sides which do not touch each other around it.
 """
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.stacks import height
 from ringrift_core.game.rules.territory import BLOCKED, UNSEEN, fill_region, flood_fill, label_passable

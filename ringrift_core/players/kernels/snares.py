@@ -4,7 +4,7 @@ The strongest threat there is (R142): a seat with all its stacks in a pocket beh
 outside, with every ring there, and usually wins at once.
 """
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.movement import first_obstacle
 from ringrift_core.players.kernels.regions import count_open_sides, open_direction_mask

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from numba import types
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import ARGUMENTS, Rows, Words, kernel
 from ringrift_core.search.kernels import tree
 from ringrift_core.search.kernels.tree import AGENTS_MAX, CHOICES, NODES, FloatRows, Floats

@@ -4,7 +4,7 @@ A PUCT search has one leaf at a time. To need fewer batches it can *prefetch*: a
 soon, whose evaluations only go to the cache. That changes no result.
 """
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.hashing import state_hash
 from ringrift_core.game.rules.jit import Table, Words, entry, kernel
 from ringrift_core.search.kernels import graph as gr

@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 from numba import types
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import ARGUMENTS, Table, Words, kernel
 from ringrift_core.search.kernels import graph as gr
 from ringrift_core.search.kernels.bitboard import BOARD

@@ -6,7 +6,7 @@ A descent ends at a new edge or a proven result, and costs a simulation only if 
 
 import math
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.hashing import state_hash
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.phases import apply_action, play_forced_decisions

@@ -7,7 +7,7 @@ component of the agent that decides at the node, in [0, 1].
 
 import math
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.game.rules.playout import LEHMER_MODULUS, next_random
 from ringrift_core.search.kernels.choices import (

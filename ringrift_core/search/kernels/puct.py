@@ -6,7 +6,7 @@ two to four players (docs/design/search.md).
 
 import math
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import kernel
 from ringrift_core.search.kernels import graph as gr
 from ringrift_core.search.kernels.graph import ROOT, Graph, PuctParameters, edge_statistics

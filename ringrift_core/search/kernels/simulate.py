@@ -5,7 +5,7 @@ Every call takes the slots it is about [k]. One thread per tree; several trees m
 
 import math
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.phases import apply_action, list_legal, play_forced_decisions
 from ringrift_core.search.kernels import tree

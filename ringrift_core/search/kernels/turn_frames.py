@@ -5,7 +5,7 @@ Colours are relative to the mover, who is 0. A stack is one word: its cell in th
 ring from the top, of which the bit of its colour is set. The first stack of a frame is the one that moves.
 """
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel
 from ringrift_core.game.rules.outcome import rings_to_win, territory_to_win
 from ringrift_core.game.rules.stacks import height, ring_below, ring_owner, top

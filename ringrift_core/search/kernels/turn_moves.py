@@ -4,7 +4,7 @@ Each stack that can start the turn is followed breadth first, so a limited searc
 `effort` is the number of positions from which each such stack may move or capture.
 """
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.search.kernels import bitboard as bb
 from ringrift_core.search.kernels import turn_frames as tf

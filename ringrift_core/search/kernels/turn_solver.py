@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from numba import types
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import ARGUMENTS, Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.phases import list_legal
 from ringrift_core.game.rules.recovery import can_recover

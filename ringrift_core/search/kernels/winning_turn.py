@@ -1,6 +1,6 @@
 """Tries all ways to finish a turn, depth first, to find those that win the game."""
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.phases import apply_action, list_legal
 

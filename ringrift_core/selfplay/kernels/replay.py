@@ -4,7 +4,7 @@ Nothing recorded is trusted: a choice is carried out only when it is legal, and 
 as one of the problems below. Array bounds are the caller's business (selfplay/replay.py).
 """
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.hashing import state_hash
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.observation import observe_cells, observe_globals

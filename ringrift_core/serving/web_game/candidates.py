@@ -2,7 +2,7 @@
 
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.notation import Position
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.serving.web_game.messages import WebCaller
 
 LOOKAHEAD_POSITIONS_MAX = 2000  # for one request; chain captures can have millions

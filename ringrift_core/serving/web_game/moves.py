@@ -8,9 +8,9 @@ from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.geometry import HEX_DIRS
 from ringrift_core.game.notation import Ids, Position, format_ply
-from ringrift_core.game.rules import entries
-from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import rings_at
+from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.rules import entry_points
+from ringrift_core.game.state_vector import rings_at
 from ringrift_core.serving.web_game.messages import Elimination, MarkerLine, Move, Point, Region, WebCaller
 
 NO_CELL = Point(0, 0)  # without z on hex boards too
@@ -95,7 +95,7 @@ def _encode_slide(position: Position, ids: Ids) -> Move:
     )
     if position.fields[at.CODE + landing] != at.EMPTY:
         return replace(move, recovery_mode="stack_strike")
-    if not entries.slide_forms_line(position.g, position.s, source, landing):
+    if not entry_points.slide_forms_line(position.g, position.s, source, landing):
         return replace(move, recovery_mode="fallback")
     if last.kind is ActionKind.LINE_SEG:
         window = _encode_cells(board, position.line_cells(last.cell, last.number, whole=False))

@@ -11,8 +11,8 @@ import numpy as np
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.notation import Position
-from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import GameVariant
+from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.state_vector import GameVariant
 from ringrift_core.players.level_player import PLAUSIBLE_PRIOR_MIN
 from ringrift_core.players.roster import NamedEvaluator
 from ringrift_core.search.winning_turn import can_find_wins, winning_decisions

@@ -10,8 +10,8 @@ from typing import Any
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game.board import Board
 from ringrift_core.game.notation import Position
-from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import (
+from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.state_vector import (
     PHASE_CODES,
     PHASE_NAMES,
     GameVariant,

@@ -4,7 +4,7 @@ import pytest
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game import Game
-from ringrift_core.game.explain import PLY_MEANINGS, PLY_PATTERNS
+from ringrift_core.game.illegal_ply_reasons import PLY_MEANINGS, PLY_PATTERNS
 from tests.positions import play, position
 
 

@@ -11,7 +11,7 @@ import numba
 import numpy as np
 import pytest
 
-from ringrift_core.game.rules import jit, kernel_folder
+from ringrift_core.game.rules import jit, jit_cache
 from ringrift_core.game.rules.jit import entry, kernel
 
 pytestmark = pytest.mark.skipif(not jit.COMPILED, reason="kernels run uncompiled")
@@ -21,11 +21,11 @@ pytestmark = pytest.mark.skipif(not jit.COMPILED, reason="kernels run uncompiled
 def _apart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """Entries of these tests are not among those of the product, nor in its cache."""
     monkeypatch.setattr(jit, "ENTRIES", {})
-    monkeypatch.setattr(kernel_folder, "cache_dir", lambda: tmp_path / "cache")
-    monkeypatch.setattr(kernel_folder, "fallback_cache_dir", lambda: tmp_path / "spare")
+    monkeypatch.setattr(jit_cache, "cache_dir", lambda: tmp_path / "cache")
+    monkeypatch.setattr(jit_cache, "fallback_cache_dir", lambda: tmp_path / "spare")
     yield
-    kernel_folder.cache_folder.cache_clear()
-    kernel_folder.can_cache.cache_clear()
+    jit_cache.cache_folder.cache_clear()
+    jit_cache.can_cache.cache_clear()
 
 
 def doubling(*, parallel: bool = False) -> tuple[Any, Any]:
@@ -61,7 +61,7 @@ def test_a_kernel_has_one_form_and_python_may_call_it(parallel: bool):
 
 def test_another_numba_compiles_the_usual_way(monkeypatch: pytest.MonkeyPatch):
     """One whose inside has changed, so that importing what uses it fails."""
-    monkeypatch.setitem(sys.modules, "ringrift_core.game.rules.linked_kernels", None)
+    monkeypatch.setitem(sys.modules, "ringrift_core.game.rules.numba_linking", None)
     monkeypatch.setattr(numba, "__version__", "99.0.1")
     doubled, loop = doubling()
     assert type(doubled) is type(loop)
@@ -108,16 +108,16 @@ def test_files_that_were_cut_off_are_replaced(monkeypatch: pytest.MonkeyPatch, t
 
 
 def test_each_choice_of_a_cpu_has_its_own_folder(monkeypatch: pytest.MonkeyPatch):
-    names = {kernel_folder.relative_cache_path(kernel_folder.RULES)}
+    names = {jit_cache.relative_cache_path(jit_cache.RULES)}
     for name, features in (("x86-64-v3", None), ("x86-64-v3", ""), ("x86-64-v3", "+avx2"), ("generic", "")):
         monkeypatch.setattr(numba.config, "CPU_NAME", name)
         monkeypatch.setattr(numba.config, "CPU_FEATURES", features)
-        names.add(kernel_folder.relative_cache_path(kernel_folder.RULES))
+        names.add(jit_cache.relative_cache_path(jit_cache.RULES))
     assert len(names) == 5
 
 
 def test_a_folder_that_cannot_be_written_to_is_used_if_it_is_complete(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    usual = tmp_path / "cache" / kernel_folder.relative_cache_path(kernel_folder.RULES)
+    usual = tmp_path / "cache" / jit_cache.relative_cache_path(jit_cache.RULES)
     usual.mkdir(parents=True)
     access = os.access
 
@@ -126,8 +126,8 @@ def test_a_folder_that_cannot_be_written_to_is_used_if_it_is_complete(tmp_path: 
         return not is_written and access(path, mode)
 
     monkeypatch.setattr(os, "access", read_only)
-    assert kernel_folder.cache_folder(kernel_folder.RULES).is_relative_to(tmp_path / "spare")
-    kernel_folder.cache_folder.cache_clear()
-    (usual / kernel_folder.COMPLETE).touch()
-    assert kernel_folder.cache_folder(kernel_folder.RULES) == usual
-    assert kernel_folder.can_cache(kernel_folder.RULES)
+    assert jit_cache.cache_folder(jit_cache.RULES).is_relative_to(tmp_path / "spare")
+    jit_cache.cache_folder.cache_clear()
+    (usual / jit_cache.COMPLETE).touch()
+    assert jit_cache.cache_folder(jit_cache.RULES) == usual
+    assert jit_cache.can_cache(jit_cache.RULES)

@@ -8,8 +8,8 @@ import pytest
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
-from ringrift_core.game import record as record_file
-from ringrift_core.game.record import extract_plies, parse_header, read_records
+from ringrift_core.game import record_reader as record_file
+from ringrift_core.game.record_reader import extract_plies, parse_header, read_records
 
 GAMES = [
     {"id": "A", "bd": "hex8", "n": 2, "sw": 1, "plies": ["P 0,0 1", "M 0,0>1,0"], "end": None},

@@ -4,7 +4,7 @@ import pytest
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game import Game
-from ringrift_core.game.typed_ply import normalise_ply
+from ringrift_core.game.ply_input import normalise_ply
 
 
 @pytest.mark.parametrize(

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 from ringrift_core.game import Game
-from ringrift_core.game.explain import PLY_MEANINGS
-from ringrift_core.game.words import describe_gains, describe_ply, turn_prompt
+from ringrift_core.game.illegal_ply_reasons import PLY_MEANINGS
+from ringrift_core.game.ply_descriptions import describe_gains, describe_ply, turn_prompt
 from tests.positions import position
 
 

@@ -11,7 +11,7 @@ from pydantic import ValidationError
 
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.jobs import selfplay as job
 from ringrift_core.jobs.selfplay import run_selfplay, selfplay_settings
 from ringrift_core.jobs.spec import SelfplaySpec, read_spec

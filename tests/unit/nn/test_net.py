@@ -9,8 +9,8 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game import Board
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import StateVector
+from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.state_vector import StateVector
 from ringrift_core.nn.arch import DISTANCES, RAY_WIDTH
 from ringrift_core.nn.net import BoardGrid, Net, NetInputs, ResidualBlock
 from ringrift_core.search.evaluator import Positions

@@ -8,7 +8,7 @@ import torch
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game.batch import RaggedIds
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.nn import encoder
 from ringrift_core.nn.net_evaluator import NetEvaluator, split_positions
 from ringrift_core.search.evaluator import Positions

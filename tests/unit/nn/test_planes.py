@@ -9,7 +9,7 @@ import torch
 
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import CONFIG_KEYS
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import observation
 from ringrift_core.nn import features
 from ringrift_core.nn.encoder_digest import ENCODER_DIGESTS

@@ -13,7 +13,7 @@ import torch
 import torch.nn.functional as F  # noqa: N812
 
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.rules.kernel_folder import target_cpu
+from ringrift_core.game.rules.jit_cache import target_cpu
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.cpu_net import CpuNet
 from ringrift_core.nn.growth import grow_net

@@ -6,7 +6,7 @@ import pytest
 from benchmarks.onnx_export import played_positions
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.observation import CELL_FIELDS
 from ringrift_core.nn.encoder import PositionEncoder
 from ringrift_core.nn.tactics.kernels.fields import TACTICAL_FIELDS

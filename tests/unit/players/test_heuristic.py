@@ -7,7 +7,7 @@ import pytest
 
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import CONFIG_KEYS
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.players.heuristic import (
     GREEDY,
     HEURISTIC_V1,

@@ -8,7 +8,7 @@ import pytest
 from ringrift_core.errors import RulesError
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import CONFIG_KEYS
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.search import puct
 from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.search.kernels import graph as gr

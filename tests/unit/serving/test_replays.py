@@ -4,7 +4,7 @@ import pytest
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game import Game
-from ringrift_core.game.record import extract_plies, read_records
+from ringrift_core.game.record_reader import extract_plies, read_records
 from ringrift_core.serving.records import PositionRequest
 from ringrift_core.serving.replays import PositionCache
 from tests.tidy import ROOT

@@ -12,7 +12,7 @@ import torch
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.game.record import extract_plies, read_records
+from ringrift_core.game.record_reader import extract_plies, read_records
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.play.hint import compute_hint
 from ringrift_core.play.thinker import PlayEngine, PositionSnapshot

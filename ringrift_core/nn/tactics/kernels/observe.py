@@ -1,6 +1,6 @@
 """Computes all tactical fields of positions."""
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.observation import CELL_FIELDS
 from ringrift_core.nn.tactics.kernels import fields as f

@@ -4,7 +4,7 @@
 each pair of cap and height.
 """
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, kernel
 from ringrift_core.game.rules.stacks import cap_height, height
 from ringrift_core.nn.tactics.kernels import fields as f

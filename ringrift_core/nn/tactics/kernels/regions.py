@@ -4,7 +4,7 @@ These cells are articulation points, which one depth-first search finds together
 The content of a piece packs its cells, its rings and each seat's stacks into one integer, so that contents add up.
 """
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, kernel
 from ringrift_core.game.rules.stacks import height
 from ringrift_core.nn.tactics.kernels import fields as f

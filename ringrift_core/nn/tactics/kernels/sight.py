@@ -4,7 +4,7 @@ One sweep per direction extends the view of a cell's neighbour by that neighbour
 each into one integer, so that a sweep has no branches. Direction 2 * axis leads to higher cells, the next one back.
 """
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, kernel
 from ringrift_core.nn.tactics.kernels import fields as f
 

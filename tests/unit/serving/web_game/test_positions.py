@@ -6,9 +6,9 @@ import pytest
 from benchmarks.web_game_requests import WebGame
 from ringrift_core.errors import RulesError
 from ringrift_core.game import Game
-from ringrift_core.game.record import extract_plies, read_records
-from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import state_to_json
+from ringrift_core.game.record_reader import extract_plies, read_records
+from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.state_vector import state_to_json
 from ringrift_core.serving.web_game.candidates import list_accepted_moves
 from ringrift_core.serving.web_game.messages import GameState, Move, WebMoveRequest
 from ringrift_core.serving.web_game.moves import encode_move

@@ -6,7 +6,7 @@ cut into chunks, one per row of the scratch arrays `w` and `out`; a chunk is one
 
 import numba
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.hashing import state_hash
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.observation import observe_cells, observe_globals

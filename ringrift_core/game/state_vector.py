@@ -1,6 +1,6 @@
 """Creates state rows and converts them from and to JSON (docs/formats/game-record.md).
 
-A state row is one flat int16 array (rules/layout.py). `load_json_state` checks states that come from files: it rejects
+A state row is one flat int16 array (rules/array_layout.py). `load_json_state` checks states that come from files: it rejects
 impossible positions and says what is wrong with them.
 """
 
@@ -13,7 +13,7 @@ import numpy.typing as npt
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game.board import Board
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 
 StateVector = npt.NDArray[np.int16]
 
@@ -85,7 +85,7 @@ def seat_values(vector: StateVector, block: int) -> list[int]:
 
 
 def cell_codes(board: Board, vector: StateVector) -> list[int]:
-    """The code of every cell: what is on it, see rules/layout.py."""
+    """The code of every cell: what is on it, see rules/array_layout.py."""
     values: list[int] = vector[at.CODE : at.CODE + board.cell_count].tolist()
     return values
 

@@ -1,6 +1,6 @@
 """What Python may call for one game; the many-game drivers are in batch.py."""
 
-from ringrift_core.game.rules import layout as at
+from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.hashing import state_hash
 from ringrift_core.game.rules.jit import Table, Words, entry
 from ringrift_core.game.rules.lines import marker_run_length

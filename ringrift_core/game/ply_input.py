@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterable
 
-from ringrift_core.game.explain import CELL, PLY_PATTERNS
+from ringrift_core.game.illegal_ply_reasons import CELL, PLY_PATTERNS
 from ringrift_core.text_normalization import normalize_text
 
 SPACED_SIGN = re.compile(r" ?([,>*]|->) ?|(?<=@) ")

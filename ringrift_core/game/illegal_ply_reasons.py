@@ -5,8 +5,8 @@ from collections.abc import Callable, Collection
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game.notation import Position
-from ringrift_core.game.rules import layout as at
-from ringrift_core.game.state import PHASE_NAMES, rings_at
+from ringrift_core.game.rules import array_layout as at
+from ringrift_core.game.state_vector import PHASE_NAMES, rings_at
 
 SUGGESTIONS_MAX = 6  # legal plies named in an error message
 CELL = r"(-?[0-9]{1,4},-?[0-9]{1,4})"
