@@ -25,7 +25,7 @@ from ringrift_core.audit.match_decisions import recompute_decisions
 from ringrift_core.evaluation.matches.match import play_match
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, OpeningBook
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.evidence import make_net_examiner
+from ringrift_core.jobs.gauntlet_verification import make_net_examiner
 from ringrift_core.jobs.selfplay import selfplay_settings
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn.checkpoint import load_checkpoint

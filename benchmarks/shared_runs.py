@@ -20,7 +20,7 @@ import torch
 
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.helper import WARMUP_STEPS
+from ringrift_core.jobs.training_helper import WARMUP_STEPS
 from ringrift_core.nn.net import Net
 from ringrift_core.training.batches import Batch, BatchBuilder
 from ringrift_core.training.feed import open_batch_feed

@@ -30,7 +30,7 @@ from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.game import batch  # noqa: F401 - this import and the next ones register all entries
 from ringrift_core.game.rules import jit, jit_cache
 from ringrift_core.game.rules.jit_cache import COMPLETE
-from ringrift_core.jobs.parent import exit_with_parent
+from ringrift_core.jobs.runtime.job_control import exit_with_parent
 from ringrift_core.nn.kernels import encode, forward, learning  # noqa: F401
 from ringrift_core.nn.tactics.kernels import observe  # noqa: F401
 from ringrift_core.players.kernels import heuristic  # noqa: F401

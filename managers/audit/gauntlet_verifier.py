@@ -4,7 +4,7 @@ The files stay, because a person may restore a guest, and because gauntlet resul
 
 A net trained by a guest must be on this node before it becomes champion, which means that it has been read in full
 (net_importer.py). A gauntlet that guests have played, in whole or in part, is checked with its matches by a child
-process (ringrift_core/jobs/evidence.py), whether the net has passed or not. Nets and games from the cluster's own
+process (ringrift_core/jobs/gauntlet_verification.py), whether the net has passed or not. Nets and games from the cluster's own
 machines need neither check. On every node, the matches of withdrawn guests and of refuted gauntlets are taken out of
 the ratings.
 

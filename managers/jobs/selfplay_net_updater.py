@@ -1,6 +1,6 @@
 """SelfplayNetUpdater: gives running selfplay jobs the next net of their configuration, so that no job has to end for it.
 
-A job finds its net through a link in its folder and follows that link (ringrift_core/jobs/next_net.py). Jobs that run
+A job finds its net through a link in its folder and follows that link (ringrift_core/jobs/runtime/net_reloader.py). Jobs that run
 on another machine through Slurm share this folder, too.
 """
 

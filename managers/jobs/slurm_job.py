@@ -21,8 +21,7 @@ from time import monotonic, sleep
 from managers.jobs.slurm.shared_files import SlurmSharedFiles
 from ringrift_core.config.environment import process_environment
 from ringrift_core.errors import RingriftError
-from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT
-from ringrift_core.jobs.parent import exit_with_parent
+from ringrift_core.jobs.runtime.job_control import OUT_OF_MEMORY_EVENT, exit_with_parent
 
 NOT_INSTALLED = "Slurm is not installed here ({program} is not on the PATH); install it, or set execution_backend=local"
 CALL_S = 30.0  # a controller that is down keeps a call waiting for ten seconds

@@ -21,7 +21,7 @@ from managers.state.records.tasks import (
 )
 from managers.state.reducers.apply import derive_seed
 from ringrift_core.errors import TrainingError
-from ringrift_core.jobs.ddp.interface import find_interface
+from ringrift_core.jobs.ddp.network_interface import find_interface
 from ringrift_core.jobs.spec import (
     CanarySpec,
     DdpGroupSpec,

@@ -1,7 +1,7 @@
 """HelperTeam: follows the helper jobs of a training run, and holds DiLoCo's rounds with them.
 
 It fails the job of a helper that is lost, holds up the others or sends a bad change, and the leader replaces that
-helper. The run continues in any case (ringrift_core/jobs/rounds.py, ringrift_core/jobs/ddp).
+helper. The run continues in any case (ringrift_core/jobs/diloco_coordinator.py, ringrift_core/jobs/ddp).
 """
 
 import asyncio

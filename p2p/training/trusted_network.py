@@ -8,7 +8,7 @@ from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.commands import ReportNetwork
 from ringrift_core.errors import TrainingError
-from ringrift_core.jobs.ddp.interface import find_interface
+from ringrift_core.jobs.ddp.network_interface import find_interface
 
 NAME = "TRUSTED_NETWORK"
 CHECK_S = 5.0

@@ -16,9 +16,8 @@ import numba
 from ringrift_core.config.environment import disable_openmp_spinning, is_background_job
 from ringrift_core.errors import RingriftError
 from ringrift_core.fallback_reports import reporting_fallbacks
-from ringrift_core.jobs.gpu_priority import MatchThrottle
-from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT, JobControl
-from ringrift_core.jobs.parent import exit_with_parent
+from ringrift_core.jobs.runtime.gpu_priority import MatchThrottle
+from ringrift_core.jobs.runtime.job_control import OUT_OF_MEMORY_EVENT, JobControl, exit_with_parent
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import (
     AnySpec,
@@ -104,11 +103,11 @@ def run_job(spec: AnySpec, stop: JobControl) -> None:
 
         run_gauntlet(spec, stop.emit, MatchThrottle(stop))
     elif isinstance(spec, GauntletPartSpec):
-        from ringrift_core.jobs.part import run_gauntlet_part  # noqa: PLC0415
+        from ringrift_core.jobs.gauntlet_part import run_gauntlet_part  # noqa: PLC0415
 
         run_gauntlet_part(spec, stop.emit, MatchThrottle(stop))
     elif isinstance(spec, VerificationSpec):
-        from ringrift_core.jobs.evidence import run_verification  # noqa: PLC0415
+        from ringrift_core.jobs.gauntlet_verification import run_verification  # noqa: PLC0415
 
         run_verification(spec, stop.emit, stop)
     elif isinstance(spec, CanarySpec):
@@ -116,19 +115,19 @@ def run_job(spec: AnySpec, stop: JobControl) -> None:
 
         run_canary(spec, stop.emit, MatchThrottle(stop))
     elif isinstance(spec, TrialSpec):
-        from ringrift_core.jobs.trial import run_trial  # noqa: PLC0415
+        from ringrift_core.jobs.experiment_trial import run_trial  # noqa: PLC0415
 
         run_trial(spec, stop.emit, stop)
     elif spec.group is not None and spec.group.helper is not None:
-        from ringrift_core.jobs.helper import run_ddp_rank  # noqa: PLC0415
+        from ringrift_core.jobs.training_helper import run_ddp_rank  # noqa: PLC0415
 
         run_ddp_rank(spec, stop.emit, stop)
     elif spec.helps is not None:
-        from ringrift_core.jobs.helper import run_diloco_helper  # noqa: PLC0415
+        from ringrift_core.jobs.training_helper import run_diloco_helper  # noqa: PLC0415
 
         run_diloco_helper(spec, spec.helps, stop.emit, stop)
     elif spec.rival is not None:
-        from ringrift_core.jobs.contest import run_contest  # noqa: PLC0415
+        from ringrift_core.jobs.net_size_contest import run_contest  # noqa: PLC0415
 
         run_contest(spec, spec.rival, stop.emit, stop)
     else:

@@ -12,9 +12,9 @@ from ringrift_core.evaluation.matches.series import MatchSeries, SeriesHooks
 from ringrift_core.evaluation.matches.stored_match import write_match
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, Opening, OpeningBook
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.device_report import DeviceReporter
-from ringrift_core.jobs.job_control import EmitReport, JobStopped, make_stop_check
 from ringrift_core.jobs.latest_ratings import rate_recent_matches
+from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
+from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_stop_check
 from ringrift_core.jobs.spec import CanarySpec
 from ringrift_core.players.names import BUILT_IN_PLAYERS
 from ringrift_core.players.roster import Agent, load_agent

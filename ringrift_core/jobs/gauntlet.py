@@ -30,10 +30,10 @@ from ringrift_core.evaluation.ratings.elo import AnchorConnectivity, fit_ratings
 from ringrift_core.evaluation.ratings.tally import GameTally
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.device_report import DeviceReporter
-from ringrift_core.jobs.game_sample import record_games
-from ringrift_core.jobs.job_control import EmitReport, JobStopped, make_stop_check
 from ringrift_core.jobs.latest_ratings import LINK_SIMS, ratings_to_dicts, tally_recent_matches
+from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
+from ringrift_core.jobs.runtime.game_recording import record_games
+from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_stop_check
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.players.roster import Agent, load_agent
 from ringrift_core.storage import make_writable_folder

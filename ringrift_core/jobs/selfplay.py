@@ -4,7 +4,7 @@ In an empty folder the first shard comes after a second. A stopped job leaves it
 killed job loses them and those of the last 30 seconds, never part of a shard. With `deterministic` only the number of
 games decides when a shard is written, so the same spec gives the same shards on the same kind of CPU.
 
-A job of a node continues its games with the next net of the configuration (next_net.py). With a `spool`
+A job of a node continues its games with the next net of the configuration (runtime/net_reloader.py). With a `spool`
 the shards of all jobs of a machine are packed into larger ones (selfplay/spool.py).
 """
 
@@ -20,11 +20,11 @@ from time import monotonic
 
 from ringrift_core.errors import InvariantError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.device_report import DeviceReporter
-from ringrift_core.jobs.game_sample import record_games
-from ringrift_core.jobs.gpu_priority import SelfplayPauser
-from ringrift_core.jobs.job_control import EmitReport
-from ringrift_core.jobs.next_net import NetReloader
+from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
+from ringrift_core.jobs.runtime.game_recording import record_games
+from ringrift_core.jobs.runtime.gpu_priority import SelfplayPauser
+from ringrift_core.jobs.runtime.job_control import EmitReport
+from ringrift_core.jobs.runtime.net_reloader import NetReloader
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.play.records import SeatInfo
 from ringrift_core.players.names import NET_FREE_DIGESTS

@@ -149,8 +149,8 @@ class TrainingSpec(Hyperparameters, BaseSpec):
     parent: Path | None = None  # the checkpoint to start from; None: random weights
     size: Annotated[str | None, CaseInsensitive] = None  # of the net, at least the parent's; None: the parent's
     net_version: NetVersion | None = None  # at least; None: that of the unfinished run in `out`, else the newest
-    rival: RivalSpec | None = None  # a larger net that competes with this one (contest.py)
-    rounds: Path | None = None  # folder through which other machines may make some of the steps (rounds.py)
+    rival: RivalSpec | None = None  # a larger net that competes with this one (net_size_contest.py)
+    rounds: Path | None = None  # folder through which other machines may make some of the steps (diloco_coordinator.py)
     helps: Path | None = None  # folder through which this job makes steps for another run instead (helper.py)
     group: DdpGroupSpec | None = None  # None: no DDP across machines
     seed: Seed

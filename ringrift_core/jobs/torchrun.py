@@ -25,9 +25,8 @@ import psutil
 
 from ringrift_core.config.environment import process_environment
 from ringrift_core.errors import TrainingError
-from ringrift_core.jobs.ddp.interface import LOOPBACK, NetworkInterface, require_interface, serve_tcp_store
-from ringrift_core.jobs.job_control import EmitReport, JobControl
-from ringrift_core.jobs.parent import exit_with_parent
+from ringrift_core.jobs.ddp.network_interface import LOOPBACK, NetworkInterface, require_interface, serve_tcp_store
+from ringrift_core.jobs.runtime.job_control import EmitReport, JobControl, exit_with_parent
 from ringrift_core.jobs.spec import AnySpec, TrainingSpec
 
 PYTHON_M = (sys.executable, "-P", "-m")

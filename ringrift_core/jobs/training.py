@@ -4,7 +4,7 @@ The folder holds `run.json` (settings), `window.json` (the shards it reads), `st
 `train.jsonl` and `tensorboard/` (losses) and, at the end, `candidate.pth`. Started again with the same spec, a run
 continues from its last saved state and ends with the weights that it would have had without the interruption. Under
 torchrun each rank takes its part of every batch, and only rank 0 writes files. Steps that DiLoCo helpers make
-(rounds.py) depend on timing, so such a run does not repeat exactly.
+(diloco_coordinator.py) depend on timing, so such a run does not repeat exactly.
 """
 
 import hashlib
@@ -23,11 +23,11 @@ import torch.distributed as dist
 from ringrift_core.errors import DivergedError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.ddp.speed import StepRateReporter
-from ringrift_core.jobs.gpu_priority import GpuPriorityLease, pause_other_gpu_jobs
-from ringrift_core.jobs.job_control import EmitReport
-from ringrift_core.jobs.ranks import StopAllReduce, broadcast_file, join_process_group, rank_device
-from ringrift_core.jobs.rounds import DilocoCoordinator
+from ringrift_core.jobs.ddp.process_group import StopAllReduce, broadcast_file, join_process_group, rank_device
+from ringrift_core.jobs.ddp.step_rate import StepRateReporter
+from ringrift_core.jobs.diloco_coordinator import DilocoCoordinator
+from ringrift_core.jobs.runtime.gpu_priority import GpuPriorityLease, pause_other_gpu_jobs
+from ringrift_core.jobs.runtime.job_control import EmitReport
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.checkpoint import Checkpoint, load_checkpoint, save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointMetadata

@@ -17,7 +17,7 @@ import numba
 
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.parent import exit_with_parent
+from ringrift_core.jobs.runtime.job_control import exit_with_parent
 from ringrift_core.training.batch_encoder import BatchEncoder, sample_offsets
 from ringrift_core.training.batch_file import SharedBatchBuffer
 from ringrift_core.training.loader_order import LoaderSpec

@@ -10,7 +10,7 @@ from benchmarks.scaling_law import ScalingLaw
 from managers.jobs.gpu.ledger import FULL_PERCENT, SELFPLAY_MIN
 from managers.state.records.tasks import SelfplayTask, Task, TrainingTask
 from ringrift_core.evaluation.matches.equal_time import SHORT_GAMES, SHORT_SIMS
-from ringrift_core.jobs.contest import MATCH_GAMES_MAX
+from ringrift_core.jobs.net_size_contest import MATCH_GAMES_MAX
 from ringrift_core.jobs.spec import resolve_playout_cap
 from ringrift_core.nn.net_size import inference_cost
 from ringrift_core.players.names import NET_SIMS

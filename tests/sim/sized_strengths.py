@@ -14,7 +14,7 @@ from managers.state.records.tasks import TrainingTask
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
 from ringrift_core.evaluation.matches.equal_time import required_win_rate
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.contest import MATCH_GAMES_MAX
+from ringrift_core.jobs.net_size_contest import MATCH_GAMES_MAX
 from ringrift_core.nn.net_size import WEIGHT_BYTES, count_parameters
 from ringrift_core.players.names import EXPERT_ELOS
 from tests.sim.hidden_strengths import HiddenStrengths

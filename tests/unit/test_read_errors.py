@@ -23,9 +23,9 @@ from ringrift_core.commands.verify.input_files import find_input_files
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.matches.stored_match import read_unrated
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.contest import is_net_of_size
-from ringrift_core.jobs.evidence import run_verification
+from ringrift_core.jobs.gauntlet_verification import run_verification
 from ringrift_core.jobs.latest_ratings import rate_recent_matches
+from ringrift_core.jobs.net_size_contest import is_net_of_size
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.registry.history import read_history
 from ringrift_core.selfplay.reading import ShardReadRequest

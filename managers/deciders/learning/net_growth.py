@@ -1,7 +1,7 @@
 """Decides when nets grow; pure.
 
 When training has stopped making new champions, a run trains the next larger net as well, and the one that plays better
-in the same time continues (ringrift_core/jobs/contest.py). The wait is counted in samples, so nets grow sooner on more
+in the same time continues (ringrift_core/jobs/net_size_contest.py). The wait is counted in samples, so nets grow sooner on more
 machines. Where several machines may train, there is also such a contest each time the samples have doubled, and a
 larger net that has lost is trained beside the loop until the next one. Nets below the first size have these early
 contests too, because they keep making champions while they gain little.

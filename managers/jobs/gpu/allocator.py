@@ -21,7 +21,7 @@ from managers.state.ports import JobMessage
 from managers.state.printable_line import one_line
 from managers.state.records.tasks import Task, TrainingTask, effective_task
 from ringrift_core.config.schema import Settings
-from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT
+from ringrift_core.jobs.runtime.job_control import OUT_OF_MEMORY_EVENT
 from ringrift_core.system.capacity import usable_cores
 
 CPU = "cpu"  # the device that a job reports when its net computes on cores

@@ -19,7 +19,7 @@ from managers.jobs.report_stream import (
     parse_report,
 )
 from managers.state.ports import ExitCause, JobExit, JobMessage, JobUsage, LaunchRequest
-from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT
+from ringrift_core.jobs.runtime.job_control import OUT_OF_MEMORY_EVENT
 
 CHUNK_BYTES = 64 << 10  # read from a pipe at once
 PACE_S = 0.01  # pause after a full chunk: limits a job to 6 MB/s, so that it cannot keep the event loop busy

@@ -2,7 +2,7 @@
 
 Rules of this file: the event loop starts no process, waits for none and touches no disk. One writer thread starts
 processes and writes files. It lives as long as the launcher, because the kernel terminates jobs along with the thread
-that started them (ringrift_core/jobs/parent.py). One thread per job waits for it to exit. One thread samples memory and
+that started them (ringrift_core/jobs/runtime/job_control.py). One thread per job waits for it to exit. One thread samples memory and
 CPU time.
 """
 

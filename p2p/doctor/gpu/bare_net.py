@@ -22,7 +22,7 @@ from p2p.doctor.gpu.measurements import NetBenchmark, NetBenchmarkSpec
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.parent import exit_with_parent
+from ringrift_core.jobs.runtime.job_control import exit_with_parent
 from ringrift_core.nn import card_net, cards
 from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.nn.checkpoint_head import CheckpointMetadata

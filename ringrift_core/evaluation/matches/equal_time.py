@@ -21,7 +21,7 @@ from ringrift_core.evaluation.openings import choose_openings, play_openings
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.gpu_priority import pause_other_gpu_jobs
+from ringrift_core.jobs.runtime.gpu_priority import pause_other_gpu_jobs
 from ringrift_core.nn.net_evaluator import NetEvaluator, split_positions
 from ringrift_core.nn.net_size import inference_cost
 from ringrift_core.nn.tuning import choose_safe_dtype, random_positions

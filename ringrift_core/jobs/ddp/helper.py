@@ -7,11 +7,11 @@ from pydantic import ValidationError
 
 from ringrift_core.config.addresses import is_in_network
 from ringrift_core.errors import StorageError, TrainingError
-from ringrift_core.jobs.ddp.interface import require_interface
 from ringrift_core.jobs.ddp.membership import LOST_S, HostConnection
+from ringrift_core.jobs.ddp.network_interface import require_interface
 from ringrift_core.jobs.ddp.protocol import ENDPOINT_FILE, PEER_LOST, GroupEndpoint, GroupGeneration, HelperHeartbeat
-from ringrift_core.jobs.ddp.speed import SPEED_EVENT
-from ringrift_core.jobs.job_control import JobControl
+from ringrift_core.jobs.ddp.step_rate import SPEED_EVENT
+from ringrift_core.jobs.runtime.job_control import JobControl
 from ringrift_core.jobs.spec import SPEC_BYTES_MAX, DdpGroupSpec, TrainingSpec
 from ringrift_core.jobs.torchrun import POLL_S, Rendezvous, Report, TorchrunProcess, run_local_ranks
 from ringrift_core.storage import read_bounded

@@ -9,11 +9,11 @@ from pathlib import Path
 from time import monotonic, sleep
 
 from ringrift_core.errors import TrainingError
-from ringrift_core.jobs.contest import ContestReportRelay, contestant_folder, contestant_spec
-from ringrift_core.jobs.ddp.interface import LOOPBACK, NetworkInterface, require_interface
 from ringrift_core.jobs.ddp.membership import LOST_S, GroupMembership
-from ringrift_core.jobs.ddp.speed import SPEED_EVENT, StepRate
-from ringrift_core.jobs.job_control import OUT_OF_MEMORY_EVENT, EmitReport, JobControl
+from ringrift_core.jobs.ddp.network_interface import LOOPBACK, NetworkInterface, require_interface
+from ringrift_core.jobs.ddp.step_rate import SPEED_EVENT, StepRate
+from ringrift_core.jobs.net_size_contest import ContestReportRelay, contestant_folder, contestant_spec
+from ringrift_core.jobs.runtime.job_control import OUT_OF_MEMORY_EVENT, EmitReport, JobControl
 from ringrift_core.jobs.spec import DdpGroupSpec, TrainingSpec
 from ringrift_core.jobs.torchrun import POLL_S, Rendezvous, Report, TorchrunProcess
 from ringrift_core.storage import make_folder, write_atomic

@@ -12,7 +12,7 @@ from time import monotonic
 from pydantic import ValidationError
 from torch.distributed import DistError, PrefixStore, TCPStore  # type: ignore[attr-defined]
 
-from ringrift_core.jobs.ddp.interface import NetworkInterface, serve_tcp_store
+from ringrift_core.jobs.ddp.network_interface import NetworkInterface, serve_tcp_store
 from ringrift_core.jobs.ddp.protocol import GroupEndpoint, GroupGeneration, HelperHeartbeat
 
 HEARTBEAT_S = 0.25

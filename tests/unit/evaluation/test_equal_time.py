@@ -11,7 +11,7 @@ from ringrift_core.config.environment import GPU_LEASES
 from ringrift_core.evaluation.matches import equal_time
 from ringrift_core.evaluation.matches.equal_time import equal_time_sims, is_weaker, play_equal_time
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.gpu_priority import QUIET, GpuPriorityLease
+from ringrift_core.jobs.runtime.gpu_priority import QUIET, GpuPriorityLease
 from ringrift_core.nn import card_net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.player import RandomPlayer

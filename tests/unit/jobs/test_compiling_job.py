@@ -3,8 +3,8 @@
 import pytest
 import torch
 
-from ringrift_core.jobs import device_report
-from ringrift_core.jobs.device_report import COMPILE_AFTER_S, COMPILE_EVERY_S, DeviceReporter
+from ringrift_core.jobs.runtime import device_reporter
+from ringrift_core.jobs.runtime.device_reporter import COMPILE_AFTER_S, COMPILE_EVERY_S, DeviceReporter
 from ringrift_core.nn import compiling, stored_choice
 from ringrift_core.nn.fastest import RunSettings
 from ringrift_core.nn.net_evaluator import NetEvaluator
@@ -19,7 +19,7 @@ class Job:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, device: torch.device, *, deterministic: bool) -> None:
         self.now, self.reports, self.ends = 0.0, [], False
-        monkeypatch.setattr(device_report, "monotonic", lambda: self.now)
+        monkeypatch.setattr(device_reporter, "monotonic", lambda: self.now)
         self.evaluator: NetEvaluator = make_evaluator(random_net("hex8_2p"), device, deterministic=deterministic)
         judge = NamedEvaluator("net", "0" * 64, self.evaluator, 64)
         self.stopped = DeviceReporter(lambda: self.ends, self.reports.append, [None, judge])

@@ -8,9 +8,9 @@ import pytest
 
 from ringrift_core.config.environment import GPU_LEASES
 from ringrift_core.evaluation.matches.equal_time import EqualTimeResult
-from ringrift_core.jobs import contest
-from ringrift_core.jobs.gpu_priority import GpuPriorityLease
-from ringrift_core.jobs.job_control import JobStopped
+from ringrift_core.jobs import net_size_contest
+from ringrift_core.jobs.runtime.gpu_priority import GpuPriorityLease
+from ringrift_core.jobs.runtime.job_control import JobStopped
 from ringrift_core.jobs.spec import RivalSpec, TrainingSpec
 from ringrift_core.nn.checkpoint import load_checkpoint
 from tests.training_shards import games, shard, spec, train
@@ -31,8 +31,8 @@ def compete(parent: TrainingSpec, tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     """Run a contest that ends as foretold; the reports. `behind`: the net that was kept is weaker than the parent."""
 
     def run(number: int, share: float, stopped=lambda: False, behind=lambda: False, **changes: Any) -> list[Any]:
-        monkeypatch.setattr(contest, "is_weaker", lambda *_: behind())
-        monkeypatch.setattr(contest, "play_equal_time", lambda *_: EqualTimeResult(share, (12, 64), 400))
+        monkeypatch.setattr(net_size_contest, "is_weaker", lambda *_: behind())
+        monkeypatch.setattr(net_size_contest, "play_equal_time", lambda *_: EqualTimeResult(share, (12, 64), 400))
         rival = RivalSpec(size="micro", kept=tmp_path / "rivals" / "hex8_2p.pth")
         asked = parent.model_copy(
             update={
@@ -41,7 +41,7 @@ def compete(parent: TrainingSpec, tmp_path: Path, monkeypatch: pytest.MonkeyPatc
             }
         )  # fmt: skip
         reports: list[Any] = []
-        contest.run_contest(asked, rival, reports.append, stopped)
+        net_size_contest.run_contest(asked, rival, reports.append, stopped)
         return reports
 
     return run
@@ -128,6 +128,6 @@ def test_a_damaged_net_that_was_kept_is_replaced(compete, tmp_path):
 def test_the_matches_keep_the_priority_of_the_run(monkeypatch, tmp_path):
     monkeypatch.setenv(GPU_LEASES, str(tmp_path))
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "GPU-0")
-    monkeypatch.setattr("ringrift_core.jobs.gpu_priority.LEASE_MIN_S", 30.0)
-    contest._lease_renewing_callback(lambda: False)()
+    monkeypatch.setattr("ringrift_core.jobs.runtime.gpu_priority.LEASE_MIN_S", 30.0)
+    net_size_contest._lease_renewing_callback(lambda: False)()
     assert GpuPriorityLease().is_held()

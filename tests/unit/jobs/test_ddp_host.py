@@ -7,7 +7,7 @@ import pytest
 
 from ringrift_core.jobs.ddp import host, membership
 from ringrift_core.jobs.ddp.protocol import HelperHeartbeat
-from ringrift_core.jobs.job_control import JobControl
+from ringrift_core.jobs.runtime.job_control import JobControl
 from tests.training_shards import spec
 
 STEPS = 200

@@ -9,7 +9,7 @@ import pytest
 
 from ringrift_core.errors import TrainingError
 from ringrift_core.jobs.ddp.helper import read_host_endpoint
-from ringrift_core.jobs.ddp.interface import NetworkInterface, find_interface
+from ringrift_core.jobs.ddp.network_interface import NetworkInterface, find_interface
 from ringrift_core.jobs.spec import DdpGroupSpec
 
 INTERFACES = {

@@ -8,9 +8,9 @@ import pytest
 
 from ringrift_core.errors import RulesError
 from ringrift_core.jobs.canary import run_canary
+from ringrift_core.jobs.ddp.process_group import select_rank_gpu
 from ringrift_core.jobs.gauntlet import run_gauntlet
-from ringrift_core.jobs.part import run_gauntlet_part
-from ringrift_core.jobs.ranks import select_rank_gpu
+from ringrift_core.jobs.gauntlet_part import run_gauntlet_part
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import CanarySpec, GauntletPartSpec, GauntletSpec, SelfplaySpec
 from ringrift_core.nn.checkpoint import save_checkpoint

@@ -7,8 +7,8 @@ from benchmarks.audited_players import evaluator_in
 from ringrift_core.audit.match_decisions import search_checker
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs import evidence
-from ringrift_core.jobs.evidence import make_net_examiner
+from ringrift_core.jobs import gauntlet_verification
+from ringrift_core.jobs.gauntlet_verification import make_net_examiner
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.heuristic import HeuristicEvaluator
@@ -46,7 +46,7 @@ def test_close_decisions_that_a_gpu_rounds_the_other_way_are_not_odd(monkeypatch
     net, batch = load_checkpoint(expert_net_path(KEY, EXPERT_V1), KEY).net, positions(600).copy(CLOSE)
     made = made_by(evaluator_in("limit", net), batch)
     odd = make_net_examiner(net, SIMS, 1)(batch, made).sum()
-    monkeypatch.setattr(evidence, "NOISY_SEARCHES", 0)
+    monkeypatch.setattr(gauntlet_verification, "NOISY_SEARCHES", 0)
     assert odd < make_net_examiner(net, SIMS, 1)(batch, made).sum()
 
 

@@ -7,15 +7,15 @@ from random import Random
 import pytest
 
 from ringrift_core.config.environment import BACKGROUND_JOB, GPU_LEASES
-from ringrift_core.jobs import gpu_priority
-from ringrift_core.jobs.gpu_priority import (
+from ringrift_core.jobs.runtime import gpu_priority
+from ringrift_core.jobs.runtime.gpu_priority import (
     LEASE_MAX_S,
     GpuPriorityLease,
     MatchThrottle,
     SelfplayPauser,
     pause_other_gpu_jobs,
 )
-from ringrift_core.jobs.selfplay_quota import SelfplayQuota
+from ringrift_core.jobs.runtime.selfplay_quota import SelfplayQuota
 
 
 class Clock:

@@ -11,9 +11,9 @@ import pytest
 
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs import next_net
 from ringrift_core.jobs import selfplay as job
-from ringrift_core.jobs.next_net import load_next_net
+from ringrift_core.jobs.runtime import net_reloader
+from ringrift_core.jobs.runtime.net_reloader import load_next_net
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn import stored_choice, tuning
@@ -114,9 +114,9 @@ def test_games_that_ended_before_the_change_count_for_the_net_that_played_them(
 def test_a_net_that_cannot_be_loaded_is_logged_once_and_tried_again(
     nets: Nets, next_one: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ):
-    monkeypatch.setattr(next_net, "RETRY_S", 0.0)
+    monkeypatch.setattr(net_reloader, "RETRY_S", 0.0)
     tried = []
-    monkeypatch.setattr(next_net, "load_next_net", lambda *them: tried.append(them) or load_next_net(*them))
+    monkeypatch.setattr(net_reloader, "load_next_net", lambda *them: tried.append(them) or load_next_net(*them))
     reports = play(nets, {4: next_one}, slots=GAMES)
     assert len(tried) > 10
     assert len(caplog.messages) == 1

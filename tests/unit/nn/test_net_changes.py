@@ -9,7 +9,7 @@ from torch._dynamo.utils import counters
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.next_net import load_next_net
+from ringrift_core.jobs.runtime.net_reloader import load_next_net
 from ringrift_core.nn import card_net, compiled_trunk, compiling, tuning
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.conversion import upgrade_net_version

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 import torch
 
-from ringrift_core.jobs.helper import run_diloco_helper
-from ringrift_core.jobs.rounds import ROUND_STEPS_MIN
+from ringrift_core.jobs.diloco_coordinator import ROUND_STEPS_MIN
 from ringrift_core.jobs.training import run_training
+from ringrift_core.jobs.training_helper import run_diloco_helper
 from ringrift_core.nn.checkpoint import load_checkpoint
 from ringrift_core.nn.net_size import count_parameters
 from ringrift_core.storage import write_atomic

@@ -1,12 +1,17 @@
-"""Lets a job notice that it should stop, and writes its reports and heartbeats.
+"""Stops a job on a signal or when its parent exits, and writes its reports and heartbeats.
 
 The job calls its `JobControl` after each unit of work (a tick of games, a training step, a decision of a match). That
 call also sends the heartbeat, so a job that hangs sends none.
+
+Linux sends SIGTERM as soon as the thread that started the job ends, so that thread must live as long as the job should
+run. On other systems the job notices at its next report that nobody is reading it.
 """
 
+import ctypes
 import json
 import os
 import select
+import signal
 import sys
 from collections.abc import Callable
 from time import monotonic
@@ -15,8 +20,8 @@ from types import FrameType
 ALIVE_EVERY_S = 10.0  # time without another report after which a heartbeat is due
 READER_EVERY_S = 1.0  # between two checks that the reports still have a reader
 OUT_OF_MEMORY_EVENT = "out_of_memory"  # reported before a job exits for that cause
-
 EmitReport = Callable[[dict[str, object]], None]
+PR_SET_PDEATHSIG = 1  # prctl(2)
 
 
 class JobStopped(Exception):  # noqa: N818 - nothing is wrong
@@ -75,3 +80,17 @@ def is_stdout_closed() -> bool:
     pipe = select.poll()
     pipe.register(1, 0)  # poll reports errors and hang-ups without being asked for them
     return any(event & (select.POLLERR | select.POLLHUP) for _, event in pipe.poll(0))
+
+
+def exit_with_parent(on_orphaned: Callable[[], None]) -> bool:
+    """Have the kernel send SIGTERM when the parent ends; False where it cannot. Calls `on_orphaned` if it has ended already."""
+    if sys.platform != "linux":
+        return False
+    parent = os.getppid()
+    try:
+        refused = ctypes.CDLL(None, use_errno=True).prctl(PR_SET_PDEATHSIG, int(signal.SIGTERM), 0, 0, 0)
+    except (OSError, AttributeError):  # no such library, or one without the call
+        return False
+    if os.getppid() != parent:  # it ended before the call above, so no signal will come
+        on_orphaned()
+    return int(refused) == 0

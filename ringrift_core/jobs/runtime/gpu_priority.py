@@ -17,7 +17,7 @@ from typing import IO, TypeVar
 
 from ringrift_core.config.environment import gpu_lease_path, is_background_job
 from ringrift_core.fallback_reports import ComputeFallback
-from ringrift_core.jobs.selfplay_quota import PROCESSES_MAX, SelfplayQuota
+from ringrift_core.jobs.runtime.selfplay_quota import PROCESSES_MAX, SelfplayQuota
 
 POLL_S = 0.02  # between two checks of a lease, and at least between two renewals
 LEASE_STEPS = 4  # a lease outlasts this many steps like the last one

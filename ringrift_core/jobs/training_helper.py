@@ -1,4 +1,4 @@
-"""The ranks of a helper job, which work for a run on another machine through DDP (ddp/) or DiLoCo (rounds.py)."""
+"""The ranks of a helper job, which work for a run on another machine through DDP (ddp/) or DiLoCo (diloco_coordinator.py)."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -6,8 +6,8 @@ from time import monotonic, sleep
 
 import torch
 
-from ringrift_core.jobs.job_control import EmitReport
-from ringrift_core.jobs.ranks import broadcast_tensor, join_process_group
+from ringrift_core.jobs.ddp.process_group import broadcast_tensor, join_process_group
+from ringrift_core.jobs.runtime.job_control import EmitReport
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.jobs.training import TrainingSession
 from ringrift_core.training.batches import Batch

@@ -15,9 +15,9 @@ from ringrift_core.evaluation.gate.split_matchup import PART_PURPOSE
 from ringrift_core.evaluation.matches.series import SeriesHooks
 from ringrift_core.evaluation.matches.stored_match import write_match
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.device_report import DeviceReporter
 from ringrift_core.jobs.gauntlet import gauntlet_settings, load_gauntlet_agents
-from ringrift_core.jobs.job_control import EmitReport, JobStopped, make_stop_check
+from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
+from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_stop_check
 from ringrift_core.jobs.spec import GauntletPartSpec
 from ringrift_core.storage import make_writable_folder
 

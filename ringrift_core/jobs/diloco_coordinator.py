@@ -14,7 +14,7 @@ from time import monotonic
 import torch
 
 from ringrift_core.errors import StorageError
-from ringrift_core.jobs.ranks import broadcast_tensor
+from ringrift_core.jobs.ddp.process_group import broadcast_tensor
 from ringrift_core.storage import make_folder, read_bounded
 from ringrift_core.training.change_validator import DeltaValidator
 from ringrift_core.training.rank import Rank

@@ -14,9 +14,9 @@ from ringrift_core.evaluation.matches.match import play_match
 from ringrift_core.evaluation.openings import Opening, OpeningBook, random_openings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.canary import draw_fresh_openings
-from ringrift_core.jobs.device_report import DeviceReporter
-from ringrift_core.jobs.gpu_priority import GpuPriorityLease
-from ringrift_core.jobs.job_control import EmitReport, JobStopped, make_stop_check
+from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
+from ringrift_core.jobs.runtime.gpu_priority import GpuPriorityLease
+from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_stop_check
 from ringrift_core.jobs.spec import TrialSpec
 from ringrift_core.players.roster import build_player_and_evaluator
 from ringrift_core.training.run_folder import WINDOW_FILE
@@ -51,7 +51,7 @@ def choose_openings(spec: TrialSpec) -> tuple[Opening, ...]:
 
 def _train_arms(spec: TrialSpec, emit: EmitReport, stopped: Callable[[], bool]) -> list[int]:
     """Train a net for each arm; returns the variants that diverged."""
-    from ringrift_core.jobs.ranks import join_process_group  # noqa: PLC0415 - torch takes seconds to import
+    from ringrift_core.jobs.ddp.process_group import join_process_group  # noqa: PLC0415 - torch takes seconds to import
     from ringrift_core.jobs.training import train_on_rank  # noqa: PLC0415
 
     def relay(stage: int, arm: int, report: dict[str, object]) -> None:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from math import inf
 from time import monotonic
 
-from ringrift_core.jobs.job_control import EmitReport
+from ringrift_core.jobs.runtime.job_control import EmitReport
 from ringrift_core.players.roster import NamedEvaluator
 
 COMPILE_AFTER_S = 60.0  # shorter jobs would lose more time by compiling than they gain

@@ -13,9 +13,9 @@ from pathlib import Path
 from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.matches.equal_time import STAGES, is_weaker, play_equal_time, required_win_rate
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.jobs.gpu_priority import GpuPriorityLease
-from ringrift_core.jobs.job_control import EmitReport, JobStopped, make_stop_check
-from ringrift_core.jobs.ranks import join_process_group
+from ringrift_core.jobs.ddp.process_group import join_process_group
+from ringrift_core.jobs.runtime.gpu_priority import GpuPriorityLease
+from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_stop_check
 from ringrift_core.jobs.spec import RivalSpec, TrainingSpec
 from ringrift_core.jobs.training import train_on_rank
 from ringrift_core.nn.checkpoint import load_checkpoint
