@@ -44,7 +44,7 @@ from p2p.transport.server.error_responses import RequestError
 from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.checkpoint_head import parse_zip_comment
+from ringrift_core.nn.formats.checkpoint_metadata import parse_zip_comment
 from ringrift_core.players.names import EXPERT_V1, expert_net_path
 from ringrift_core.registry.model_files import ModelFiles, file_sha256
 

@@ -24,10 +24,10 @@ from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.nn.checkpoint import load_checkpoint
-from ringrift_core.nn.export import export_net
+from ringrift_core.nn.autotune.inference import make_evaluator
+from ringrift_core.nn.formats.checkpoint import load_checkpoint
+from ringrift_core.nn.formats.export import export_net
 from ringrift_core.nn.net_evaluator import split_positions
-from ringrift_core.nn.tuning import make_evaluator
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.players.player import random_legal_ids, to_positions
 from ringrift_core.search.evaluator import Positions

@@ -24,7 +24,7 @@ from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.evaluation.confidence_intervals import Z
 from ringrift_core.evaluation.elo_conversion import win_rate_to_elo
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.checkpoint_head import parse_zip_comment
+from ringrift_core.nn.formats.checkpoint_metadata import parse_zip_comment
 from ringrift_core.players.names import EXPERT_V1, expert_net_path
 
 OPPONENT = f"{EXPERT_V1}:8"  # cheap, and in the middle of the nets that a few core-hours make

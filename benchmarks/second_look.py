@@ -28,7 +28,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.gauntlet_verification import make_net_examiner
 from ringrift_core.jobs.selfplay import selfplay_settings
 from ringrift_core.jobs.spec import SelfplaySpec
-from ringrift_core.nn.checkpoint import load_checkpoint
+from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net import Net
 from ringrift_core.players.names import NET_SIMS, expert_net_path
 from ringrift_core.players.search_player import SearchPlayer

@@ -111,8 +111,8 @@ def register_random_net(folder: NodeFolder, game: str) -> str:
     """Register a nano net with random weights in the registry of a node; return its digest."""
     import torch  # noqa: PLC0415 - the processes of the sides do not need it
 
-    from ringrift_core.nn.checkpoint import save_checkpoint  # noqa: PLC0415
-    from ringrift_core.nn.checkpoint_head import CheckpointMetadata  # noqa: PLC0415
+    from ringrift_core.nn.formats.checkpoint import save_checkpoint  # noqa: PLC0415
+    from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata  # noqa: PLC0415
     from ringrift_core.nn.net import Net  # noqa: PLC0415
 
     torch.manual_seed(1)

@@ -20,11 +20,11 @@ from pydantic import BaseModel
 
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointMetadata
-from ringrift_core.nn.conversion import upgrade_net_version
-from ringrift_core.nn.cpu_learner import CpuTrainingNet
+from ringrift_core.nn.backends.cpu_training import CpuTrainingNet
+from ringrift_core.nn.formats.checkpoint import load_checkpoint, save_checkpoint
+from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
+from ringrift_core.nn.weight_transfer import upgrade_net_version
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.training.batches import BatchBuilder
 from ringrift_core.training.losses import compute_losses

@@ -17,10 +17,9 @@ import torch
 
 from benchmarks.shared_runs import BATCH, CPU, shared, trained
 from ringrift_core.errors import StorageError
-from ringrift_core.nn.checkpoint import load_checkpoint
-from ringrift_core.nn.growth import grow_net
+from ringrift_core.nn.formats.checkpoint import load_checkpoint, round_to_bfloat16
 from ringrift_core.nn.net import Net
-from ringrift_core.nn.rounding import round_to_bfloat16
+from ringrift_core.nn.weight_transfer import grow_net
 from ringrift_core.training.batches import Batch, BatchBuilder
 from ringrift_core.training.change_validator import DeltaValidator
 from ringrift_core.training.feed import open_batch_feed

@@ -12,10 +12,10 @@ from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game import Board, Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.state_vector import state_length
-from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointMetadata
-from ringrift_core.nn.encoder import PositionEncoder
+from ringrift_core.nn.formats.checkpoint import load_checkpoint, save_checkpoint
+from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net, NetInputs
+from ringrift_core.nn.position_encoder import PositionEncoder
 from ringrift_core.players.names import EXPERT, expert_net_path
 from ringrift_core.search.evaluator import Positions
 from ringrift_core.selfplay.samples import Samples

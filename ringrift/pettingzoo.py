@@ -10,7 +10,7 @@ from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.encoder import PositionEncoder
+from ringrift_core.nn.position_encoder import PositionEncoder
 from ringrift_core.search.evaluator import Positions
 
 try:

@@ -31,7 +31,11 @@ from ringrift_core.game import batch  # noqa: F401 - this import and the next on
 from ringrift_core.game.rules import jit, jit_cache
 from ringrift_core.game.rules.jit_cache import COMPLETE
 from ringrift_core.jobs.runtime.job_control import exit_with_parent
-from ringrift_core.nn.kernels import encode, forward, learning  # noqa: F401
+from ringrift_core.nn.kernels import (
+    backprop,  # noqa: F401
+    encode,  # noqa: F401
+    forward,  # noqa: F401
+)
 from ringrift_core.nn.tactics.kernels import observe  # noqa: F401
 from ringrift_core.players.kernels import heuristic  # noqa: F401
 from ringrift_core.search.kernels import graph_batches, graph_results, simulate, turn_solver, winning_turn  # noqa: F401

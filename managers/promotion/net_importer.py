@@ -21,7 +21,7 @@ from managers.state.ports import NO_INPUTS, JobInputs
 from managers.state.schema import require_schema
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.file_kind import needs_conversion, read_net_version
+from ringrift_core.nn.formats.file_detection import needs_conversion, read_net_version
 from ringrift_core.players.names import EXPERT, expert_net_path
 from ringrift_core.registry.admission import ADAPT, RECHECK, AdmittedNet, admit_verified
 from ringrift_core.registry.model_files import SIZE_MAX, file_sha256

@@ -32,7 +32,7 @@ from p2p.cli.options import (
 )
 from p2p.cli.report.command import report
 from ringrift_core.config.net_sizes import NET_VERSION
-from ringrift_core.nn.arch import ARCHS
+from ringrift_core.nn.architecture import ARCHS
 
 SIZES = f"{', '.join(ARCHS)} or BLOCKSxCHANNELS"
 

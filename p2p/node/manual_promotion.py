@@ -76,7 +76,7 @@ def dry_run_promotion(settings: Settings, request: PromotionRequest, show_messag
     """
     from ringrift_core.jobs.gauntlet import run_gauntlet  # noqa: PLC0415 - statistics take a second to import
     from ringrift_core.jobs.spec import GauntletSpec  # noqa: PLC0415
-    from ringrift_core.nn.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
+    from ringrift_core.nn.formats.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
 
     sha256 = load_checkpoint(Path(request.model_path), request.config_key).sha256
     plan = asyncio.run(_plan_gauntlet(settings, request))

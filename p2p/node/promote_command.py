@@ -31,7 +31,7 @@ from ringrift_core.config.readers.yaml_file import Plain
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RingriftError, RulesError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.checkpoint_head import parse_description, parse_zip_comment
+from ringrift_core.nn.formats.checkpoint_metadata import parse_description, parse_zip_comment
 from ringrift_core.players.names import EXPERT, normalize_player
 from ringrift_core.registry.model_files import SIZE_MAX
 from ringrift_core.storage import read_bounded
@@ -136,7 +136,7 @@ def read_net_config_key(path: Path, default: ConfigKey) -> ConfigKey:
         header = parse_zip_comment(read_bounded(path, SIZE_MAX))
         if header is not None:
             return parse_description(path, header).key
-        from ringrift_core.nn.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
+        from ringrift_core.nn.formats.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
 
         return load_checkpoint(path).net.key
     return default

@@ -9,15 +9,13 @@ import torch
 
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.adaptation import adapt_net
-from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointMetadata
-from ringrift_core.nn.conversion import upgrade_net_version
-from ringrift_core.nn.export import export_net
-from ringrift_core.nn.growth import grow_net
+from ringrift_core.nn.formats.checkpoint import load_checkpoint, save_checkpoint
+from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
+from ringrift_core.nn.formats.export import export_net
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_size import count_parameters
-from ringrift_core.nn.output_check import require_finite_outputs
+from ringrift_core.nn.overflow_check import require_finite_outputs
+from ringrift_core.nn.weight_transfer import adapt_net, grow_net, upgrade_net_version
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.text_normalization import normalize_keyword
 

@@ -32,9 +32,9 @@ def worker_gpus(device: str) -> tuple[str, ...]:
     """
     if device == "cpu":
         return ()
-    from ringrift_core.nn import cards  # noqa: PLC0415 - torch takes seconds to import
+    from ringrift_core.nn.backends import cuda_devices  # noqa: PLC0415 - torch takes seconds to import
 
-    names = visible_gpu_names(visible_gpus(), cards.gpu_count())
+    names = visible_gpu_names(visible_gpus(), cuda_devices.gpu_count())
     return (names[int(device.partition(":")[2])],) if CUDA_DEVICE.fullmatch(device) else names
 
 

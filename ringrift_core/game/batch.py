@@ -201,7 +201,7 @@ class GameBatch:
     def observe(self, rows: GameIndices = None) -> tuple[Int8Array, Int16Array]:
         """Raw observations: cell fields int8 [k, len(CELL_FIELDS), cells], global fields int16 [k, len(GLOBAL_FIELDS)].
 
-        Seats are relative to the mover; counts are clipped at 127. The net turns them into planes (nn/features.py).
+        Seats are relative to the mover; counts are clipped at 127. The net turns them into planes (nn/input_features.py).
         """
         which = self._unique_indices(rows)
         cells = np.zeros((len(which), len(self.CELL_FIELDS) * self.board.cell_count), np.int8)

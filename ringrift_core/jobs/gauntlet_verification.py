@@ -24,10 +24,10 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.gauntlet import gauntlet_settings
 from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_stop_check
 from ringrift_core.jobs.spec import VerificationSpec
-from ringrift_core.nn.checkpoint import load_checkpoint
+from ringrift_core.nn.autotune.inference import choose_device, make_evaluator
+from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
-from ringrift_core.nn.tuning import choose_device, make_evaluator
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 from ringrift_core.search.noisy_evaluator import NoisyEvaluator
 from ringrift_core.search.settings import NEWEST_SEARCH

@@ -29,15 +29,13 @@ from ringrift_core.jobs.diloco_coordinator import DilocoCoordinator
 from ringrift_core.jobs.runtime.gpu_priority import GpuPriorityLease, pause_other_gpu_jobs
 from ringrift_core.jobs.runtime.job_control import EmitReport
 from ringrift_core.jobs.spec import TrainingSpec
-from ringrift_core.nn.checkpoint import Checkpoint, load_checkpoint, save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointMetadata
-from ringrift_core.nn.conversion import upgrade_net_version
-from ringrift_core.nn.fastest import RunSettings
-from ringrift_core.nn.growth import grow_net
+from ringrift_core.nn.autotune.speed_measurement import RunSettings
+from ringrift_core.nn.formats.checkpoint import Checkpoint, load_checkpoint, round_to_bfloat16, save_checkpoint
+from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_size import ROUNDED_WEIGHTS_MIN, count_parameters
-from ringrift_core.nn.output_check import require_finite_outputs
-from ringrift_core.nn.rounding import round_to_bfloat16
+from ringrift_core.nn.overflow_check import require_finite_outputs
+from ringrift_core.nn.weight_transfer import grow_net, upgrade_net_version
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, remove_temporary_files, write_atomic
 from ringrift_core.training.batches import Batch, BatchBuilder

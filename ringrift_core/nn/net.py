@@ -19,8 +19,8 @@ from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.nn import features
-from ringrift_core.nn.arch import DISTANCES, FINISH_ROUNDS, LEAKY_SLOPE, POOL_EVERY, RAY_WIDTH, NetArch
+from ringrift_core.nn import input_features
+from ringrift_core.nn.architecture import DISTANCES, FINISH_ROUNDS, LEAKY_SLOPE, POOL_EVERY, RAY_WIDTH, NetArch
 
 TrunkFn = Callable[[Tensor], tuple[Tensor, Tensor]]  # as `Net.trunk`
 
@@ -137,7 +137,7 @@ class BoardGrid(nn.Module):
 class Stem(nn.Module):
     """The first layer: a linear map of the global features plus a 1x1 convolution over the planes.
 
-    The convolution is computed by table lookup from the raw cell fields, without building the planes (features.py).
+    The convolution is computed by table lookup from the raw cell fields, without building the planes (input_features.py).
     """
 
     planes: Tensor
@@ -148,17 +148,17 @@ class Stem(nn.Module):
     count_field: Tensor
     count_scale: Tensor
 
-    def __init__(self, channels: int, scales: list[float], inputs: features.CellPlaneTable) -> None:
+    def __init__(self, channels: int, scales: list[float], inputs: input_features.CellPlaneTable) -> None:
         super().__init__()
         self.cells = nn.Linear(len(inputs.names), channels, bias=False)
-        self.globals = nn.Linear(features.GLOBALS, channels)
+        self.globals = nn.Linear(input_features.GLOBALS, channels)
         constants = {
             "planes": torch.from_numpy(inputs.table),
             "start": torch.tensor(inputs.start, dtype=torch.int32),
             "last": torch.tensor(inputs.last, dtype=torch.int8),
-            "pair_field": torch.tensor([field for field, _ in features.GLOBAL_PAIRS]),
-            "pair_value": torch.tensor([value for _, value in features.GLOBAL_PAIRS], dtype=torch.int16),
-            "count_field": torch.tensor(features.COUNT_INDEX),
+            "pair_field": torch.tensor([field for field, _ in input_features.GLOBAL_PAIRS]),
+            "pair_value": torch.tensor([value for _, value in input_features.GLOBAL_PAIRS], dtype=torch.int16),
+            "count_field": torch.tensor(input_features.COUNT_INDEX),
             "count_scale": 1 / torch.tensor(scales),
         }
         for name, tensor in constants.items():
@@ -273,14 +273,14 @@ class Net(nn.Module):
         board = Board.of(key.board_type)
         channels, players = self.arch.channels, key.players
         rings = board.shape.rings_per_player
-        scales = features.count_normalizers(rings, rings * (players + 1) // 3, board.cell_count // players + 1)
+        scales = input_features.count_normalizers(rings, rings * (players + 1) // 3, board.cell_count // players + 1)
         self.grid = BoardGrid(board)
-        self.stem = Stem(channels, scales, features.CELL_INPUTS[version])
+        self.stem = Stem(channels, scales, input_features.CELL_INPUTS[version])
         self.blocks = nn.ModuleList(
             ResidualBlock(channels, pools=number % POOL_EVERY == 1) for number in range(self.arch.blocks)
         )
         self.policy = PolicyHead(board, channels)
-        self.hidden = nn.Linear(2 * channels + features.GLOBALS, self.arch.value_units)
+        self.hidden = nn.Linear(2 * channels + input_features.GLOBALS, self.arch.value_units)
         self.win = nn.Linear(self.arch.value_units, players)
         self.score = nn.Linear(self.arch.value_units, 2 * players)
         self.ownership = nn.Linear(channels, players + 1)

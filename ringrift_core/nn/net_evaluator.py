@@ -2,7 +2,7 @@
 
 It encodes the state rows of the search as raw fields (int8 per cell), legal ids and the cells of lines and regions. It
 gets back one logit per legal id and one win probability per seat, from one of three backends: our own kernels
-(cpu_net.py), PyTorch on a CPU, or a GPU (card_net.py).
+(backends/cpu_net.py), PyTorch on a CPU, or a GPU (backends/gpu_net.py).
 """
 
 import gc
@@ -21,12 +21,12 @@ from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import jit
-from ringrift_core.nn import card_net, cards
-from ringrift_core.nn.cpu_net import CpuNet
-from ringrift_core.nn.device_link import CPU, tensor_device_name
-from ringrift_core.nn.encoder import PositionEncoder
-from ringrift_core.nn.fastest import PRECISION_NAMES
+from ringrift_core.nn.autotune.speed_measurement import PRECISION_NAMES
+from ringrift_core.nn.backends import cuda_devices, gpu_net
+from ringrift_core.nn.backends.cpu_net import CpuNet
+from ringrift_core.nn.backends.device_transfer import CPU, tensor_device_name
 from ringrift_core.nn.net import Net, NetInputs
+from ringrift_core.nn.position_encoder import PositionEncoder
 from ringrift_core.search.evaluator import Evaluation, Positions
 
 BATCH_MIN = 32  # batches of this size are not halved: a device without memory for them is of no use
@@ -58,7 +58,7 @@ class NetEvaluator:
     dtype: torch.dtype = torch.float32
     batch: int = 256
     compiled: bool = False  # by torch.compile; on a GPU only
-    may_compile: bool = False  # a job may find out whether that is faster (compiling.py)
+    may_compile: bool = False  # a job may find out whether that is faster (autotune/torch_compile.py)
     traffic: EvaluationCounters = field(default_factory=EvaluationCounters)
     tuned_dtype: torch.dtype | None = None  # the fastest type, if measured; `dtype` differs if the net needs that
     computed_on: str = field(init=False, default="")  # device of the first evaluation: "cpu" or the UUID of a GPU
@@ -81,7 +81,7 @@ class NetEvaluator:
     def _ensure_gpu_net(self) -> "card_net.CardNet":
         """The copy of the net on the GPU, created if there is none."""
         if self._gpu_backend is None:
-            self._gpu_backend = card_net.GpuNet(self.net, self.device, self.dtype, compiled=self.compiled)
+            self._gpu_backend = gpu_net.GpuNet(self.net, self.device, self.dtype, compiled=self.compiled)
         return self._gpu_backend
 
     @property
@@ -146,7 +146,7 @@ class NetEvaluator:
         if self.compiled:
             self.compiled = False
             gc.collect()  # a compiled trunk is part of reference cycles
-        cards.release_memory()
+        cuda_devices.release_memory()
 
     def encode(self, positions: Positions) -> dict[str, npt.NDArray[Any]]:
         """The fields of `NetInputs` as arrays."""
@@ -161,7 +161,7 @@ class NetEvaluator:
                 if self.batch <= BATCH_MIN:
                     raise
             # after the `except` block, because the exception keeps the tensors of the batch in memory
-            cards.release_memory()
+            cuda_devices.release_memory()
             self.batch //= 2
             logger.warning(
                 "the GPU is low on memory: evaluating %d positions at a time from now on",
@@ -181,7 +181,7 @@ class NetEvaluator:
         seats = np.arange(positions.players)
         return Evaluation(logits, np.take_along_axis(win, (seats - mover[:, None]) % positions.players, 1))
 
-    def _run_backend(self, arrays: dict[str, npt.NDArray[Any]]) -> card_net.NetResult:
+    def _run_backend(self, arrays: dict[str, npt.NDArray[Any]]) -> gpu_net.NetResult:
         """Run the net: logits [legal] and win probabilities [k, players], with seats relative to the mover."""
         if self.device.type != CPU:
             return self._compute_on_gpu(arrays)
@@ -194,7 +194,7 @@ class NetEvaluator:
             self.computed_on = self.computed_on or tensor_device_name(outputs.logits)
             return outputs.logits.numpy(), torch.softmax(outputs.win, 1).numpy()
 
-    def _compute_on_gpu(self, arrays: dict[str, npt.NDArray[Any]]) -> card_net.NetResult:
+    def _compute_on_gpu(self, arrays: dict[str, npt.NDArray[Any]]) -> gpu_net.NetResult:
         outputs = self._ensure_gpu_net()(arrays)
         # without normalisation nothing bounds the activations, so a check on sample positions is not enough
         if self.dtype == torch.float16 and self.tuned_dtype is not None and not all_finite(*outputs):

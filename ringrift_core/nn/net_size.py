@@ -10,9 +10,9 @@ from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game import geometry as geo
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.nn.arch import DISTANCES, FINISH_ROUNDS, POOL_EVERY, RAY_WIDTH, NetArch
+from ringrift_core.nn.architecture import DISTANCES, FINISH_ROUNDS, POOL_EVERY, RAY_WIDTH, NetArch
 
-PLANES = {1: 58, 2: 107}  # of a cell by net version, as features.py defines them
+PLANES = {1: 58, 2: 107}  # of a cell by net version, as input_features.py defines them
 GLOBALS = 65  # features of the whole position
 TAPS = 9  # of a convolution
 WEIGHT_BYTES = 4  # in a checkpoint

@@ -105,8 +105,8 @@ def load_evaluator(name: str, key: ConfigKey, *, device: str = "auto", determini
         )
     if name not in EXPERTS:
         require_net_file(path)
-    from ringrift_core.nn.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
-    from ringrift_core.nn.tuning import choose_device, make_evaluator  # noqa: PLC0415
+    from ringrift_core.nn.autotune.inference import choose_device, make_evaluator  # noqa: PLC0415
+    from ringrift_core.nn.formats.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
 
     checkpoint = load_checkpoint(path, key)
     evaluator = make_evaluator(checkpoint.net, choose_device(device), deterministic=deterministic)

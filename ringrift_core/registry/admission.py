@@ -12,7 +12,7 @@ from typing import Annotated
 from pydantic import BaseModel, ConfigDict, Field
 
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.checkpoint_head import CheckpointMetadata
+from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.registry.model_registry import DIGEST_PREFIX, ModelRegistry
 from ringrift_core.registry.model_version import ModelVersion
 
@@ -43,8 +43,8 @@ def admit_net(models: Path, path: Path, key: ConfigKey | None, now: datetime) ->
 
 def recheck_and_admit(models: Path, path: Path, key: ConfigKey, now: datetime) -> AdmittedNet:
     """Like `admit_net`, but check the outputs even of a registered net, which releases up to 0.3.0 did not."""
-    from ringrift_core.nn.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
-    from ringrift_core.nn.output_check import require_finite_outputs  # noqa: PLC0415
+    from ringrift_core.nn.formats.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
+    from ringrift_core.nn.overflow_check import require_finite_outputs  # noqa: PLC0415
 
     require_finite_outputs(path, load_checkpoint(path, key).net)
     return admit_net(models, path, key, now)
@@ -55,8 +55,8 @@ def adapt_and_admit(models: Path, path: Path, key: ConfigKey, now: datetime) -> 
 
     The same file always gives the same net.
     """
-    from ringrift_core.nn.adaptation import adapt_net  # noqa: PLC0415 - torch takes seconds to import
-    from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint  # noqa: PLC0415
+    from ringrift_core.nn.formats.checkpoint import load_checkpoint, save_checkpoint  # noqa: PLC0415
+    from ringrift_core.nn.weight_transfer import adapt_net  # noqa: PLC0415 - torch takes seconds to import
 
     known = load_checkpoint(path)
     header = CheckpointMetadata(version=0, trained_at=known.head.trained_at, parent=known.sha256, train={"steps": 0})

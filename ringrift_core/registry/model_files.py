@@ -26,7 +26,7 @@ from ringrift_core.storage import (
     write_atomic,
 )
 
-SIZE_MAX = 1 << 30  # of a net, as in nn/checkpoint.py
+SIZE_MAX = 1 << 30  # of a net, as in nn/formats/checkpoint.py
 SUFFIX = ".pth"
 
 

@@ -17,8 +17,8 @@ from pathlib import Path
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.nn.checkpoint_head import NetDescription, parse_description, parse_zip_comment
-from ringrift_core.nn.file_kind import needs_conversion
+from ringrift_core.nn.formats.checkpoint_metadata import NetDescription, parse_description, parse_zip_comment
+from ringrift_core.nn.formats.file_detection import needs_conversion
 from ringrift_core.registry.findings import find_faults
 from ringrift_core.registry.index import PendingInstall, RegistryIndex, RegistryTables
 from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles, file_sha256, has_content
@@ -417,8 +417,8 @@ class ModelRegistry:
 
 def _load_and_verify(path: Path, sha256: str, key: ConfigKey | None) -> NetDescription:
     """Read a checkpoint with its weights; StorageError when its digest is not `sha256`, or the net is unusable."""
-    from ringrift_core.nn.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
-    from ringrift_core.nn.output_check import require_finite_outputs  # noqa: PLC0415
+    from ringrift_core.nn.formats.checkpoint import load_checkpoint  # noqa: PLC0415 - torch takes seconds to import
+    from ringrift_core.nn.overflow_check import require_finite_outputs  # noqa: PLC0415
 
     checkpoint = load_checkpoint(path, key)
     if checkpoint.sha256 != sha256:
@@ -431,8 +431,8 @@ def _load_and_verify(path: Path, sha256: str, key: ConfigKey | None) -> NetDescr
 
 def _convert_checkpoint(path: Path, content: bytes, key: ConfigKey | None) -> tuple[NetDescription, bytes]:
     """A net as the standard checkpoint that nodes exchange; the same content always gives the same bytes."""
-    from ringrift_core.nn.checkpoint import encode_checkpoint, parse_checkpoint  # noqa: PLC0415 - as in `_load_and_verify`
-    from ringrift_core.nn.output_check import require_finite_outputs  # noqa: PLC0415
+    from ringrift_core.nn.formats.checkpoint import encode_checkpoint, parse_checkpoint  # noqa: PLC0415 - as in `_load_and_verify`
+    from ringrift_core.nn.overflow_check import require_finite_outputs  # noqa: PLC0415
 
     checkpoint = parse_checkpoint(path, content, key)
     net, header = checkpoint.net, checkpoint.head

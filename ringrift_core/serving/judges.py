@@ -7,11 +7,11 @@ from pathlib import Path
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn import cards
-from ringrift_core.nn.checkpoint import parse_checkpoint
+from ringrift_core.nn.autotune.inference import choose_device, make_evaluator, random_positions, replace_net
+from ringrift_core.nn.backends import cuda_devices
+from ringrift_core.nn.formats.checkpoint import parse_checkpoint
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator, all_finite
-from ringrift_core.nn.tuning import choose_device, make_evaluator, random_positions, replace_net
 from ringrift_core.players.levels import CHAMPION
 from ringrift_core.players.roster import NamedEvaluator, load_evaluator
 from ringrift_core.serving.orders import MoveSpec
@@ -30,8 +30,8 @@ class EvaluatorCache:
         self._device = choose_device(device)
         if self._device.type == "cuda":
             if self._device.index is None:
-                self._device = choose_device(f"cuda:{worker_index % cards.gpu_count()}")
-            cards.set_current_gpu(self._device)
+                self._device = choose_device(f"cuda:{worker_index % cuda_devices.gpu_count()}")
+            cuda_devices.set_current_gpu(self._device)
         self._retired: list[NetEvaluator] = []  # of earlier champions, until their searches end
         self._loaded: dict[tuple[ConfigKey, str], NamedEvaluator] = {}  # by game and name in orders
         self._create_evaluator(

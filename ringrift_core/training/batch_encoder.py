@@ -15,7 +15,7 @@ from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray, RaggedIds
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.encoder import PositionEncoder
+from ringrift_core.nn.position_encoder import PositionEncoder
 from ringrift_core.search.evaluator import Positions
 from ringrift_core.training.stream import TrainingSamples, philox_key
 

@@ -18,7 +18,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game.batch import Int16Array, RaggedIds
 from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.arch import FINISH_ROUNDS
+from ringrift_core.nn.architecture import FINISH_ROUNDS
 from ringrift_core.selfplay.samples import Int8Array, Samples
 from ringrift_core.training.window import ReplayWindow, ShardReader, WindowShard
 

@@ -8,7 +8,7 @@ from typing import Any
 import torch
 
 from ringrift_core.errors import StorageError
-from ringrift_core.nn.checkpoint import CHECKPOINT_BYTES_MAX, parse_torch_file
+from ringrift_core.nn.formats.checkpoint import CHECKPOINT_BYTES_MAX, parse_torch_file
 from ringrift_core.storage import fsync_folder, read_bounded, write_atomic
 from ringrift_core.training.stream import StreamCursor
 

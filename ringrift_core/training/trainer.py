@@ -21,8 +21,8 @@ from ringrift_core.config.hyperparameters import Hyperparameters
 from ringrift_core.fallback_reports import ComputeFallback
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules import jit
-from ringrift_core.nn.cpu_learner import CpuTrainingNet
-from ringrift_core.nn.device_link import tensor_device_name
+from ringrift_core.nn.backends.cpu_training import CpuTrainingNet
+from ringrift_core.nn.backends.device_transfer import tensor_device_name
 from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.training.batch_parts import split_micro_batches
 from ringrift_core.training.batches import TrainingTargets

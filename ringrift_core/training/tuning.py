@@ -16,9 +16,8 @@ import numpy as np
 import torch
 
 from ringrift_core.backoff import backoff_s
-from ringrift_core.nn import cards
-from ringrift_core.nn.device_link import CPU
-from ringrift_core.nn.fastest import (
+from ringrift_core.nn.autotune.result_cache import load_or_measure, load_or_pin_settings
+from ringrift_core.nn.autotune.speed_measurement import (
     PRECISIONS,
     SPEEDUP_MIN,
     RunSettings,
@@ -26,8 +25,9 @@ from ringrift_core.nn.fastest import (
     fp16_if_faster,
     measure_throughput,
 )
+from ringrift_core.nn.backends import cuda_devices
+from ringrift_core.nn.backends.device_transfer import CPU
 from ringrift_core.nn.net import Net, NetInputs
-from ringrift_core.nn.stored_choice import load_or_measure, load_or_pin_settings
 from ringrift_core.training.batches import BatchBuilder, TrainingTargets
 from ringrift_core.training.stream import SampleStream, TrainingSamples
 from ringrift_core.training.trainer import Trainer, TrainerSettings
@@ -92,7 +92,7 @@ class StepTimer:
         def step(inputs: NetInputs, targets: TrainingTargets) -> None:
             trainer.step(inputs, targets)
             if on_gpu:
-                cards.synchronize(self.device)
+                cuda_devices.synchronize(self.device)
 
         step(*first)  # loading kernels takes seconds, in which others can still use the device
         with self.quiet():

@@ -9,10 +9,10 @@ from torch.utils._pytree import tree_leaves
 from torch.utils.flop_counter import FlopCounterMode
 
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.arch import ARCHS
+from ringrift_core.nn.architecture import ARCHS
+from ringrift_core.nn.autotune.inference import random_positions
 from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.nn.net_evaluator import NetEvaluator
-from ringrift_core.nn.tuning import random_positions
 from tests.cards.card_speed import SEARCH_S, TABLE, NetCost
 
 POSITIONS = 64

@@ -21,7 +21,7 @@ from tests.ports import free_ports
 from tests.unpacking import unpack
 
 PARALLEL = 4  # parts spend much of their time waiting
-PRELOADED = (*ENTRY_POINTS.values(), "p2p.orchestrator", "p2p.client", "ringrift_core.nn.checkpoint",
+PRELOADED = (*ENTRY_POINTS.values(), "p2p.orchestrator", "p2p.client", "ringrift_core.nn.formats.checkpoint",
              "ringrift_core.evaluation.gate.gauntlet")  # fmt: skip
 
 

@@ -21,7 +21,7 @@ from torch.utils.backend_registration import _setup_privateuseone_for_python_bac
 
 from ringrift_core.fallback_reports import ComputeFallback
 from ringrift_core.jobs.__main__ import main
-from ringrift_core.nn import tuning
+from ringrift_core.nn.autotune import inference
 
 UUIDS = ("aaaaaaaa-0000-0000-0000-000000000000", "bbbbbbbb-0000-0000-0000-000000000000")
 TYPE = "card"
@@ -88,7 +88,7 @@ def content_of(tensor: FakeGpuTensor) -> torch.Tensor:
 def choose_device(name: str) -> torch.device:
     """The first card, unless the CPU is requested."""
     if os.environ.get("RINGRIFT_PLANTED") == "fallback":
-        logging.getLogger(tuning.__name__).warning("no compiler", extra=ComputeFallback.COMPILE.log_extra)
+        logging.getLogger(inference.__name__).warning("no compiler", extra=ComputeFallback.COMPILE.log_extra)
     return torch.device("cpu") if name == "cpu" else torch.device(TYPE, 0)
 
 
@@ -114,8 +114,8 @@ def install_fake_gpus() -> None:
     _setup_privateuseone_for_python_backend(TYPE, module)
     torch.__future__.set_overwrite_module_params_on_conversion(True)  # a net on a card has tensors of another class
     setattr(torch, "inference_mode", torch.no_grad)  # noqa: B010 - which tensors of such a class do not know
-    setattr(tuning, "CUDA_BATCHES", (16,))  # noqa: B010 - it is no faster than a CPU
-    setattr(tuning, "choose_device", choose_device)  # noqa: B010
+    setattr(inference, "CUDA_BATCHES", (16,))  # noqa: B010 - it is no faster than a CPU
+    setattr(inference, "choose_device", choose_device)  # noqa: B010
     FakeGpuMode().__enter__()
 
 

@@ -13,9 +13,9 @@ from p2p.doctor.gpu import bare_net
 from ringrift_core.config.environment import GPU_LEASES
 from ringrift_core.jobs import selfplay, training
 from ringrift_core.jobs.__main__ import main
-from ringrift_core.nn import tuning
-from ringrift_core.nn.card_net import GpuNet
-from ringrift_core.nn.fastest import RunSettings
+from ringrift_core.nn.autotune import inference
+from ringrift_core.nn.autotune.speed_measurement import RunSettings
+from ringrift_core.nn.backends.gpu_net import GpuNet
 from ringrift_core.selfplay import games_in_play
 from tests.cards import fake_torch
 from tests.cards.card_job import plug_in
@@ -38,7 +38,7 @@ if __name__ == "__main__":
         plug_in(program, exact_max=bare_net.COMPARED if program == "net" else 0)  # the doctor compares with the CPU
     if "fp32" in PLANTED:
         batch = 1024 if program == "net" else 128
-        setattr(tuning, "get_tuned_settings", lambda _net, _device: RunSettings("fp32", batch, 0.0))  # noqa: B010
+        setattr(inference, "get_tuned_settings", lambda _net, _device: RunSettings("fp32", batch, 0.0))  # noqa: B010
     if "leak" in PLANTED:
         GpuNet.load_weights = leak_stream
     if program == "job" and os.environ["CUDA_VISIBLE_DEVICES"]:

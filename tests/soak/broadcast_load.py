@@ -19,8 +19,8 @@ from time import monotonic, sleep
 from managers.machine.node_folder import NodeFolder
 from managers.promotion.net_importer import version_path
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.checkpoint import save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointMetadata
+from ringrift_core.nn.formats.checkpoint import save_checkpoint
+from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
 from ringrift_core.registry.admission import admit_verified
 from tests.soak.servers import NAMES, ServerCluster, crown, hindered, servers

@@ -40,15 +40,15 @@ def play(options: argparse.Namespace, folder: Path) -> Iterator[tuple[str, int, 
     from ringrift_core.evaluation.gate.gauntlet import CHUNK_GAMES, GameGauntlet, GauntletSettings, gauntlet_opponents
     from ringrift_core.evaluation.matches.series import MatchSeries
     from ringrift_core.evaluation.openings import OpeningBook
-    from ringrift_core.nn import tuning
-    from ringrift_core.nn.checkpoint import save_checkpoint
-    from ringrift_core.nn.checkpoint_head import CheckpointMetadata
-    from ringrift_core.nn.fastest import RunSettings
+    from ringrift_core.nn.autotune import inference
+    from ringrift_core.nn.autotune.speed_measurement import RunSettings
+    from ringrift_core.nn.formats.checkpoint import save_checkpoint
+    from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
     from ringrift_core.nn.net import Net
     from ringrift_core.players import search_player
     from ringrift_core.players.roster import load_agent
 
-    tuning.get_tuned_settings = lambda *_: RunSettings("fp16", BATCH, 0.0)
+    inference.get_tuned_settings = lambda *_: RunSettings("fp16", BATCH, 0.0)
     if options.serial:
         search_player.runs_on_gpu = lambda _: False
     book, now, agents = OpeningBook.of(options.game), datetime.now(UTC), []

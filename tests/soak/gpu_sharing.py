@@ -28,7 +28,7 @@ from managers.pipeline import Pipeline
 from managers.state.records import learners
 from managers.state.records.jobs import JobStatus
 from ringrift_core.config.readers.yaml_file import Plain
-from ringrift_core.nn.arch import ARCHS
+from ringrift_core.nn.architecture import ARCHS
 from ringrift_core.selfplay.shard import write_shard
 from tests.cards.node import add_net, playing_node
 from tests.cards.simulated_gpu import SimulatedGpu

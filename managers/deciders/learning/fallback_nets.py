@@ -3,7 +3,7 @@
 The leader decides as if they did not exist: selfplay and the next training continue from the last net that does.
 
 Nets work on every board of their shape and with any number of players, once they are adapted (ringrift_core/nn/
-adaptation.py). Such a net passes its gauntlet long before one that begins with games of the heuristic. Pure.
+weight_transfer.py). Such a net passes its gauntlet long before one that begins with games of the heuristic. Pure.
 """
 
 from collections.abc import Collection, Iterator, Mapping

@@ -10,7 +10,7 @@ from ringrift_core.backoff import backoff_s
 from ringrift_core.errors import RulesError
 from ringrift_core.game import geometry
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.arch import NetArch
+from ringrift_core.nn.architecture import NetArch
 from ringrift_core.nn.net_size import WEIGHT_BYTES, count_parameters
 
 GIB = 1 << 30

@@ -17,7 +17,7 @@ from p2p.cli.options import (
     now_s,
     resolve_game,
 )
-from ringrift_core.nn.arch import ARCHS
+from ringrift_core.nn.architecture import ARCHS
 
 DataDirOption = Annotated[Path | None, typer.Option(help="Read from the data folder of a node, running or stopped.")]
 SizeOption = Annotated[

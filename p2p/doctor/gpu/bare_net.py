@@ -23,14 +23,14 @@ from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.runtime.job_control import exit_with_parent
-from ringrift_core.nn import card_net, cards
-from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointMetadata
-from ringrift_core.nn.fastest import GPU_PRECISIONS
+from ringrift_core.nn.autotune.inference import choose_device, make_evaluator, random_positions
+from ringrift_core.nn.autotune.precision_check import policy_softmax
+from ringrift_core.nn.autotune.speed_measurement import GPU_PRECISIONS
+from ringrift_core.nn.backends import cuda_devices, gpu_net
+from ringrift_core.nn.formats.checkpoint import load_checkpoint, save_checkpoint
+from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
-from ringrift_core.nn.policies import policy_softmax
-from ringrift_core.nn.tuning import choose_device, make_evaluator, random_positions
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.search.evaluator import Positions
 from ringrift_core.training.batches import BatchBuilder
@@ -68,7 +68,7 @@ def write_random_net(spec: NetBenchmarkSpec) -> str:
 
 def benchmark_net(spec: NetBenchmarkSpec) -> NetBenchmark:
     """Everything about the net on the GPU; what PyTorch refuses is in `trouble`."""
-    if not cards.gpu_count():
+    if not cuda_devices.gpu_count():
         return NetBenchmark(trouble=explain_missing_gpu())
     key, device = ConfigKey.parse(spec.game), choose_device("cuda")
     try:
@@ -133,7 +133,7 @@ def measure_inference_speed(evaluator: NetEvaluator, positions: Positions, preci
     Several threads call it, so that the GPU computes for one while another prepares its batch.
     """
     arrays = evaluator.encode(positions)
-    nets = [card_net.GpuNet(evaluator.net, evaluator.device, GPU_PRECISIONS[precision]) for _ in range(CALLERS)]
+    nets = [gpu_net.GpuNet(evaluator.net, evaluator.device, GPU_PRECISIONS[precision]) for _ in range(CALLERS)]
     with ThreadPoolExecutor(CALLERS) as callers:
         speeds = callers.map(lambda net: measure_throughput(lambda: net(arrays), len(positions), lambda: None), nets)
         return round(sum(speeds), 1)
@@ -152,7 +152,7 @@ def measure_training_speeds(spec: NetBenchmarkSpec, net: Net, device: torch.devi
         )
         batches = itertools.cycle(ready)
         found[precision] = measure_throughput(
-            lambda: trainer.step(*next(batches)), spec.batch, lambda: cards.synchronize(device)
+            lambda: trainer.step(*next(batches)), spec.batch, lambda: cuda_devices.synchronize(device)
         )  # noqa: B023 - called at once
     return found
 

@@ -18,9 +18,9 @@ import torch
 from ringrift_core.commands.bench.engine import cpu_name, ratio_to_baseline
 from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.nn.autotune.inference import choose_device, make_evaluator
 from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.nn.net_evaluator import EvaluationCounters, NetEvaluator
-from ringrift_core.nn.tuning import choose_device, make_evaluator
 from ringrift_core.search.evaluator import Evaluation, Positions
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings

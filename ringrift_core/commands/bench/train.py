@@ -28,10 +28,10 @@ from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import SelfplaySpec
-from ringrift_core.nn.fastest import GPU_PRECISIONS, PRECISIONS, SLOWDOWN_MAX, RunSettings
+from ringrift_core.nn.autotune.inference import choose_device
+from ringrift_core.nn.autotune.speed_measurement import GPU_PRECISIONS, PRECISIONS, SLOWDOWN_MAX, RunSettings
 from ringrift_core.nn.instructions import detect_cpu_instruction_sets
 from ringrift_core.nn.net import Net, NetInputs
-from ringrift_core.nn.tuning import choose_device
 from ringrift_core.system.capacity import usable_cores
 from ringrift_core.text_normalization import normalize_keyword
 from ringrift_core.training.batches import BatchBuilder, TrainingTargets

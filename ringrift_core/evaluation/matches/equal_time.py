@@ -22,9 +22,9 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.runtime.gpu_priority import pause_other_gpu_jobs
+from ringrift_core.nn.autotune.inference import choose_safe_dtype, random_positions
 from ringrift_core.nn.net_evaluator import NetEvaluator, split_positions
 from ringrift_core.nn.net_size import inference_cost
-from ringrift_core.nn.tuning import choose_safe_dtype, random_positions
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.players.roster import NamedEvaluator
 from ringrift_core.players.search_player import SearchPlayer

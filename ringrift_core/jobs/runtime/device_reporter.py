@@ -47,7 +47,7 @@ class DeviceReporter:
         return stopped
 
     def _compile_nets(self) -> None:
-        from ringrift_core.nn.compiling import compile_if_faster  # noqa: PLC0415 - torch takes seconds to import
+        from ringrift_core.nn.autotune.torch_compile import compile_if_faster  # noqa: PLC0415 - torch takes seconds to import
         from ringrift_core.nn.net_evaluator import NetEvaluator  # noqa: PLC0415
 
         evaluators = [it.evaluator for it in self._to_compile if isinstance(it.evaluator, NetEvaluator)]

@@ -63,8 +63,8 @@ def load_next_net(current: NamedEvaluator, model: str, key: ConfigKey, device: s
     """
     import torch  # noqa: PLC0415 - takes seconds to import
 
+    from ringrift_core.nn.autotune.inference import replace_net  # noqa: PLC0415
     from ringrift_core.nn.net_evaluator import NetEvaluator  # noqa: PLC0415
-    from ringrift_core.nn.tuning import replace_net  # noqa: PLC0415
 
     loaded = load_evaluator(model, key, device="cpu", deterministic=True)  # so nothing is measured
     before, after = current.evaluator, loaded.evaluator

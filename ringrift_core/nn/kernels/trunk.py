@@ -2,9 +2,9 @@
 
 from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.nn.kernels import layers as at
+from ringrift_core.nn.kernels.float_matmul import LANES, OUTPUTS, TILE, matmul_tile
 from ringrift_core.nn.kernels.layers import ZERO, FloatRows, Floats, Scratch, TrunkArrays
-from ringrift_core.nn.kernels.products import LANES, OUTPUTS, TILE, matmul_tile
-from ringrift_core.nn.kernels.vectors import add_row, copy_row, maximise_row
+from ringrift_core.nn.kernels.simd_rows import add_row, copy_row, maximise_row
 
 
 @kernel

@@ -15,7 +15,7 @@ from ringrift_core.commands.bench import train as bench
 from ringrift_core.commands.bench.train import TrainingSpeed, doubling_counts, tuning_report
 from ringrift_core.commands.train import default_threads, format_progress, format_summary, run_train_command
 from ringrift_core.errors import RulesError, StorageError
-from ringrift_core.nn.fastest import RunSettings
+from ringrift_core.nn.autotune.speed_measurement import RunSettings
 from ringrift_core.nn.instructions import detect_cpu_instruction_sets
 from tests.training_shards import KEY, games, shard, spec
 

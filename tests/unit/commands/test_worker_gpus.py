@@ -11,7 +11,8 @@ from pydantic import BaseModel
 
 from ringrift_core.commands.selfplay import WorkerTotals, run_selfplay_command
 from ringrift_core.commands.worker_processes import WorkerProcesses, visible_gpu_names, worker_gpus
-from ringrift_core.nn import cards, tuning
+from ringrift_core.nn.autotune import inference
+from ringrift_core.nn.backends import cuda_devices
 from tests.e2e.card_job import UUIDS
 from tests.unit.commands.test_workers import own_handlers
 from tests.unit.registry.nets import saved_net
@@ -44,7 +45,7 @@ def test_only_gpus_that_the_user_has_left_visible_are_used(visible: str | None, 
 )
 def test_a_numbered_device_is_one_of_the_visible_gpus(monkeypatch: pytest.MonkeyPatch, device: str, names: tuple[str]):
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "4,5,6")
-    monkeypatch.setattr(cards, "gpu_count", lambda: 3)
+    monkeypatch.setattr(cuda_devices, "gpu_count", lambda: 3)
     assert worker_gpus(device) == names
 
 
@@ -65,8 +66,8 @@ def test_selfplay_computes_on_every_gpu_and_says_so(
     names = [f"GPU-{uuid}" for uuid in UUIDS]
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", ",".join(names))
     monkeypatch.setenv("PYTHONPATH", os.getcwd(), prepend=os.pathsep)
-    monkeypatch.setattr(cards, "gpu_count", lambda: 2)
-    monkeypatch.setattr(tuning, "choose_device", lambda _name: torch.device("cpu"))  # of this process
+    monkeypatch.setattr(cuda_devices, "gpu_count", lambda: 2)
+    monkeypatch.setattr(inference, "choose_device", lambda _name: torch.device("cpu"))  # of this process
     monkeypatch.setattr(WorkerProcesses.__init__, "__defaults__", (["-m", "tests.e2e.card_job"], ()))
     take, reported = WorkerTotals.record_report, set()
 

@@ -25,7 +25,7 @@ from ringrift_core.evaluation.gate.thresholds import DEFAULT_THRESHOLDS
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.geometry import BOARD_TYPES as BOARDS
 from ringrift_core.jobs.spec import SelfplaySpec, TrainingSpec
-from ringrift_core.nn.arch import ARCHS
+from ringrift_core.nn.architecture import ARCHS
 from ringrift_core.registry import RollbackThresholds
 
 # settings of a job whose defaults are the loop's own

@@ -12,7 +12,7 @@ from ringrift_core.evaluation.matches import equal_time
 from ringrift_core.evaluation.matches.equal_time import equal_time_sims, is_weaker, play_equal_time
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.runtime.gpu_priority import QUIET, GpuPriorityLease
-from ringrift_core.nn import card_net
+from ringrift_core.nn.backends import gpu_net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.player import RandomPlayer
 from ringrift_core.players.roster import BATCH, NamedEvaluator, load_evaluator
@@ -106,7 +106,7 @@ def sims_on_gpu(monkeypatch, game, waits_s, beat=lambda: None):
             clock[0] += next(waits) + (count * self.position_s if count >= 200 else 2e-4)
             return np.zeros(len(arrays["ids"]), "f"), np.full((count, self.players), 1 / self.players, "f")
 
-    monkeypatch.setattr(card_net, "GpuNet", Gpu)
+    monkeypatch.setattr(gpu_net, "GpuNet", Gpu)
     monkeypatch.setattr(equal_time, "perf_counter", lambda: clock[0])
     nets = [judge(size, NetEvaluator(random_net(game, size), torch.device("cuda"))) for size in ("micro", "nano")]
     return equal_time_sims(ConfigKey.parse(game), *nets, 1, beat)

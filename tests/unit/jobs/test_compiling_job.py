@@ -5,10 +5,10 @@ import torch
 
 from ringrift_core.jobs.runtime import device_reporter
 from ringrift_core.jobs.runtime.device_reporter import COMPILE_AFTER_S, COMPILE_EVERY_S, DeviceReporter
-from ringrift_core.nn import compiling, stored_choice
-from ringrift_core.nn.fastest import RunSettings
+from ringrift_core.nn.autotune import result_cache, torch_compile
+from ringrift_core.nn.autotune.inference import make_evaluator, random_positions
+from ringrift_core.nn.autotune.speed_measurement import RunSettings
 from ringrift_core.nn.net_evaluator import NetEvaluator
-from ringrift_core.nn.tuning import make_evaluator, random_positions
 from ringrift_core.players.roster import NamedEvaluator
 from tests.unit.nn.positions import random_net
 from tests.unit.nn.timed_card import CARD, plug_in
@@ -32,7 +32,7 @@ class Job:
 
 @pytest.fixture(autouse=True)
 def fast_when_compiled(tmp_path, monkeypatch):
-    monkeypatch.setattr(stored_choice, "cache_dir", lambda: tmp_path)
+    monkeypatch.setattr(result_cache, "cache_dir", lambda: tmp_path)
     plug_in(monkeypatch).compiled_gain = 1.4
 
 
@@ -53,7 +53,7 @@ def test_a_job_learns_later_what_another_one_has_measured(monkeypatch):
     job = Job(monkeypatch, CARD, deterministic=False)
     job.work(COMPILE_AFTER_S)
     assert not job.evaluator.compiled
-    monkeypatch.setattr(compiling, "load_or_measure", lambda *_, **__: RunSettings("bf16", 256, 1.0, compiled=True))
+    monkeypatch.setattr(torch_compile, "load_or_measure", lambda *_, **__: RunSettings("bf16", 256, 1.0, compiled=True))
     job.work(COMPILE_EVERY_S - 1)
     assert not job.evaluator.compiled
     job.work(1.0)

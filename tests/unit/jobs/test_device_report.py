@@ -13,8 +13,8 @@ from ringrift_core.jobs.gauntlet import run_gauntlet
 from ringrift_core.jobs.gauntlet_part import run_gauntlet_part
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import CanarySpec, GauntletPartSpec, GauntletSpec, SelfplaySpec
-from ringrift_core.nn.checkpoint import save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointMetadata
+from ringrift_core.nn.formats.checkpoint import save_checkpoint
+from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from tests.unit.nn.positions import random_net
 
 GAME = "hex8_2p"

@@ -9,7 +9,7 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import gauntlet_verification
 from ringrift_core.jobs.gauntlet_verification import make_net_examiner
-from ringrift_core.nn.checkpoint import load_checkpoint
+from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.names import EXPERT_V1, expert_net_path

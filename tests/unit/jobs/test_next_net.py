@@ -16,9 +16,9 @@ from ringrift_core.jobs.runtime import net_reloader
 from ringrift_core.jobs.runtime.net_reloader import load_next_net
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import SelfplaySpec
-from ringrift_core.nn import stored_choice, tuning
+from ringrift_core.nn.autotune import inference, result_cache
+from ringrift_core.nn.autotune.inference import random_positions
 from ringrift_core.nn.net import Net
-from ringrift_core.nn.tuning import random_positions
 from ringrift_core.play.game_file import read_game
 from ringrift_core.players.roster import load_evaluator
 from ringrift_core.selfplay.check import check_folder
@@ -142,9 +142,9 @@ def test_a_recorded_game_names_the_net_that_has_finished_it(nets: Nets):
 def test_a_net_of_the_same_size_takes_over_what_was_measured(nets: Nets, monkeypatch: pytest.MonkeyPatch):
     judge = load_evaluator(str(nets.folder / "a.pth"), KEY)
     asked: list[str] = []
-    tuned = tuning.get_tuned_settings
+    tuned = inference.get_tuned_settings
     monkeypatch.setattr(
-        tuning, "get_tuned_settings", lambda net, device: asked.append(net.arch.name) or tuned(net, device)
+        inference, "get_tuned_settings", lambda net, device: asked.append(net.arch.name) or tuned(net, device)
     )
     positions = random_positions(judge.evaluator.net, 40)
     for name, measured in (("b", []), ("c", ["micro"])):
@@ -158,7 +158,7 @@ def test_a_net_of_the_same_size_takes_over_what_was_measured(nets: Nets, monkeyp
 
 def test_a_net_takes_the_place_of_a_compiled_one_on_a_gpu(nets: Nets, monkeypatch: pytest.MonkeyPatch):
     plug_in(monkeypatch)
-    monkeypatch.setattr(stored_choice, "cache_dir", lambda: nets.folder)
+    monkeypatch.setattr(result_cache, "cache_dir", lambda: nets.folder)
     judge = load_evaluator(str(nets.folder / "a.pth"), KEY, device="cuda")
     judge.evaluator.compile()
     found = load_next_net(judge, str(nets.folder / "b.pth"), KEY, "cuda")

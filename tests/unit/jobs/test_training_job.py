@@ -18,8 +18,8 @@ from ringrift_core.commands.net import create_net_file
 from ringrift_core.errors import RulesError, StorageError, TrainingError
 from ringrift_core.jobs import training as job
 from ringrift_core.jobs.spec import TrainingSpec, read_spec
-from ringrift_core.nn.checkpoint import Checkpoint, load_checkpoint, save_checkpoint
-from ringrift_core.nn.fastest import RunSettings
+from ringrift_core.nn.autotune.speed_measurement import RunSettings
+from ringrift_core.nn.formats.checkpoint import Checkpoint, load_checkpoint, save_checkpoint
 from ringrift_core.nn.net import Net
 from ringrift_core.training import tuning
 from ringrift_core.training.batches import BatchBuilder

@@ -4,14 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from ringrift_core.nn import stored_choice
+from ringrift_core.nn.autotune import result_cache
 from tests.unit.nn.timed_card import TimedGpu, plug_in
 
 
 @pytest.fixture
 def tuning_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Where what was measured is kept in this test."""
-    monkeypatch.setattr(stored_choice, "cache_dir", lambda: tmp_path)  # the kernels stay where they are
+    monkeypatch.setattr(result_cache, "cache_dir", lambda: tmp_path)  # the kernels stay where they are
     return tmp_path / "tuning"
 
 

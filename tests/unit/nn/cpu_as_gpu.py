@@ -5,8 +5,9 @@ from weakref import WeakSet
 
 import torch
 
-from ringrift_core.nn import card_net, cards
-from ringrift_core.nn.card_net import GpuNet
+from ringrift_core.nn.backends import cuda_devices
+from ringrift_core.nn.backends import gpu_net as card_net
+from ringrift_core.nn.backends.gpu_net import GpuNet
 
 
 class CpuAsGpu:
@@ -18,11 +19,11 @@ class CpuAsGpu:
         monkeypatch.setattr(torch.cpu, "Event", Mock())
         monkeypatch.setattr(torch.cpu, "stream", lambda stream: self.streams.add(stream) or enter_stream(stream))
         monkeypatch.setattr(card_net, "GpuNet", self._create_net)
-        monkeypatch.setattr(cards, "gpu_count", lambda: count)
-        monkeypatch.setattr(cards, "gpu_model", str)
-        monkeypatch.setattr(cards, "gpu_uuid", str)
-        monkeypatch.setattr(cards, "set_current_gpu", lambda _device: None)
-        monkeypatch.setattr(cards, "release_memory", lambda: self.nets_at_release.append(len(self.nets)))
+        monkeypatch.setattr(cuda_devices, "gpu_count", lambda: count)
+        monkeypatch.setattr(cuda_devices, "gpu_model", str)
+        monkeypatch.setattr(cuda_devices, "gpu_uuid", str)
+        monkeypatch.setattr(cuda_devices, "set_current_gpu", lambda _device: None)
+        monkeypatch.setattr(cuda_devices, "release_memory", lambda: self.nets_at_release.append(len(self.nets)))
 
     def _create_net(self, net, device, dtype, *, compiled=False):
         gpu_net = GpuNet(net, torch.device("cpu"), dtype, compiled=compiled)

@@ -6,8 +6,8 @@ import torch
 from ringrift_core.game import Board, Game, GameBatch
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.encoder import PositionEncoder
 from ringrift_core.nn.net import Net, NetInputs
+from ringrift_core.nn.position_encoder import PositionEncoder
 from ringrift_core.search.evaluator import Positions
 from tests.positions import play, position
 

@@ -7,9 +7,9 @@ from torch import nn
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.observation import CELL_FIELDS
-from ringrift_core.nn.adaptation import adapt_net
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
+from ringrift_core.nn.weight_transfer import adapt_net
 from tests.unit.nn.positions import encoded, random_positions
 
 

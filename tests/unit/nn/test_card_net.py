@@ -5,11 +5,11 @@ import pytest
 import torch
 
 from ringrift_core.game.board import Board
-from ringrift_core.nn import card_net
-from ringrift_core.nn.card_net import GpuNet
-from ringrift_core.nn.encoder import PositionEncoder
+from ringrift_core.nn.backends import gpu_net
+from ringrift_core.nn.backends.gpu_net import GpuNet
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
+from ringrift_core.nn.position_encoder import PositionEncoder
 from tests.unit.nn.positions import random_net, random_positions
 
 CPU, CARD = torch.device("cpu"), torch.device("cuda")
@@ -65,7 +65,7 @@ class SmallCard(GpuNet):
 
 
 def test_an_evaluator_uses_what_stands_for_the_card_and_halves_batches_that_do_not_fit(monkeypatch):
-    monkeypatch.setattr(card_net, "GpuNet", SmallCard)
+    monkeypatch.setattr(gpu_net, "GpuNet", SmallCard)
     monkeypatch.setattr("ringrift_core.nn.net_evaluator.BATCH_MIN", 2)
     net, positions = random_net("hex8_2p"), random_positions("hex8_2p", 11, 40)
     small = NetEvaluator(net, CARD, batch=8)

@@ -17,10 +17,15 @@ import torch
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn import checkpoint
-from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
-from ringrift_core.nn.checkpoint_head import ZIP_END, CheckpointMetadata, parse_description, parse_zip_comment
-from ringrift_core.nn.encoder_digest import ENCODER_DIGESTS
+from ringrift_core.nn.formats import checkpoint
+from ringrift_core.nn.formats.checkpoint import load_checkpoint, save_checkpoint
+from ringrift_core.nn.formats.checkpoint_metadata import (
+    ENCODER_DIGESTS,
+    ZIP_END,
+    CheckpointMetadata,
+    parse_description,
+    parse_zip_comment,
+)
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from tests.unit.nn.positions import random_net, random_positions
 

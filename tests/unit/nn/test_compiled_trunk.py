@@ -7,8 +7,8 @@ import pytest
 import torch
 from torch._dynamo.utils import counters
 
-from ringrift_core.nn import compiled_trunk
-from ringrift_core.nn.compiled_trunk import COMPILED_BATCH_MIN, REMEDY, CompiledTrunk
+from ringrift_core.nn.backends import compiled_trunk
+from ringrift_core.nn.backends.compiled_trunk import COMPILED_BATCH_MIN, REMEDY, CompiledTrunk
 from ringrift_core.nn.net import Net
 from tests.unit.nn.positions import random_net
 

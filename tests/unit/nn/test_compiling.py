@@ -5,10 +5,10 @@ from threading import Event
 
 import pytest
 
-from ringrift_core.nn import compiling
-from ringrift_core.nn.compiling import background_heartbeat, compile_if_faster
+from ringrift_core.nn.autotune import torch_compile
+from ringrift_core.nn.autotune.inference import make_evaluator
+from ringrift_core.nn.autotune.torch_compile import background_heartbeat, compile_if_faster
 from ringrift_core.nn.net_evaluator import NetEvaluator
-from ringrift_core.nn.tuning import make_evaluator
 from tests.unit.nn.positions import random_net
 from tests.unit.nn.timed_card import CARD
 
@@ -41,17 +41,17 @@ def test_the_next_job_measures_nothing(card, evaluator):
 def test_a_compiler_that_ends_the_process_does_not_end_the_next_one(card, evaluator, monkeypatch):
     child = os.fork()
     if not child:
-        monkeypatch.setattr(compiling, "benchmark_compiled", lambda *_: os._exit(0))
+        monkeypatch.setattr(torch_compile, "benchmark_compiled", lambda *_: os._exit(0))
         compile_if_faster(evaluator, beat)
     os.waitpid(child, 0)
-    monkeypatch.setattr(compiling, "benchmark_compiled", lambda *_: pytest.fail("it is tried again"))
+    monkeypatch.setattr(torch_compile, "benchmark_compiled", lambda *_: pytest.fail("it is tried again"))
     compile_if_faster(evaluator, beat)
     assert not evaluator.compiled
 
 
 def test_signs_of_work_are_shown_for_a_limited_time(monkeypatch):
-    monkeypatch.setattr(compiling, "HEARTBEAT_S", 0.01)
-    monkeypatch.setattr(compiling, "HEARTBEATS_MAX", 3)
+    monkeypatch.setattr(torch_compile, "HEARTBEAT_S", 0.01)
+    monkeypatch.setattr(torch_compile, "HEARTBEATS_MAX", 3)
     beats, enough = [], Event()
 
     def show() -> None:

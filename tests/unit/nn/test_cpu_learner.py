@@ -3,8 +3,8 @@
 import pytest
 import torch
 
-from ringrift_core.nn.cpu_learner import CpuTrainingNet
-from ringrift_core.nn.kernels.products import LANES
+from ringrift_core.nn.backends.cpu_training import CpuTrainingNet
+from ringrift_core.nn.kernels.float_matmul import LANES
 from ringrift_core.nn.net import Net, NetInputs
 from tests.unit.nn.positions import encoded, joined, random_net, random_positions
 

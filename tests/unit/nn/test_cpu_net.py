@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 import torch
 
-from ringrift_core.nn.cpu_net import FP32_BATCH_MIN, CpuNet
-from ringrift_core.nn.kernels.products import LANES
+from ringrift_core.nn.backends.cpu_net import FP32_BATCH_MIN, CpuNet
+from ringrift_core.nn.kernels.float_matmul import LANES
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.search.evaluator import Positions

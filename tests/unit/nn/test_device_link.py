@@ -5,8 +5,8 @@ import pytest
 import torch
 
 from ringrift_core.game.board import Board
-from ringrift_core.nn.device_link import pack_arrays, tensor_device_name, unpack_tensors
-from ringrift_core.nn.encoder import PositionEncoder
+from ringrift_core.nn.backends.device_transfer import pack_arrays, tensor_device_name, unpack_tensors
+from ringrift_core.nn.position_encoder import PositionEncoder
 from tests.unit.nn.positions import random_positions
 
 

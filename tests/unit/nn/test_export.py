@@ -16,11 +16,10 @@ from ringrift_core.errors import RingriftError
 from ringrift_core.game import Board, Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.observation import CELL_FIELDS, GLOBAL_FIELDS
-from ringrift_core.nn.checkpoint import load_checkpoint, save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointMetadata
-from ringrift_core.nn.encoder import PositionEncoder
-from ringrift_core.nn.encoder_digest import ENCODER_DIGESTS
+from ringrift_core.nn.formats.checkpoint import load_checkpoint, save_checkpoint
+from ringrift_core.nn.formats.checkpoint_metadata import ENCODER_DIGESTS, CheckpointMetadata
 from ringrift_core.nn.net import Net
+from ringrift_core.nn.position_encoder import PositionEncoder
 from ringrift_core.nn.tactics.kernels.fields import TACTICAL_FIELDS
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.players.player import to_positions

@@ -3,8 +3,8 @@
 import pytest
 import torch
 
-from ringrift_core.nn import fastest
-from ringrift_core.nn.fastest import PASSES_MIN, describe_hardware, measure_throughput
+from ringrift_core.nn.autotune import speed_measurement
+from ringrift_core.nn.autotune.speed_measurement import PASSES_MIN, describe_hardware, measure_throughput
 
 CPU = torch.device("cpu")
 
@@ -17,9 +17,9 @@ def test_a_machine_is_its_processor_with_the_instructions_that_torch_uses(monkey
     known.add(describe_hardware(CPU))
     monkeypatch.setattr(torch.backends.cpu, "get_cpu_capability", lambda: "DEFAULT")
     known.add(describe_hardware(CPU))
-    monkeypatch.setattr(fastest, "get_host_cpu_name", lambda: "znver9")
+    monkeypatch.setattr(speed_measurement, "get_host_cpu_name", lambda: "znver9")
     known.add(describe_hardware(CPU))
-    monkeypatch.setattr(fastest, "get_host_cpu_features", lambda: {"avx512bf16": True})
+    monkeypatch.setattr(speed_measurement, "get_host_cpu_features", lambda: {"avx512bf16": True})
     known.add(describe_hardware(CPU))
     monkeypatch.setattr(torch, "__version__", "9.0")
     known.add(describe_hardware(CPU))
@@ -31,7 +31,7 @@ class Work:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, *seconds: float) -> None:
         self.now, self.passes, self._seconds = 0.0, 0, iter(seconds)
-        monkeypatch.setattr(fastest, "perf_counter", lambda: self.now)
+        monkeypatch.setattr(speed_measurement, "perf_counter", lambda: self.now)
 
     def __call__(self) -> None:
         self.passes += 1

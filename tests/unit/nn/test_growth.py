@@ -7,9 +7,9 @@ from torch import Tensor, nn
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.geometry import BOARD_TYPES, PLAYER_COUNTS
-from ringrift_core.nn.checkpoint import load_checkpoint
-from ringrift_core.nn.growth import grow_net
+from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net import Net
+from ringrift_core.nn.weight_transfer import grow_net
 from ringrift_core.players.names import expert_net_path
 from tests.unit.nn.positions import encoded, joined, random_positions, rare_positions
 

@@ -10,12 +10,13 @@ from torch._dynamo.utils import counters
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.runtime.net_reloader import load_next_net
-from ringrift_core.nn import card_net, compiled_trunk, compiling, tuning
-from ringrift_core.nn.checkpoint import load_checkpoint
-from ringrift_core.nn.conversion import upgrade_net_version
-from ringrift_core.nn.fastest import RunSettings
+from ringrift_core.nn.autotune import inference, torch_compile
+from ringrift_core.nn.autotune.inference import make_evaluator, random_positions, replace_net
+from ringrift_core.nn.autotune.speed_measurement import RunSettings
+from ringrift_core.nn.backends import compiled_trunk, gpu_net
+from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net import Net
-from ringrift_core.nn.tuning import make_evaluator, random_positions, replace_net
+from ringrift_core.nn.weight_transfer import upgrade_net_version
 from ringrift_core.players.names import EXPERT_V1, expert_net_path
 from ringrift_core.players.roster import NamedEvaluator
 from tests.unit.nn.cpu_as_gpu import CpuAsGpu
@@ -27,7 +28,7 @@ CPU, GPU = torch.device("cpu"), torch.device("cuda")
 
 @pytest.fixture(autouse=True)
 def gpu(monkeypatch, tmp_path):
-    monkeypatch.setattr(tuning, "CHECK_POSITIONS", 4)
+    monkeypatch.setattr(inference, "CHECK_POSITIONS", 4)
     monkeypatch.setattr(compiled_trunk, "cache_dir", lambda: tmp_path)
     monkeypatch.setattr(compiled_trunk, "BACKEND", {"backend": "eager"})
     set_fastest(monkeypatch, "fp32")
@@ -36,7 +37,7 @@ def gpu(monkeypatch, tmp_path):
 
 def set_fastest(monkeypatch, precision):
     monkeypatch.setattr(
-        tuning, "get_tuned_settings", lambda *_: RunSettings(precision, compiled_trunk.COMPILED_BATCH_MIN, 1.0)
+        inference, "get_tuned_settings", lambda *_: RunSettings(precision, compiled_trunk.COMPILED_BATCH_MIN, 1.0)
     )
 
 
@@ -79,7 +80,7 @@ def test_the_old_net_keeps_playing_if_the_next_one_does_not_fit(monkeypatch):
     net = Net(KEY, "micro", version=2)
     old = NamedEvaluator("old", "", make_evaluator(net, GPU), 32)
     with monkeypatch.context() as full:
-        full.setattr(card_net, "GpuNet", Mock(side_effect=torch.OutOfMemoryError))
+        full.setattr(gpu_net, "GpuNet", Mock(side_effect=torch.OutOfMemoryError))
         with pytest.raises(StorageError, match="too little free memory"):
             load_next_net(old, EXPERT_V1, KEY, "cuda")
     assert_same(old.evaluator, make_evaluator(net, GPU))
@@ -128,20 +129,20 @@ def test_pooling_does_not_overflow_in_fp16():
 
 def test_a_failed_compile_is_never_faster_and_is_retried_with_a_new_compiler(monkeypatch, tuning_folder, caplog):
     speeds = iter([2.0, 1.0] * 2)
-    monkeypatch.setattr(compiling, "measure_throughput", lambda once, _count: (once(), next(speeds))[1])
+    monkeypatch.setattr(torch_compile, "measure_throughput", lambda once, _count: (once(), next(speeds))[1])
     monkeypatch.setattr(torch, "compile", Mock(side_effect=RuntimeError("Failed to find C compiler.")))
     evaluator = make_evaluator(expert(), GPU)
     for _ in range(2):
-        compiling.compile_if_faster(evaluator, lambda: None)
+        torch_compile.compile_if_faster(evaluator, lambda: None)
         assert not evaluator.compiled
     assert caplog.text.count("apt install gcc") == 1
     monkeypatch.setattr(compiled_trunk.shutil, "which", lambda name: f"/new/{name}")
     monkeypatch.setattr(torch, "compile", lambda trunk, **_: trunk)
-    compiling.compile_if_faster(evaluator, lambda: None)
+    torch_compile.compile_if_faster(evaluator, lambda: None)
     assert evaluator.compiled
 
 
 def test_the_error_limit_also_applies_to_win_probabilities():
     net = expert()
     net.win.bias.data.add_(1000)
-    assert tuning.choose_safe_dtype(net, CPU, torch.bfloat16) == torch.float32
+    assert inference.choose_safe_dtype(net, CPU, torch.bfloat16) == torch.float32

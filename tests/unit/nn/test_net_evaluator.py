@@ -9,7 +9,7 @@ import torch
 from ringrift_core.errors import RulesError
 from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.nn import encoder
+from ringrift_core.nn import position_encoder
 from ringrift_core.nn.net_evaluator import NetEvaluator, split_positions
 from ringrift_core.search.evaluator import Positions
 from tests.unit.nn.positions import games_as_positions, joined, line_games, random_net, random_positions, rare_positions
@@ -62,7 +62,7 @@ def test_the_room_for_members_grows(monkeypatch):
     positions = games_as_positions(line_games())
     net = random_net("square8_2p")
     expected = NetEvaluator(net).evaluate(positions)
-    monkeypatch.setattr(encoder, "MEMBERS_CAPACITY", 1)
+    monkeypatch.setattr(position_encoder, "MEMBERS_CAPACITY", 1)
     found = NetEvaluator(net).evaluate(positions)
     np.testing.assert_array_equal(found.logits, expected.logits)
 

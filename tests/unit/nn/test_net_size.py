@@ -8,10 +8,10 @@ import torch
 from managers.state.schema1.net_archs import guess_arch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.geometry import BOARD_TYPES, PLAYER_COUNTS
-from ringrift_core.nn import features
-from ringrift_core.nn.arch import ARCHS
-from ringrift_core.nn.checkpoint import save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointMetadata
+from ringrift_core.nn import input_features
+from ringrift_core.nn.architecture import ARCHS
+from ringrift_core.nn.formats.checkpoint import save_checkpoint
+from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_size import GLOBALS, PLANES, count_parameters, inference_cost
 from ringrift_core.players.names import expert_net_path
@@ -26,8 +26,8 @@ def test_the_weights_are_those_of_the_net(game):
         with torch.device("meta"):
             net = Net(ConfigKey.parse(game), size, version=2)
         assert count_parameters(game, size) == sum(it.numel() for it in net.parameters()), size
-    assert {version: len(inputs.names) for version, inputs in features.CELL_INPUTS.items()} == PLANES
-    assert features.GLOBALS == GLOBALS
+    assert {version: len(inputs.names) for version, inputs in input_features.CELL_INPUTS.items()} == PLANES
+    assert input_features.GLOBALS == GLOBALS
 
 
 def saved_bytes(path: Path, game: str, size: str) -> int:

@@ -11,15 +11,15 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import observation
-from ringrift_core.nn import features
-from ringrift_core.nn.encoder_digest import ENCODER_DIGESTS
+from ringrift_core.nn import input_features
+from ringrift_core.nn.formats.checkpoint_metadata import ENCODER_DIGESTS
 from ringrift_core.nn.net import Stem
 from ringrift_core.search.evaluator import Positions
 from tests.positions import position
 from tests.unit.nn.positions import encoded, games_as_positions, line_games, random_net, random_positions
 
 KEYS = [str(key) for key in CONFIG_KEYS]
-INPUTS = features.CELL_INPUTS[2]
+INPUTS = input_features.CELL_INPUTS[2]
 
 
 def observed(positions: Positions) -> tuple[np.ndarray, np.ndarray]:
@@ -34,7 +34,9 @@ def explicit_planes(cells: np.ndarray) -> np.ndarray:
     planes = np.zeros((cells.shape[1], len(INPUTS.names)), np.float64)
     for field, values in zip(INPUTS.fields, cells, strict=True):
         for cell, value in enumerate(values):
-            for name, weight in features.encode_field_value(field, min(int(value), features.FIELD_MAX[field])).items():
+            for name, weight in input_features.encode_field_value(
+                field, min(int(value), input_features.FIELD_MAX[field])
+            ).items():
                 planes[cell, INPUTS.names.index(name)] += weight
     return planes
 
@@ -72,14 +74,16 @@ def test_the_globals_by_name(key):
     }
     for i, row in enumerate(values):
         by_name = dict(zip(observation.GLOBAL_FIELDS, row.tolist(), strict=True))
-        expected = [float(by_name[name.split("=")[0]] == int(name.split("=")[1])) for name in features.GLOBAL_NAMES]
-        expected += [by_name[name] / scale[name.rpartition("_")[0]] for name in features.COUNT_FIELDS]
+        expected = [
+            float(by_name[name.split("=")[0]] == int(name.split("=")[1])) for name in input_features.GLOBAL_NAMES
+        ]
+        expected += [by_name[name] / scale[name.rpartition("_")[0]] for name in input_features.COUNT_FIELDS]
         assert found[i] == pytest.approx(expected, rel=1e-5)
 
 
 def test_no_two_values_of_a_field_look_the_same():
     for number, field in enumerate(INPUTS.fields):
-        first, count = INPUTS.start[number], features.FIELD_MAX[field] + 1
+        first, count = INPUTS.start[number], input_features.FIELD_MAX[field] + 1
         rows = INPUTS.table[first : first + count]
         assert len(np.unique(rows, axis=0)) == count, field
     assert len(np.unique(INPUTS.table.any(0))) == 1  # every plane is set by something
@@ -88,7 +92,9 @@ def test_no_two_values_of_a_field_look_the_same():
 def test_small_heights_and_caps_differ_by_a_whole_plane():
     """Heights 1 .. 9 are shortest moves, caps 1 .. 7 decide captures: a ramp alone would blur them."""
     for field, last in (("height", 7), ("cap", 5)):
-        seen = [tuple(sorted(n for n in features.encode_field_value(field, v) if ">=" in n)) for v in range(last + 1)]
+        seen = [
+            tuple(sorted(n for n in input_features.encode_field_value(field, v) if ">=" in n)) for v in range(last + 1)
+        ]
         assert len(set(seen)) == last + 1
 
 
@@ -97,7 +103,7 @@ def vectors(fields: list[dict[str, int]]) -> np.ndarray:
     for row, given in zip(values, fields, strict=True):
         for name, value in given.items():
             row[observation.GLOBAL_FIELDS.index(name)] = value
-    return Stem(4, [1.0] * len(features.COUNT_FIELDS), INPUTS).encode_globals(torch.from_numpy(values)).numpy()
+    return Stem(4, [1.0] * len(input_features.COUNT_FIELDS), INPUTS).encode_globals(torch.from_numpy(values)).numpy()
 
 
 @pytest.mark.parametrize(
@@ -130,8 +136,8 @@ def test_what_differs_in_observation_differs_in_features(key):
         cells, values = observed(positions)
         vector = net.stem.encode_globals(torch.from_numpy(values)).numpy()
         clipped = (
-            np.minimum(cells, np.array(features.CELL_INPUTS[1].last)[None, :, None])
-            + np.array(features.CELL_INPUTS[1].start)[None, :, None]
+            np.minimum(cells, np.array(input_features.CELL_INPUTS[1].last)[None, :, None])
+            + np.array(input_features.CELL_INPUTS[1].start)[None, :, None]
         )
         planes = INPUTS.table[clipped]
         for i in range(len(positions)):
@@ -184,6 +190,6 @@ def test_rows_of_a_larger_array_are_meant():
 
 
 def test_the_digest_of_the_planes_is_the_one_written_down():
-    assert {version: features.encoder_digest(version) for version in features.CELL_INPUTS} == ENCODER_DIGESTS, (
-        "other planes: nets made for the old ones cannot be used any more"
-    )
+    assert {
+        version: input_features.encoder_digest(version) for version in input_features.CELL_INPUTS
+    } == ENCODER_DIGESTS, "other planes: nets made for the old ones cannot be used any more"

@@ -14,19 +14,19 @@ import torch.nn.functional as F  # noqa: N812
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.jit_cache import target_cpu
-from ringrift_core.nn.checkpoint import load_checkpoint
-from ringrift_core.nn.cpu_net import CpuNet
-from ringrift_core.nn.growth import grow_net
-from ringrift_core.nn.kernel_weights import quantize_weights
+from ringrift_core.nn.autotune.precision_check import policy_distance
+from ringrift_core.nn.backends.cpu_net import CpuNet
+from ringrift_core.nn.backends.kernel_weights import quantize_weights
+from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator, split_positions
-from ringrift_core.nn.policies import policy_distance
+from ringrift_core.nn.weight_transfer import grow_net
 from ringrift_core.players.names import EXPERT_V1, expert_net_path
 from tests.unit.nn.positions import encoded, random_net, random_positions
 
 KEY = ConfigKey.parse("hex8_2p")
 TILE = """
 import json, numba, numpy as np
-from ringrift_core.nn.kernels.byte_products import CELLS, CHANNELS, convolve_tile
+from ringrift_core.nn.kernels.int8_matmul import CELLS, CHANNELS, convolve_tile
 
 rng, channels, taps = np.random.default_rng(1), 64, 3
 x = rng.choice(np.int8([0, 1, 90, 127, 127]), (20, channels))

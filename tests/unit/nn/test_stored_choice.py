@@ -10,9 +10,9 @@ from time import sleep
 import pytest
 import torch
 
-from ringrift_core.nn import stored_choice
-from ringrift_core.nn.fastest import RunSettings
-from ringrift_core.nn.stored_choice import VALID_S, VALID_S_MAX, load_or_measure, load_or_pin_settings
+from ringrift_core.nn.autotune import result_cache
+from ringrift_core.nn.autotune.result_cache import VALID_S, VALID_S_MAX, load_or_measure, load_or_pin_settings
+from ringrift_core.nn.autotune.speed_measurement import RunSettings
 
 CPU = torch.device("cpu")
 START = 1_800_000_000.0
@@ -124,7 +124,7 @@ def test_while_another_process_measures_an_old_choice_is_used_and_the_wait_is_bo
             assert machine.choose().positions_per_s == 100
             plain = RunSettings("fp32", 1, 0.0)
             assert load_or_measure("a third net", CPU, machine.measure, meanwhile=plain) == plain
-            monkeypatch.setattr(stored_choice, "WAIT_S", 0.2)
+            monkeypatch.setattr(result_cache, "WAIT_S", 0.2)
             assert machine.choose("another net").positions_per_s == 200
         finally:
             go.set()
@@ -132,7 +132,7 @@ def test_while_another_process_measures_an_old_choice_is_used_and_the_wait_is_bo
 
 
 def test_a_dead_process_frees_the_device(machine, monkeypatch):
-    monkeypatch.setattr(stored_choice, "WAIT_S", 1e9)
+    monkeypatch.setattr(result_cache, "WAIT_S", 1e9)
     child = os.fork()
     if not child:
         load_or_measure("net on cpu", CPU, lambda: os._exit(0))

@@ -7,10 +7,8 @@ import torch
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn import tuning
-from ringrift_core.nn.checkpoint import load_checkpoint
-from ringrift_core.nn.fastest import CPU_PRECISIONS, RunSettings
-from ringrift_core.nn.tuning import (
+from ringrift_core.nn.autotune import inference
+from ringrift_core.nn.autotune.inference import (
     CUDA_BATCHES,
     DETERMINISTIC,
     benchmark_inference,
@@ -18,6 +16,8 @@ from ringrift_core.nn.tuning import (
     get_tuned_settings,
     make_evaluator,
 )
+from ringrift_core.nn.autotune.speed_measurement import CPU_PRECISIONS, RunSettings
+from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.players.names import EXPERT_V1, expert_net_path
 from tests.unit.nn.positions import random_net
 from tests.unit.nn.timed_card import CARD
@@ -34,7 +34,7 @@ def measured(tuning_folder: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
         asked.append(str(net.key))  # type: ignore[attr-defined]
         return RunSettings("fp32", 64, 100.0 * len(asked))
 
-    monkeypatch.setattr(tuning, "benchmark_inference", fake)
+    monkeypatch.setattr(inference, "benchmark_inference", fake)
     return asked
 
 
@@ -47,7 +47,7 @@ def test_it_is_measured_once_for_each_game_and_size(measured):
 
 
 def test_the_measurement_finds_a_choice_that_runs(tuning_folder, monkeypatch):
-    monkeypatch.setattr(tuning, "CPU_BATCHES", (2, 4))
+    monkeypatch.setattr(inference, "CPU_BATCHES", (2, 4))
     choice = get_tuned_settings(random_net("hex8_2p"), CPU)
     assert choice.precision in CPU_PRECISIONS
     assert choice.batch in {2, 4}
@@ -55,7 +55,7 @@ def test_the_measurement_finds_a_choice_that_runs(tuning_folder, monkeypatch):
 
 
 def test_a_net_that_int8_would_change_too_much_runs_in_fp32(monkeypatch):
-    monkeypatch.setattr(tuning, "get_tuned_settings", lambda *_: RunSettings("int8", 64, 100.0))
+    monkeypatch.setattr(inference, "get_tuned_settings", lambda *_: RunSettings("int8", 64, 100.0))
     key = ConfigKey.parse("hex8_2p")
     net = load_checkpoint(expert_net_path(key, EXPERT_V1), key).net
     assert make_evaluator(net, CPU).dtype == torch.int8
@@ -110,9 +110,9 @@ def test_a_job_on_a_card_uses_what_was_measured_there(card, tuning_folder, monke
     net, device = random_net("hex8_2p"), choose_device("auto")
     assert device == CARD
     evaluator = make_evaluator(net, device)
-    found = evaluator.evaluate(tuning.random_positions(net, 300))
+    found = evaluator.evaluate(inference.random_positions(net, 300))
     assert (evaluator.dtype, evaluator.computed_on, len(found.values)) == (torch.bfloat16, "GPU-timed", 300)
-    monkeypatch.setattr(tuning, "benchmark_inference", lambda *_: pytest.fail("measured again"))
+    monkeypatch.setattr(inference, "benchmark_inference", lambda *_: pytest.fail("measured again"))
     assert make_evaluator(net, device).dtype == torch.bfloat16
 
 

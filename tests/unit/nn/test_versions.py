@@ -13,11 +13,10 @@ from managers.state.schema import NotFinalizedError
 from ringrift_core.commands.net import create_net_file, export_net_file
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.checkpoint import load_checkpoint
-from ringrift_core.nn.conversion import upgrade_net_version
-from ringrift_core.nn.file_kind import read_net_version
-from ringrift_core.nn.growth import grow_net
+from ringrift_core.nn.formats.checkpoint import load_checkpoint
+from ringrift_core.nn.formats.file_detection import read_net_version
 from ringrift_core.nn.net_evaluator import NetEvaluator
+from ringrift_core.nn.weight_transfer import grow_net, upgrade_net_version
 from ringrift_core.players.names import EXPERT_V1, expert_net_path
 from ringrift_core.registry.admission import admit_net
 from tests.commanded import StateBuilder

@@ -6,7 +6,8 @@ import numpy as np
 import pytest
 import torch
 
-from ringrift_core.nn import card_net, cards, fastest
+from ringrift_core.nn.autotune import speed_measurement
+from ringrift_core.nn.backends import cuda_devices, gpu_net
 
 CARD = torch.device("cuda")
 BF16, FP16, FP32 = torch.bfloat16, torch.float16, torch.float32
@@ -42,9 +43,9 @@ def plug_in(monkeypatch: pytest.MonkeyPatch) -> type[TimedGpu]:
     state = {"now_s": 0.0, "load_s": 0.0, "launch_s": 0.0, "compiled_gain": 1.0, "loaded": set()}
     for name, value in (state | {"position_s": {FP32: 2e-5, BF16: 1e-5, FP16: 1e-5}}).items():
         monkeypatch.setattr(TimedGpu, name, value)
-    monkeypatch.setattr(card_net, "GpuNet", TimedGpu)
-    monkeypatch.setattr(fastest, "perf_counter", lambda: TimedGpu.now_s)
-    monkeypatch.setattr(cards, "gpu_count", lambda: 1)
-    monkeypatch.setattr(cards, "gpu_model", lambda _device: "timed card")
-    monkeypatch.setattr(cards, "gpu_uuid", lambda _device: "GPU-timed")
+    monkeypatch.setattr(gpu_net, "GpuNet", TimedGpu)
+    monkeypatch.setattr(speed_measurement, "perf_counter", lambda: TimedGpu.now_s)
+    monkeypatch.setattr(cuda_devices, "gpu_count", lambda: 1)
+    monkeypatch.setattr(cuda_devices, "gpu_model", lambda _device: "timed card")
+    monkeypatch.setattr(cuda_devices, "gpu_uuid", lambda _device: "GPU-timed")
     return TimedGpu

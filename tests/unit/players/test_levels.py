@@ -11,9 +11,9 @@ from ringrift_core.evaluation.matches.match import play_match
 from ringrift_core.evaluation.openings import random_openings
 from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.nn.adaptation import adapt_net
-from ringrift_core.nn.checkpoint import load_checkpoint
+from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
+from ringrift_core.nn.weight_transfer import adapt_net
 from ringrift_core.players.level_player import sample_plausible
 from ringrift_core.players.levels import LEVELS
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT_ELOS, expert_net_path

@@ -9,8 +9,8 @@ import pytest
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.checkpoint import save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointMetadata
+from ringrift_core.nn.formats.checkpoint import save_checkpoint
+from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 from ringrift_core.players.roster import build_player, load_agent

@@ -8,8 +8,8 @@ from pathlib import Path
 import torch
 
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.checkpoint import save_checkpoint
-from ringrift_core.nn.checkpoint_head import CheckpointMetadata
+from ringrift_core.nn.formats.checkpoint import save_checkpoint
+from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
 
 KEY = ConfigKey.parse("hex8_2p")

@@ -9,7 +9,7 @@ import torch
 from ringrift_core.game import Board, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import jit
-from ringrift_core.nn.encoder import PositionEncoder
+from ringrift_core.nn.position_encoder import PositionEncoder
 from ringrift_core.search.evaluator import Positions
 from ringrift_core.training.batches import BatchBuilder
 from ringrift_core.training.stream import TrainingSamples

@@ -12,7 +12,7 @@ import torch
 from ringrift_core.jobs.diloco_coordinator import ROUND_STEPS_MIN
 from ringrift_core.jobs.training import run_training
 from ringrift_core.jobs.training_helper import run_diloco_helper
-from ringrift_core.nn.checkpoint import load_checkpoint
+from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net_size import count_parameters
 from ringrift_core.storage import write_atomic
 from ringrift_core.training.round_files import CLOSED_FILE, DELTA_FILE, START_FILE, ClosedRound, RoundHeader

@@ -4,7 +4,7 @@ import pytest
 import torch
 
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.fastest import PRECISIONS, RunSettings
+from ringrift_core.nn.autotune.speed_measurement import PRECISIONS, RunSettings
 from ringrift_core.nn.net import Net
 from ringrift_core.training import tuning
 from ringrift_core.training.batches import BatchBuilder

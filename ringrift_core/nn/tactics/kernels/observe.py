@@ -4,9 +4,9 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.observation import CELL_FIELDS
 from ringrift_core.nn.tactics.kernels import fields as f
-from ringrift_core.nn.tactics.kernels.reach import flag_stack_moves, flag_threats_to_stack
+from ringrift_core.nn.tactics.kernels.line_of_sight import compute_views, flag_sight_and_lines
 from ringrift_core.nn.tactics.kernels.regions import REGION_ROWS, flag_regions
-from ringrift_core.nn.tactics.kernels.sight import compute_views, flag_sight_and_lines
+from ringrift_core.nn.tactics.kernels.stack_threats import flag_stack_moves, flag_threats_to_stack
 
 RAW_FIELDS = len(CELL_FIELDS)
 SCRATCH_ROWS = REGION_ROWS  # the other steps need fewer

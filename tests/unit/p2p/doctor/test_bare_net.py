@@ -19,10 +19,10 @@ from p2p.doctor.gpu.bare_net import (
 from p2p.doctor.gpu.checks import TOLERANCES
 from p2p.doctor.gpu.measurements import NetBenchmarkSpec
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn import cards
-from ringrift_core.nn.checkpoint import load_checkpoint
+from ringrift_core.nn.autotune.inference import random_positions
+from ringrift_core.nn.backends import cuda_devices
+from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
-from ringrift_core.nn.tuning import random_positions
 from ringrift_core.selfplay.shard import write_shard
 from tests.played_games import played_games, shard_metadata
 
@@ -39,7 +39,7 @@ def spec(tmp_path: Path) -> NetBenchmarkSpec:
 
 def test_training_is_timed_in_each_precision(spec: NetBenchmarkSpec, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(bare_net, "MEASURE_S", 0.01)
-    monkeypatch.setattr(cards, "synchronize", lambda _device: None)
+    monkeypatch.setattr(cuda_devices, "synchronize", lambda _device: None)
     speeds = measure_training_speeds(spec.model_copy(update={"batch": 2}), load_checkpoint(spec.net).net, CPU)
     assert speeds.keys() == {"fp32", "bf16", "fp16"}
     assert min(speeds.values()) > 0

@@ -25,9 +25,9 @@ import torch
 from ringrift_core.backoff import backoff_s
 from ringrift_core.config.environment import cache_dir
 from ringrift_core.errors import StorageError
-from ringrift_core.nn import cards
-from ringrift_core.nn.device_link import CPU
-from ringrift_core.nn.fastest import PRECISION_NAMES, RunSettings
+from ringrift_core.nn.autotune.speed_measurement import PRECISION_NAMES, RunSettings
+from ringrift_core.nn.backends import cuda_devices
+from ringrift_core.nn.backends.device_transfer import CPU
 from ringrift_core.storage import make_folder, read_bounded, write_atomic
 
 VALID_S = 600.0  # a choice that no second measurement has confirmed
@@ -95,7 +95,7 @@ def load_or_measure(
         if meanwhile is not None:
             _write_entry(path, key, (known or CachedTuning(meanwhile)).after_remeasuring(meanwhile, clock()))
         choice = measure()
-        cards.release_memory()  # what the largest batch needed
+        cuda_devices.release_memory()  # what the largest batch needed
         _write_entry(path, key, (known or CachedTuning(choice)).after_remeasuring(choice, clock()))
         return choice
 
@@ -117,7 +117,7 @@ def short_digest(text: str) -> str:
 
 def _unique_device_name(device: torch.device) -> str:
     """A name that no other device has, also on machines that share their cache folder."""
-    return f"{CPU} of {platform.node()}" if device.type == CPU else cards.gpu_uuid(device)
+    return f"{CPU} of {platform.node()}" if device.type == CPU else cuda_devices.gpu_uuid(device)
 
 
 def _open_lock(path: Path, stack: ExitStack) -> TextIO | None:

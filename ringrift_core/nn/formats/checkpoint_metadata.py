@@ -1,4 +1,7 @@
-"""The head of a checkpoint: everything it records about its net except the weights (docs/formats/checkpoint.md).
+"""Everything that a checkpoint records about its net except the weights; readable without torch.
+
+It is written down here, so that it is known without computing the planes. tests/unit/nn/test_planes.py recomputes it
+and prints the expected value.
 
 It is stored twice: with the weights, and as JSON in the ZIP comment, which can be read without torch.
 """
@@ -15,8 +18,8 @@ from ringrift_core.config.net_sizes import SIZE_CHOICES, normalize_size
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.nn.encoder_digest import ENCODER_DIGESTS
 
+ENCODER_DIGESTS = {1: "planes-d9e228a0d6ea", 2: "planes-3b74c330c539"}  # by net version
 FORMATS = {version: f"ringrift.checkpoint/{version}" for version in ENCODER_DIGESTS}  # by net version
 DEPTH_MAX = 8  # levels of nested mappings and lists
 ZIP_END = (

@@ -20,8 +20,8 @@ import numpy.typing as npt
 import torch
 from torch import Tensor
 
-from ringrift_core.nn.compiled_trunk import CompiledTrunk
-from ringrift_core.nn.device_link import pack_arrays, tensor_device_name, unpack_tensors
+from ringrift_core.nn.backends.compiled_trunk import CompiledTrunk
+from ringrift_core.nn.backends.device_transfer import pack_arrays, tensor_device_name, unpack_tensors
 from ringrift_core.nn.net import Net, NetInputs
 
 NetResult = tuple[npt.NDArray[np.float32], npt.NDArray[np.float32]]

@@ -11,7 +11,7 @@ from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
 from ringrift_core.game.rules.observation import CELL_FIELDS, GLOBAL_FIELDS
 from ringrift_core.game.state_vector import scratch_length
-from ringrift_core.nn.features import CELL_INPUTS
+from ringrift_core.nn.input_features import CELL_INPUTS
 from ringrift_core.nn.kernels import encode
 from ringrift_core.nn.tactics.kernels.observe import SCRATCH_ROWS, observe_tactics
 from ringrift_core.search.evaluator import Positions

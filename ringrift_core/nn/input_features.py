@@ -131,7 +131,7 @@ def count_normalizers(rings: int, rings_to_win: int, territory_to_win: int) -> l
 
 
 def encoder_digest(version: int) -> str:
-    """What ENCODERS (encoder_digest.py) must have for a net version."""
+    """What ENCODERS (formats/checkpoint_metadata.py) must have for a net version."""
     cells = CELL_INPUTS[version]
     text = json.dumps([cells.names, cells.start, GLOBAL_NAMES, COUNT_FIELDS, COUNT_SCALES])
     return f"planes-{hashlib.sha256(text.encode() + cells.table.tobytes()).hexdigest()[:12]}"

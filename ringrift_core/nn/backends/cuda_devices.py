@@ -1,6 +1,6 @@
 """What the rest of the program asks the driver about GPUs ("cards"): how many there are, which one, and to wait.
 
-Only this module and card_net.py use torch.cuda for evaluation, and callers look its functions up in the module. A test
+Only this module and gpu_net.py use torch.cuda for evaluation, and callers look its functions up in the module. A test
 on a machine without a GPU can therefore replace them, together with `card_net.GpuNet`.
 """
 

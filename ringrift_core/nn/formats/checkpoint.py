@@ -23,7 +23,7 @@ import torch
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.checkpoint_head import (
+from ringrift_core.nn.formats.checkpoint_metadata import (
     FIELDS,
     FORMATS,
     CheckpointMetadata,
@@ -35,7 +35,7 @@ from ringrift_core.nn.checkpoint_head import (
     parse_zip_comment,
     read_zip_comment,
 )
-from ringrift_core.nn.file_kind import (
+from ringrift_core.nn.formats.file_detection import (
     DAMAGE_SIGNATURES,
     EXPORT_FORMATS,
     WRAPPER_PREFIXES,
@@ -290,3 +290,11 @@ def _check_weights_finite(path: Path, net: Net) -> None:
     for name, weight in net.state_dict().items():
         if not bool(torch.isfinite(weight).all()):
             raise StorageError(f"{path}: its weights are invalid: {name!r} contains NaN or infinite numbers")
+
+
+@torch.no_grad()
+def round_to_bfloat16(net: Net) -> None:
+    """Round in place; the tensors remain float32. Biases stay exact, because they are few."""
+    for weight in net.parameters():
+        if weight.ndim > 1:
+            weight.copy_(weight.bfloat16())

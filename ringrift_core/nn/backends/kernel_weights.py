@@ -11,8 +11,8 @@ from torch import Tensor, nn
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
 from ringrift_core.nn.kernels import layers
-from ringrift_core.nn.kernels.byte_products import BYTE_MAX, CELLS, CHANNELS, QUAD
-from ringrift_core.nn.kernels.products import LANES, OUTPUTS
+from ringrift_core.nn.kernels.float_matmul import LANES, OUTPUTS
+from ringrift_core.nn.kernels.int8_matmul import BYTE_MAX, CELLS, CHANNELS, QUAD
 from ringrift_core.nn.net import Net, ResidualBlock
 
 Array = npt.NDArray[Any]

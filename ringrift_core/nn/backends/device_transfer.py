@@ -7,7 +7,7 @@ import numpy.typing as npt
 import torch
 from torch import Tensor
 
-from ringrift_core.nn import cards
+from ringrift_core.nn.backends import cuda_devices
 
 CPU = "cpu"
 ALIGNED_BYTES = 64  # each tensor of a block begins at a multiple of it
@@ -38,4 +38,4 @@ def aligned_size_bytes(array: npt.NDArray[Any]) -> int:
 
 def tensor_device_name(tensor: Tensor) -> str:
     """The device of a tensor: "cpu" or the UUID of a GPU."""
-    return CPU if tensor.device.type == CPU else cards.gpu_uuid(tensor.device)
+    return CPU if tensor.device.type == CPU else cuda_devices.gpu_uuid(tensor.device)

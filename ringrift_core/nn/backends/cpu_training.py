@@ -13,7 +13,7 @@ import torch
 from torch import Tensor, nn
 
 from ringrift_core.game.board import Board
-from ringrift_core.nn.kernel_weights import (
+from ringrift_core.nn.backends.kernel_weights import (
     Array,
     NeighbourTaps,
     PackedMatrices,
@@ -28,8 +28,8 @@ from ringrift_core.nn.kernel_weights import (
     padded_channels,
     trim_channels,
 )
-from ringrift_core.nn.kernels import layers, learning
-from ringrift_core.nn.kernels.products import LANES, OUTPUTS
+from ringrift_core.nn.kernels import backprop, layers
+from ringrift_core.nn.kernels.float_matmul import LANES, OUTPUTS
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs
 
 SliceWorker = Callable[[slice, slice], None]  # takes some groups of a batch, and their positions
@@ -114,7 +114,7 @@ class TrunkLayout:
         spare = self.spare.pop() if self.spare else np.empty(0)
         return spare if spare.shape == shape else aligned_zeros(*shape)
 
-    def gradient_scratch(self) -> learning.GradScratch:
+    def gradient_scratch(self) -> backprop.GradScratch:
         """Scratch memory of a gradient."""
         cells, channels = self.net.grid.cells, padded_channels(self.net)
         rows = {
@@ -129,7 +129,7 @@ class TrunkLayout:
         }
         arrays: dict[str, Any] = {name: aligned_zeros(count, channels * LANES) for name, count in rows.items()}
         arrays |= {name: aligned_zeros(channels * LANES) for name in ("ties", "nothing", "turned")}
-        return learning.GradScratch(**arrays)
+        return backprop.GradScratch(**arrays)
 
 
 class TrunkFunction(torch.autograd.Function):
@@ -149,7 +149,7 @@ class TrunkFunction(torch.autograd.Function):
 
         def work(groups: slice, rows: slice) -> None:
             arrays: Any = (seen[rows], moved[rows], saved[groups], out[rows], pooled[rows])
-            learning.trunk_forward(trunk, allocate_scratch(plan.net), *arrays)
+            backprop.trunk_forward(trunk, allocate_scratch(plan.net), *arrays)
 
         run_in_threads(work, len(saved))
         context.plan, context.kept = plan, saved
@@ -172,7 +172,7 @@ class TrunkFunction(torch.autograd.Function):
             own: Any = tuple(aligned_zeros(*it.shape) for it in (table, matrices, trunk.biases))
             found.append(own)
             seen, of_out, of_pooled = (it[rows] for it in given)
-            learning.trunk_backward(
+            backprop.trunk_backward(
                 trunk, plan.gradient_scratch(), seen, saved[groups], of_out, of_pooled, shift[rows], *own
             )
 

@@ -10,11 +10,11 @@ from dataclasses import replace
 from functools import partial
 from threading import Event, Thread
 
-from ringrift_core.nn.compiled_trunk import describe_toolchain
-from ringrift_core.nn.fastest import RunSettings, describe_hardware, measure_throughput
+from ringrift_core.nn.autotune.inference import random_positions
+from ringrift_core.nn.autotune.result_cache import load_or_measure
+from ringrift_core.nn.autotune.speed_measurement import RunSettings, describe_hardware, measure_throughput
+from ringrift_core.nn.backends.compiled_trunk import describe_toolchain
 from ringrift_core.nn.net_evaluator import NetEvaluator
-from ringrift_core.nn.stored_choice import load_or_measure
-from ringrift_core.nn.tuning import random_positions
 
 COMPILED_GAIN = 1.05  # a compiled net is used only if it is faster by more than this factor
 HEARTBEAT_S = 5.0  # between two signs of work

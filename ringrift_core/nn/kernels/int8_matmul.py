@@ -10,7 +10,7 @@ from numba.core import cgutils
 from numba.extending import intrinsic
 
 from ringrift_core.game.rules.jit_cache import target_cpu
-from ringrift_core.nn.kernels.products import FLOAT, HAS_WIDE_REGISTERS, INT, LANES, LONG, OUTPUTS, Value
+from ringrift_core.nn.kernels.float_matmul import FLOAT, HAS_WIDE_REGISTERS, INT, LANES, LONG, OUTPUTS, Value
 
 BYTE_MAX = 127
 QUAD = 4  # bytes in a word; they belong to adjacent input channels

@@ -5,7 +5,13 @@ import re
 from pathlib import Path
 from typing import Any
 
-from ringrift_core.nn.checkpoint_head import COMMENT_MAX, FORMATS, ZIP_END_BYTES, find_format_version, parse_zip_comment
+from ringrift_core.nn.formats.checkpoint_metadata import (
+    COMMENT_MAX,
+    FORMATS,
+    ZIP_END_BYTES,
+    find_format_version,
+    parse_zip_comment,
+)
 from ringrift_core.storage import UnreadableError
 
 EXPORT_FORMATS = {version: f"ringrift.export/{version}" for version in FORMATS}  # by net version

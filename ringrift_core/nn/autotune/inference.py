@@ -13,9 +13,9 @@ import torch
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game import GameBatch
-from ringrift_core.nn import cards
-from ringrift_core.nn.device_link import CPU
-from ringrift_core.nn.fastest import (
+from ringrift_core.nn.autotune.precision_check import find_accurate_dtype
+from ringrift_core.nn.autotune.result_cache import load_or_measure
+from ringrift_core.nn.autotune.speed_measurement import (
     CPU_PRECISIONS,
     GPU_PRECISIONS,
     SLOWDOWN_MAX,
@@ -25,10 +25,10 @@ from ringrift_core.nn.fastest import (
     fp16_if_faster,
     measure_throughput,
 )
+from ringrift_core.nn.backends import cuda_devices
+from ringrift_core.nn.backends.device_transfer import CPU
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator, split_positions
-from ringrift_core.nn.precision_check import find_accurate_dtype
-from ringrift_core.nn.stored_choice import load_or_measure
 from ringrift_core.search.evaluator import Positions
 
 CPU_BATCHES = (64, 128, 256)
@@ -110,11 +110,11 @@ def random_positions(net: Net, count: int) -> Positions:
 def choose_device(name: str) -> torch.device:
     """The device with a name; `auto` is CUDA if available, else the CPU. StorageError if it does not exist."""
     if name == "auto":
-        name = "cuda" if cards.gpu_count() else "cpu"
+        name = "cuda" if cuda_devices.gpu_count() else "cpu"
     if re.fullmatch(r"cpu|cuda(:[0-9]+)?", name) is None:
         raise StorageError(f"unknown device {name!r}; use auto, cpu, cuda or cuda:0")
     number = int(name.partition(":")[2] or 0)
-    if name != "cpu" and number >= cards.gpu_count():
+    if name != "cpu" and number >= cuda_devices.gpu_count():
         raise StorageError(f"this machine has no device {name} that PyTorch can use; use --device cpu")
     return torch.device(name)
 

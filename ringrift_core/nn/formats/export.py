@@ -7,9 +7,9 @@ from pathlib import Path
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.nn.checkpoint import Checkpoint
-from ringrift_core.nn.encoder_digest import ENCODER_DIGESTS
-from ringrift_core.nn.file_kind import EXPORT_FORMATS
+from ringrift_core.nn.formats.checkpoint import Checkpoint
+from ringrift_core.nn.formats.checkpoint_metadata import ENCODER_DIGESTS
+from ringrift_core.nn.formats.file_detection import EXPORT_FORMATS
 from ringrift_core.storage import make_folder, write_atomic
 
 
@@ -42,7 +42,7 @@ def export_metadata(checkpoint: Checkpoint) -> dict[str, str]:
 
 
 def _serialize_onnx(checkpoint: Checkpoint) -> bytes:
-    from ringrift_core.nn.onnx_graph import build_onnx_model  # noqa: PLC0415 - its library is optional
+    from ringrift_core.nn.formats.onnx_graph import build_onnx_model  # noqa: PLC0415 - its library is optional
 
     content: bytes = build_onnx_model(checkpoint.net, export_metadata(checkpoint)).SerializeToString()
     return content

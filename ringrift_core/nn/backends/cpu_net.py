@@ -12,7 +12,7 @@ from torch import Tensor
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
-from ringrift_core.nn.kernel_weights import (
+from ringrift_core.nn.backends.kernel_weights import (
     Array,
     PackedMatrices,
     allocate_scratch,
@@ -27,7 +27,7 @@ from ringrift_core.nn.kernel_weights import (
     trim_channels,
 )
 from ringrift_core.nn.kernels import forward, layers
-from ringrift_core.nn.kernels.products import LANES, OUTPUTS
+from ringrift_core.nn.kernels.float_matmul import LANES, OUTPUTS
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs, PolicyHead
 
 FP32_BATCH_MIN = LANES // 4  # positions; in fp32 they take as long as LANES
@@ -37,7 +37,7 @@ class CpuNet:
     """A copy of a frozen net's weights. Not thread-safe: calls share their scratch memory."""
 
     def __init__(self, net: Net, *, int8: bool = False) -> None:
-        """With `int8` the convolutions compute with rounded numbers (kernels/rounded.py)."""
+        """With `int8` the convolutions compute with rounded numbers (kernels/int8_trunk.py)."""
         self.batch_min = 1 if int8 else FP32_BATCH_MIN  # positions of a call; PyTorch is faster for fewer
         self._net = net  # for the few numbers that a position has besides its cells
         board, matrices = Board.of(net.key.board_type), PackedMatrices()

@@ -16,7 +16,7 @@ from torch import Tensor, nn
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules.observation import GLOBAL_FIELDS
-from ringrift_core.nn.arch import LEAKY_SLOPE, RAY_WIDTH
+from ringrift_core.nn.architecture import LEAKY_SLOPE, RAY_WIDTH
 from ringrift_core.nn.net import BoardGrid, Net, PolicyHead, ResidualBlock, Stem
 
 OPSET = 17

@@ -1,4 +1,4 @@
-"""Measures the speed of one way to run a net on this machine; stored_choice.py caches the fastest."""
+"""Measures the speed of one way to run a net on this machine; result_cache.py caches the fastest."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -9,8 +9,8 @@ from llvmlite.binding import get_host_cpu_features, get_host_cpu_name
 
 from ringrift_core.config.environment import onednn_isa_max
 from ringrift_core.game.rules.jit_cache import target_cpu
-from ringrift_core.nn import cards
-from ringrift_core.nn.device_link import CPU
+from ringrift_core.nn.backends import cuda_devices
+from ringrift_core.nn.backends.device_transfer import CPU
 
 PRECISIONS = {"fp32": torch.float32, "bf16": torch.bfloat16}
 CPU_PRECISIONS = {"int8": torch.int8, **PRECISIONS}  # of evaluations; the one that is fastest on most CPUs first
@@ -43,7 +43,7 @@ class RunSettings:
 def describe_hardware(device: torch.device) -> str:
     """Describe what affects the speed of nets on a device: its model, its instructions, and what computes there."""
     if device.type != CPU:
-        return f"torch {torch.__version__} on {cards.gpu_model(device)}"
+        return f"torch {torch.__version__} on {cuda_devices.gpu_model(device)}"
     features = " ".join(sorted(name for name, there in get_host_cpu_features().items() if there))
     return (
         f"own kernels for {target_cpu()[1]}, torch {torch.__version__} with {torch.backends.cpu.get_cpu_capability()}, "

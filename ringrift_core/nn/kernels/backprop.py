@@ -10,11 +10,11 @@ from numba import types
 
 from ringrift_core.game.rules.jit import ARGUMENTS, Rows, entry, kernel
 from ringrift_core.nn.kernels import layers as at
+from ringrift_core.nn.kernels.float_matmul import LANES, OUTPUTS, TILE, matmul_tile
 from ringrift_core.nn.kernels.forward import run_stem
 from ringrift_core.nn.kernels.layers import FLOAT_ROWS, FLOATS, ONE, ZERO, FloatRows, Floats, Scratch, TrunkArrays
-from ringrift_core.nn.kernels.products import LANES, OUTPUTS, TILE, matmul_tile
+from ringrift_core.nn.kernels.simd_rows import add_row, copy_row, transpose
 from ringrift_core.nn.kernels.trunk import add_matmul, convolve, mean_max_pool, relu, run_residual_block
-from ringrift_core.nn.kernels.vectors import add_row, copy_row, transpose
 
 Activations = Sequence[Sequence[FloatRows]]
 """[group][step][cell][channel][lane]: for each block its input and what is between its convolutions, then the output.

@@ -8,7 +8,7 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, kernel
 from ringrift_core.game.rules.stacks import cap_height, height
 from ringrift_core.nn.tactics.kernels import fields as f
-from ringrift_core.nn.tactics.kernels.sight import BYTE, step_table_offset
+from ringrift_core.nn.tactics.kernels.line_of_sight import BYTE, step_table_offset
 
 CAP_MAX, HEIGHT_MAX = 6, 10  # in a set of attackers, larger ones count as these
 EVERY_CAP = sum(1 << HEIGHT_MAX * row for row in range(CAP_MAX))

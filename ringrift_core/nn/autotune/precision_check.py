@@ -1,4 +1,4 @@
-"""Checks that a reduced precision is accurate enough for a net.
+"""Checks that a reduced precision is accurate enough for a net, by comparing its outputs with those in fp32.
 
 Speed depends on a net's size and is cached. The error depends on its weights, so every net is checked.
 """
@@ -6,18 +6,39 @@ Speed depends on a net's size and is cached. The error depends on its weights, s
 import logging
 from math import inf
 
+import numpy as np
+import numpy.typing as npt
 import torch
 
 from ringrift_core.fallback_reports import ComputeFallback
-from ringrift_core.nn import cards
-from ringrift_core.nn.device_link import CPU
-from ringrift_core.nn.fastest import PRECISION_NAMES
+from ringrift_core.nn.autotune.speed_measurement import PRECISION_NAMES
+from ringrift_core.nn.backends import cuda_devices
+from ringrift_core.nn.backends.device_transfer import CPU
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator, all_finite
-from ringrift_core.nn.policies import total_variation
-from ringrift_core.search.evaluator import Evaluation, Positions
+from ringrift_core.search.evaluator import Evaluation, Evaluator, Positions
 
 logger = logging.getLogger(__name__)
+
+
+def policy_softmax(evaluation: Evaluation, positions: Positions) -> npt.NDArray[np.float64]:
+    """The probability of each legal decision, [legal]."""
+    offsets = positions.legal.offsets
+    position = np.repeat(np.arange(len(positions)), np.diff(offsets))
+    highest = np.maximum.reduceat(evaluation.logits, offsets[:-1]).astype(np.float64)
+    weights = np.exp(evaluation.logits - highest[position])
+    probabilities: npt.NDArray[np.float64] = weights / np.add.reduceat(weights, offsets[:-1])[position]
+    return probabilities
+
+
+def policy_distance(one: Evaluator, other: Evaluator, positions: Positions) -> float:
+    """The `total_variation` between the policies of two evaluators."""
+    return total_variation(one.evaluate(positions), other.evaluate(positions), positions)
+
+
+def total_variation(one: Evaluation, other: Evaluation, positions: Positions) -> float:
+    """The share of probability that two policies give to different decisions, as a mean over the positions."""
+    return float(np.abs(policy_softmax(one, positions) - policy_softmax(other, positions)).sum() / (2 * len(positions)))
 
 
 def find_accurate_dtype(
@@ -40,7 +61,7 @@ def find_accurate_dtype(
         extra = ComputeFallback.PRECISION.log_extra if fallback == torch.float32 else None
         logger.warning("this net for %s %s in %s: falling back to %s", net.key, reason, *names, extra=extra)
         dtype = fallback
-    cards.release_memory()  # of the temporary copies
+    cuda_devices.release_memory()  # of the temporary copies
     return dtype
 
 

@@ -1,0 +1,4 @@
+"""Nets as files: reads, writes and validates checkpoints, and exports them as ONNX or safetensors.
+
+Open first: checkpoint.py.
+"""
