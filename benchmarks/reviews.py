@@ -23,8 +23,8 @@ from ringrift_core.commands.play import ComputerPlayer
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.play import puzzles
-from ringrift_core.play.review import game_after_plies, list_chosen_plies, review_game
-from ringrift_core.play.thinker import PlayEngine, PositionSnapshot
+from ringrift_core.play.engine import PlayEngine, PositionSnapshot
+from ringrift_core.play.game_review import game_after_plies, list_chosen_plies, review_game
 from ringrift_core.players.player import Player
 from ringrift_core.players.roster import load_agent
 

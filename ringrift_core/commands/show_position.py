@@ -7,7 +7,7 @@ from ringrift_core.evaluation.matches.stored_match import read_match
 from ringrift_core.game import Game
 from ringrift_core.game.record_reader import GameRecord, read_records
 from ringrift_core.play.game_file import GAME_FORMAT, read_game
-from ringrift_core.play.tape import GameReplay
+from ringrift_core.play.replay import GameReplay
 
 MATCH_FORMAT = "ringrift.match/1"
 

@@ -9,7 +9,7 @@ from ringrift_core.commands.play import TerminalGame, make_agents
 from ringrift_core.game import Game
 from ringrift_core.game.ply_descriptions import PASSES, describe_ply
 from ringrift_core.game.text_board import LEGEND
-from ringrift_core.play.attempt import LessonAttempt
+from ringrift_core.play.lesson_attempt import LessonAttempt
 from ringrift_core.play.lessons import FIRST_OPPONENT, GAME, LESSONS, Lesson
 
 

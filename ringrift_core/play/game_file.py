@@ -19,7 +19,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.result_file import FrozenModel, GameName
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.play.records import GameKind, SeatInfo
+from ringrift_core.play.api_records import GameKind, SeatInfo
 from ringrift_core.storage import TEMP_PREFIX, make_folder, read_bounded
 
 SUFFIX = ".json.gz"

@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from ringrift_core.play.records import GameKind, GameRow, ResultFilter, newest_first_key
+from ringrift_core.play.api_records import GameKind, GameRow, ResultFilter, newest_first_key
 
 
 class GamesQuery(NamedTuple):

@@ -9,11 +9,17 @@ from collections.abc import Sequence
 
 from ringrift_core.game import Game
 from ringrift_core.game.ply_descriptions import turn_prompt
-from ringrift_core.play.records import Difficulty, Puzzle, PuzzleOption, PuzzlesResponse
-from ringrift_core.play.review import ChosenPly, ProgressCallback, evaluate_games, game_after_plies, list_chosen_plies
-from ringrift_core.play.tables import build_legal_ply
-from ringrift_core.play.tape import GameReplay, narrate_plies, preview_turn
-from ringrift_core.play.thinker import PlayEngine, PositionAnalysis, PositionSnapshot
+from ringrift_core.play.api_records import Difficulty, Puzzle, PuzzleOption, PuzzlesResponse
+from ringrift_core.play.engine import PlayEngine, PositionAnalysis, PositionSnapshot
+from ringrift_core.play.game_review import (
+    ChosenPly,
+    ProgressCallback,
+    evaluate_games,
+    game_after_plies,
+    list_chosen_plies,
+)
+from ringrift_core.play.play_sessions import build_legal_ply
+from ringrift_core.play.replay import GameReplay, narrate_plies, preview_turn
 
 LEGAL_PLY_COUNTS = range(4, 25)  # legal ones in a puzzle: fewer can be guessed, more take too long to check
 POSITIONS_MAX = 24  # the last of a game that have this many plies: games are decided late

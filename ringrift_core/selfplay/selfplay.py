@@ -14,7 +14,7 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
-from ringrift_core.play.game_watch import GameRecorder
+from ringrift_core.play.game_recorder import GameRecorder
 from ringrift_core.search.batched import RootResults
 from ringrift_core.search.evaluator import Evaluator, Float32Array
 from ringrift_core.search.findings import summarize_root

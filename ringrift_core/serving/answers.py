@@ -16,8 +16,8 @@ from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.ply_descriptions import describe_ply, describe_victory, turn_prompt
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.state_vector import PHASE_CODES
-from ringrift_core.play.tables import build_legal_ply
-from ringrift_core.play.tape import PHASES, build_board_shape
+from ringrift_core.play.play_sessions import build_legal_ply
+from ringrift_core.play.replay import PHASES, build_board_shape
 from ringrift_core.play.winning_line import extend_winning_line
 from ringrift_core.players.level_player import sample_plausible
 from ringrift_core.players.roster import NamedEvaluator

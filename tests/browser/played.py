@@ -12,10 +12,7 @@ from pydantic import BaseModel
 from p2p.api.public.play import COURSE
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.notation import Position
-from ringrift_core.play.attempt import build_lesson_state
-from ringrift_core.play.game_file import SearchSummary
-from ringrift_core.play.lessons import find_lesson
-from ringrift_core.play.records import (
+from ringrift_core.play.api_records import (
     DecisivePosition,
     DecisivePositionsResponse,
     GameMetadata,
@@ -31,10 +28,13 @@ from ringrift_core.play.records import (
     ReviewResponse,
     SeatInfo,
 )
-from ringrift_core.play.shelf import GameArchive, GameFolders
-from ringrift_core.play.tables import PERSON, PlaySessions, SessionPlayer
-from ringrift_core.play.tape import GameReplay, build_board_shape, game_limits
-from ringrift_core.play.thinker import EngineMove, PositionSnapshot
+from ringrift_core.play.engine import EngineMove, PositionSnapshot
+from ringrift_core.play.game_archive import GameArchive, GameFolders
+from ringrift_core.play.game_file import SearchSummary
+from ringrift_core.play.lesson_attempt import build_lesson_state
+from ringrift_core.play.lessons import find_lesson
+from ringrift_core.play.play_sessions import PERSON, PlaySessions, SessionPlayer
+from ringrift_core.play.replay import GameReplay, build_board_shape, game_limits
 
 GAMES = ("hex8_2p", "square8_3p", "square8_2p", "hex8_4p", "square19_2p", "hexagonal_2p")
 PLIES_MAX = 160  # of a recorded game; longer ones are cut there

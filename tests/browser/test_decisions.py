@@ -5,7 +5,7 @@ import re
 
 import numpy as np
 
-from ringrift_core.play.tape import GameReplay
+from ringrift_core.play.replay import GameReplay
 from tests.browser.chromium import Page
 from tests.browser.played import recorded
 from tests.browser.playing import PLY

@@ -20,7 +20,7 @@ run_selfplay(spec, lambda report: None, lambda: False)
 print(*(name for name, entry in jit.ENTRIES.items() if entry.compiled.signatures))
 
 from ringrift_core.play.games_query import GamesQuery
-from ringrift_core.play.shelf import GameFolders, GameArchive
+from ringrift_core.play.game_archive import GameFolders, GameArchive
 
 folder = Path(sys.argv[1]).parent
 shelf = Shelf(Folders("here", folder / "games", folder / "results", folder, folder / "fetched"), lambda: 0.0)

@@ -15,7 +15,7 @@ from managers.runtime.condition import Condition
 from p2p.api.routes import ROUTES, Route
 from p2p.api.schemas.responses import OpenApiResponse
 from p2p.auth.principals import Principal
-from ringrift_core.play import records as play
+from ringrift_core.play import api_records as play
 from ringrift_core.registry import RollbackEvent
 from ringrift_core.serving import records as serving
 from tests.tidy import ROOT

@@ -34,8 +34,7 @@ from p2p.transport.server.json_io import (
     parse_limit_param,
     raw_json_response,
 )
-from ringrift_core.play.games_query import GamesQuery, matches_query
-from ringrift_core.play.records import (
+from ringrift_core.play.api_records import (
     GameKind,
     GameRow,
     GamesResponse,
@@ -45,6 +44,7 @@ from ringrift_core.play.records import (
     paginate_games,
     parse_cursor,
 )
+from ringrift_core.play.games_query import GamesQuery, matches_query
 
 KINDS = ("selfplay", "gauntlet", "person")
 QUERIED_NODES_MAX = 16  # other nodes that are asked for a list

@@ -28,8 +28,8 @@ from p2p.membership.repair.stopped_node import read_node_facts
 from p2p.node.data_folder import ConsensusMode, apply_stored_node_id, detect_consensus_mode, open_stopped_state
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
+from ringrift_core.play.game_archive import GameArchive, GameFolders
 from ringrift_core.play.games_query import GamesQuery
-from ringrift_core.play.shelf import GameArchive, GameFolders
 from ringrift_core.registry import ModelRegistry
 
 FIRST_NODE = "node-1"  # folder of the first node of `ringrift-p2p up`

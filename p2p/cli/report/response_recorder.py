@@ -34,7 +34,7 @@ from p2p.cli.node_target import parse_json
 from p2p.cli.report.html_page import encode_response
 from p2p.transport.client.errors import NodeUnreachable
 from ringrift_core.errors import RingriftError
-from ringrift_core.play.records import DecisivePositionsResponse, GameRecording, GamesResponse, LiveGamesResponse
+from ringrift_core.play.api_records import DecisivePositionsResponse, GameRecording, GamesResponse, LiveGamesResponse
 
 ROWS_MAX = 1000  # of a list, as the views ask for
 EVENTS_MAX = 8000  # that are looked through; nodes keep some thousand

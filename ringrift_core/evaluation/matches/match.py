@@ -24,7 +24,7 @@ from ringrift_core.evaluation.openings import Opening, OpeningBook, play_opening
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.play.game_watch import GameRecorder
+from ringrift_core.play.game_recorder import GameRecorder
 from ringrift_core.players.player import Player
 from ringrift_core.players.search_player import SearchPlayer
 

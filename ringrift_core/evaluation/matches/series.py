@@ -14,8 +14,8 @@ import numpy as np
 from ringrift_core.evaluation.matches.match import MatchGame, MatchResult, play_match, to_stored_match
 from ringrift_core.evaluation.matches.stored_match import MatchAgent, StoredGame, StoredMatch
 from ringrift_core.evaluation.openings import Opening, OpeningBook
-from ringrift_core.play.game_watch import GameRecorder
-from ringrift_core.play.records import SeatInfo
+from ringrift_core.play.api_records import SeatInfo
+from ringrift_core.play.game_recorder import GameRecorder
 from ringrift_core.players.roster import Agent
 
 GPU_CHUNKS = 8  # played at once on a GPU: each of two nets then searches 256 games, not 32

@@ -4,8 +4,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from ringrift_core.jobs.spec import GauntletSpec, SelfplaySpec
-from ringrift_core.play.game_watch import GameRecorder
-from ringrift_core.play.records import SeatInfo
+from ringrift_core.play.api_records import SeatInfo
+from ringrift_core.play.game_recorder import GameRecorder
 
 
 @contextmanager

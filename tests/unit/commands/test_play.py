@@ -14,7 +14,7 @@ from ringrift_core.commands.play import TerminalGame, make_agents
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.play.attempt import lesson_start_state
+from ringrift_core.play.lesson_attempt import lesson_start_state
 from ringrift_core.play.lessons import LESSONS, find_lesson
 
 

@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from ringrift_core.errors import StorageError
-from ringrift_core.play import shelf as shelf_module
+from ringrift_core.play import game_archive as shelf_module
+from ringrift_core.play.api_records import GameRow, SeatInfo, format_cursor, paginate_games, parse_cursor
+from ringrift_core.play.game_archive import LIVE_TIMEOUT_S, GameArchive, GameFolders, MissingGameError
 from ringrift_core.play.game_file import GAME_FORMAT, LIVE, game_file_path, write_game
 from ringrift_core.play.games_query import GamesQuery
-from ringrift_core.play.records import GameRow, SeatInfo, format_cursor, paginate_games, parse_cursor
-from ringrift_core.play.shelf import LIVE_TIMEOUT_S, GameArchive, GameFolders, MissingGameError
 from ringrift_core.selfplay import merge
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard import read_shard, write_shard

@@ -7,12 +7,12 @@ import numpy as np
 import pytest
 
 from ringrift_core.errors import StorageError
-from ringrift_core.play import review
+from ringrift_core.play import game_review
+from ringrift_core.play.analysis_queue import WAITING_MAX, AnalysisQueue, MissingAnalysisError
+from ringrift_core.play.engine import PlayEngine
+from ringrift_core.play.game_review import review_game
+from ringrift_core.play.play_sessions import PlayBusyError
 from ringrift_core.play.puzzles import find_puzzles
-from ringrift_core.play.review import review_game
-from ringrift_core.play.studies import WAITING_MAX, AnalysisQueue, MissingAnalysisError
-from ringrift_core.play.tables import PlayBusyError
-from ringrift_core.play.thinker import PlayEngine
 
 GAME = "hex8_2p"
 THINKER = PlayEngine(np.random.default_rng(0))
@@ -46,13 +46,13 @@ def test_a_review_marks_the_ply_that_threw_the_game_away_and_names_the_one_that_
 
 def test_a_blunder_in_a_game_that_the_expert_has_given_up_is_found_by_playing_it_out(monkeypatch: pytest.MonkeyPatch):
     plies = Path(__file__).with_name("lost_for_the_expert.txt").read_text().strip().split("; ")
-    choices, end = review.list_chosen_plies(GAME, plies)
+    choices, end = game_review.list_chosen_plies(GAME, plies)
     monkeypatch.setattr(
-        review, "list_chosen_plies", lambda *_: (choices[-1:], end)
+        game_review, "list_chosen_plies", lambda *_: (choices[-1:], end)
     )  # the earlier plies would only cost time
     found = review_game(GAME, plies, THINKER, lambda _: None)
     (mistake,) = found.mistakes
-    assert found.values[-2][mistake.seat - 1] < review.LOSS_MIN, "the search sees nothing left to lose"
+    assert found.values[-2][mistake.seat - 1] < game_review.LOSS_MIN, "the search sees nothing left to lose"
     assert (mistake.ply, mistake.level) == (len(plies) - 1, "intermediate")
     assert mistake.better_chance - mistake.chance > 0.3
 

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from ringrift_core.play.records import SeatInfo
-from ringrift_core.play.shelf import GameArchive, GameFolders
-from ringrift_core.play.tables import PERSON, GameStateError, PlaySessions, SessionPlayer
-from ringrift_core.play.tape import GameReplay, preview_turn
+from ringrift_core.play.api_records import SeatInfo
+from ringrift_core.play.game_archive import GameArchive, GameFolders
+from ringrift_core.play.play_sessions import PERSON, GameStateError, PlaySessions, SessionPlayer
+from ringrift_core.play.replay import GameReplay, preview_turn
 from tests.browser.played import RandomSearcher
 
 SEATS = [

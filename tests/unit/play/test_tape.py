@@ -5,7 +5,7 @@ import numpy as np
 from ringrift_core.game import Game
 from ringrift_core.game.notation import Position
 from ringrift_core.play.game_file import SearchSummary
-from ringrift_core.play.tape import GameReplay, searched_plies
+from ringrift_core.play.replay import GameReplay, searched_plies
 
 
 def slide(seed: int) -> tuple[GameReplay, list[int]]:

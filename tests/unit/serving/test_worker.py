@@ -14,8 +14,7 @@ from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.record_reader import extract_plies, read_records
 from ringrift_core.nn.formats.checkpoint import load_checkpoint, save_checkpoint
-from ringrift_core.play.hint import compute_hint
-from ringrift_core.play.thinker import PlayEngine, PositionSnapshot
+from ringrift_core.play.engine import PlayEngine, PositionSnapshot, compute_hint
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.search.turn_solver import can_win_this_turn
 from ringrift_core.serving import searches

@@ -16,9 +16,7 @@ from ringrift_core.game import Board
 from ringrift_core.game.ply_descriptions import describe_ply, turn_prompt
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state_vector import StateVector
-from ringrift_core.play.game_file import GAME_FORMAT, game_file_path, new_game_id, prune_oldest_games, write_game
-from ringrift_core.play.hint import compute_hint
-from ringrift_core.play.records import (
+from ringrift_core.play.api_records import (
     RESIGNED,
     GameMetadata,
     GameRow,
@@ -28,7 +26,9 @@ from ringrift_core.play.records import (
     PlyKind,
     SeatInfo,
 )
-from ringrift_core.play.tape import (
+from ringrift_core.play.engine import PlayEngine, PositionSnapshot, compute_hint
+from ringrift_core.play.game_file import GAME_FORMAT, game_file_path, new_game_id, prune_oldest_games, write_game
+from ringrift_core.play.replay import (
     PHASES,
     GameReplay,
     build_board_shape,
@@ -37,7 +37,6 @@ from ringrift_core.play.tape import (
     parse_ply_cells,
     seat_scores,
 )
-from ringrift_core.play.thinker import PlayEngine, PositionSnapshot
 
 SESSIONS_MAX = 32
 IDLE_TIMEOUT_S = 1800.0  # without a request after which a game may be ended for a new one

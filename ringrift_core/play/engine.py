@@ -1,4 +1,4 @@
-"""Finds the decisions of computer players, the hints for people, and the chances in the positions of a game.
+"""Searches for computer players, hints and the evaluation of positions; the most recently used nets stay loaded.
 
 The most recently used nets stay loaded. Each search gets its own arrays and frees them, so that idle games take no
 memory.
@@ -13,10 +13,13 @@ import numpy as np
 
 from ringrift_core.game import Board, Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.game.state_vector import GameVariant, StateVector
+from ringrift_core.play.api_records import HintResponse
 from ringrift_core.play.game_file import SearchSummary
+from ringrift_core.play.replay import preview_turn, searched_plies, win_chance_by_seat
 from ringrift_core.play.winning_line import extend_winning_line
 from ringrift_core.players.level_player import create_level_player
 from ringrift_core.players.levels import LEVEL_PREFIX, find_level
@@ -34,6 +37,7 @@ SETTINGS = PuctSettings(early_stop=0)  # people see the chances, which still imp
 SEARCHED_CELLS_MAX = 1 << 20  # simulations times cells of the searches of one call, which take up to 100 MB
 SLOTS_MAX = 32  # positions that are searched side by side; on a CPU larger batches are no faster
 ONLY_INDEX = np.zeros(1, np.int64)  # the number of the only game of a batch, and of the only slot of a search
+HINT_SIMS = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,4 +174,22 @@ def _build_analysis(
         line=[best] if chosen is None else extend_winning_line(position.to_batch(), chosen),
         priors=dict(zip(ids, search.prior(slot).tolist(), strict=True)),
         chances={decision: it.values[position.agent_to_move - 1] for decision, it in branches.items()},
+    )
+
+
+def compute_hint(game: Game, engine: PlayEngine, who: str) -> HintResponse:
+    """What the player `who` finds in a position with a choice."""
+    position = PositionSnapshot.from_game(game)
+    found = engine.choose_move(position, who, HINT_SIMS)
+    assert found.findings is not None, "a search was asked for"
+    values, plies = (
+        win_chance_by_seat(position.state, found.findings),
+        preview_turn(game, found.line or [found.decision]),
+    )
+    return HintResponse(
+        values=values,
+        searched=searched_plies(Position(position.board, position.state), found.findings),
+        says=f"In your place, the computer {'. Then it '.join(ply.says for ply in plies)}. Against itself it would win "
+        f"{values[game.player - 1]:.0%} of the games from here.",
+        plies=tuple(ply.text for ply in plies),
     )

@@ -14,8 +14,8 @@ from ringrift_core.game.notation import Position, format_ply, iter_legal_plies
 from ringrift_core.game.ply_descriptions import PASSES, describe_gains, describe_ply, describe_victory
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.state_vector import StateVector, rings_at, seat_values
+from ringrift_core.play.api_records import RESIGNED, BoardShape, GameLimits, Phase, PlyDetails, SearchedPly, SeatScore
 from ringrift_core.play.game_file import SearchSummary
-from ringrift_core.play.records import RESIGNED, BoardShape, GameLimits, Phase, PlyDetails, SearchedPly, SeatScore
 
 PHASES: Mapping[str, Phase] = {
     "ring_placement": "place",
@@ -129,7 +129,7 @@ class GameReplay:
 
 
 def encode_cell(board: Board, state: StateVector, cell: int) -> str:
-    """The state of a cell as records.py describes it."""
+    """The state of a cell as api_records.py describes it."""
     code = int(state[at.CODE + cell])
     if code == at.EMPTY:
         return ""

@@ -17,9 +17,7 @@ from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.evaluation.matches.stored_match import MatchAgent, StoredMatch, read_match
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.state_vector import END_REASONS
-from ringrift_core.play.game_file import KINDS, LIVE, SUFFIX, GameFile, SearchSummary, read_game
-from ringrift_core.play.games_query import GamesQuery, matches_query
-from ringrift_core.play.records import (
+from ringrift_core.play.api_records import (
     RESIGNED,
     GameMetadata,
     GameRecording,
@@ -29,7 +27,9 @@ from ringrift_core.play.records import (
     format_cursor,
     paginate_games,
 )
-from ringrift_core.play.tape import GameReplay, build_board_shape, describe_ending, game_limits
+from ringrift_core.play.game_file import KINDS, LIVE, SUFFIX, GameFile, SearchSummary, read_game
+from ringrift_core.play.games_query import GamesQuery, matches_query
+from ringrift_core.play.replay import GameReplay, build_board_shape, describe_ending, game_limits
 from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_BYTES_MAX, MANIFEST_SUFFIX, ShardManifest
 from ringrift_core.selfplay.played_game import FULL
 from ringrift_core.selfplay.shard import Shard, read_shard

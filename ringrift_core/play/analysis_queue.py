@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from queue import SimpleQueue
 
 from ringrift_core.errors import RingriftError, StorageError
+from ringrift_core.play.api_records import PuzzlesResponse, ReviewResponse
+from ringrift_core.play.engine import PlayEngine
+from ringrift_core.play.game_review import ProgressCallback, review_game
+from ringrift_core.play.play_sessions import PlayBusyError
 from ringrift_core.play.puzzles import find_puzzles
-from ringrift_core.play.records import PuzzlesResponse, ReviewResponse
-from ringrift_core.play.review import ProgressCallback, review_game
-from ringrift_core.play.tables import PlayBusyError
-from ringrift_core.play.thinker import PlayEngine
 
 AnalysisResponse = ReviewResponse | PuzzlesResponse
 Analyser = Callable[[str, Sequence[str], PlayEngine, ProgressCallback], AnalysisResponse]

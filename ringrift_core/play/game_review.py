@@ -13,9 +13,9 @@ from math import log
 from typing import NamedTuple
 
 from ringrift_core.game import Game
-from ringrift_core.play.records import Mistake, PlyDetails, ReviewResponse
-from ringrift_core.play.tape import GameReplay, narrate_plies, preview_turn
-from ringrift_core.play.thinker import PlayEngine, PositionAnalysis, PositionSnapshot
+from ringrift_core.play.api_records import Mistake, PlyDetails, ReviewResponse
+from ringrift_core.play.engine import PlayEngine, PositionAnalysis, PositionSnapshot
+from ringrift_core.play.replay import GameReplay, narrate_plies, preview_turn
 
 SMALL_CELLS = 100
 SIMS = 192  # for each position of a small board

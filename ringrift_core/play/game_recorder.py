@@ -11,8 +11,8 @@ from time import monotonic
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.play.api_records import GameKind, SeatInfo
 from ringrift_core.play.game_file import GAME_FORMAT, LIVE, game_file_path, new_game_id, prune_oldest_games, write_game
-from ringrift_core.play.records import GameKind, SeatInfo
 from ringrift_core.search.findings import RootSummary
 
 WRITE_INTERVAL_S = 1.0  # between two writes of the game that is played

@@ -10,8 +10,8 @@ from ringrift_core.errors import StorageError
 from ringrift_core.evaluation.gate.gauntlet_result import FOLDER, read_gauntlet
 from ringrift_core.evaluation.matches.stored_match import StoredGame, StoredMatch, read_match
 from ringrift_core.game.ply_descriptions import describe_ply
-from ringrift_core.play.records import DecisivePosition, DecisivePositionsResponse, NetMoveChoice, short_player_name
-from ringrift_core.play.tape import GameReplay, parse_ply_cells
+from ringrift_core.play.api_records import DecisivePosition, DecisivePositionsResponse, NetMoveChoice, short_player_name
+from ringrift_core.play.replay import GameReplay, parse_ply_cells
 
 POSITIONS_MAX = 3
 NEW = 0  # the player that a gauntlet tests
