@@ -19,7 +19,7 @@ from ringrift_core.evaluation.openings import choose_openings
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import build_player
+from ringrift_core.players.factory import build_player
 
 SPRT_BLOCKS = 128  # between two decisions of the test
 

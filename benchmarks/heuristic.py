@@ -17,6 +17,7 @@ from ringrift_core.evaluation.matches.match import play_match
 from ringrift_core.evaluation.openings import random_openings
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.factory import build_player
 from ringrift_core.players.heuristic import HEURISTIC_V1, score_positions
 from ringrift_core.players.names import EXPERT
 from ringrift_core.players.player import (
@@ -27,7 +28,6 @@ from ringrift_core.players.player import (
     argmax_legal_ids,
     to_positions,
 )
-from ringrift_core.players.roster import build_player
 
 SMALL, LARGE = ("square8", "hex8"), ("square19", "hexagonal")
 GAMES = {("random", 2): 200, ("random", 3): 100, ("random", 4): 100, ("greedy", 2): 200}

@@ -20,9 +20,9 @@ from ringrift_core.evaluation.elo_conversion import ELO_SCALE
 from ringrift_core.evaluation.matches.match import play_match
 from ringrift_core.evaluation.openings import choose_openings
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.levels import LEVEL_NAMES, LEVEL_PREFIX, LEVELS
+from ringrift_core.players.difficulty_levels import LEVEL_NAMES, LEVEL_PREFIX, LEVELS
+from ringrift_core.players.factory import load_agent
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT_V1
-from ringrift_core.players.roster import load_agent
 
 TABLES = {2: ((0, 1),), 3: ((0, 1, 1), (0, 0, 1)), 4: ((0, 1, 0, 1),)}  # by seats: which of two players sits there
 STEP = (0.65, 0.85)  # share of games that a level is to win against the one below

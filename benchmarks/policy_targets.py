@@ -15,8 +15,8 @@ from ringrift_core.evaluation.openings import choose_openings, play_openings
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import array_layout as at
+from ringrift_core.players.factory import load_evaluator
 from ringrift_core.players.level_player import LevelPlayer
-from ringrift_core.players.roster import load_evaluator
 from ringrift_core.search.batched import RootResults
 from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.search.settings import AnySettings

@@ -25,8 +25,8 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.play import puzzles
 from ringrift_core.play.engine import PlayEngine, PositionSnapshot
 from ringrift_core.play.game_review import game_after_plies, list_chosen_plies, review_game
+from ringrift_core.players.factory import load_agent
 from ringrift_core.players.player import Player
-from ringrift_core.players.roster import load_agent
 
 KEY = ConfigKey("hex8", 2)
 PLAYER = "level:intermediate"  # samples its moves, so that games differ

@@ -38,8 +38,8 @@ from ringrift_core.evaluation.matches.match import play_match
 from ringrift_core.evaluation.openings import Opening, choose_openings
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.factory import build_player
 from ringrift_core.players.names import expert_net_path
-from ringrift_core.players.roster import build_player
 
 RETRY_S = 0.2
 STEADY_S = 20.0  # of play before and between the faults

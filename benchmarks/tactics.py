@@ -17,8 +17,8 @@ from benchmarks.policy_targets import sample_positions
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import array_layout as at
+from ringrift_core.players.factory import build_player, load_evaluator
 from ringrift_core.players.player import Player
-from ringrift_core.players.roster import build_player, load_evaluator
 from ringrift_core.search.turn_solver import can_win_this_turn
 
 EFFORT = 1 << 15

@@ -10,8 +10,8 @@ from ringrift_core.evaluation.matches import match
 from ringrift_core.evaluation.openings import choose_openings
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.factory import build_player
 from ringrift_core.players.player import Player
-from ringrift_core.players.roster import build_player
 
 
 def load_player(name: str | Path, game: str, *, seed: int = 0) -> Player:

@@ -37,7 +37,7 @@ from ringrift_core.nn.kernels import (
     forward,  # noqa: F401
 )
 from ringrift_core.nn.tactics.kernels import observe  # noqa: F401
-from ringrift_core.players.kernels import heuristic  # noqa: F401
+from ringrift_core.players.kernels import one_ply  # noqa: F401
 from ringrift_core.search.kernels import graph_batches, graph_results, simulate, turn_solver, winning_turn  # noqa: F401
 from ringrift_core.selfplay.kernels import replay  # noqa: F401
 

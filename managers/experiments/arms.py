@@ -22,7 +22,7 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.errors import InvalidArgumentError, PreconditionError, RulesError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.architecture import NetArch
-from ringrift_core.players.levels import LEVEL_PREFIX, find_level
+from ringrift_core.players.difficulty_levels import LEVEL_PREFIX, find_level
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERTS, NET_SIMS, normalize_player, parse_player
 from ringrift_core.text_normalization import normalize_keyword
 

@@ -14,7 +14,7 @@ from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
 from ringrift_core.evaluation.gate.thresholds import GateThresholds
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import Agent, load_agent
+from ringrift_core.players.factory import Agent, load_agent
 
 TABLE_HEADER = (
     f"{'opponent':10} {'agent':28} {'games':>5} {'wins':>5} {'share':>6}  {'95 %':14} {'H0':>6} {'H1':>6} "
@@ -24,7 +24,7 @@ TABLE_HEADER = (
 
 @dataclass(frozen=True, slots=True)
 class GauntletArguments:
-    """The arguments of the command; players are named as in players/roster.py."""
+    """The arguments of the command; players are named as in players/factory.py."""
 
     game: str
     candidate: str

@@ -11,7 +11,7 @@ from ringrift_core.evaluation.matches.match import MatchResult, play_match
 from ringrift_core.evaluation.matches.variant_comparison import EloComparison, compare_players
 from ringrift_core.evaluation.openings import choose_openings
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import build_player
+from ringrift_core.players.factory import build_player
 
 PLAYER_SEED_SALT = 1  # added to the seed of the players, so that it differs from the seed of the openings
 

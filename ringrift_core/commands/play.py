@@ -15,9 +15,9 @@ from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.ply_descriptions import PASSES, describe_victory
 from ringrift_core.play.replay import game_limits, narrate_ply
+from ringrift_core.players.factory import build_player
 from ringrift_core.players.names import normalize_player
 from ringrift_core.players.player import Player
-from ringrift_core.players.roster import build_player
 
 
 class MoveChooser(Protocol):

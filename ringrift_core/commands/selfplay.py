@@ -16,8 +16,8 @@ from ringrift_core.commands.worker_processes import CUDA_DEVICE, SIGNAL_EXIT_BAS
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import OpponentSpec, SelfplaySpec, format_validation_error
+from ringrift_core.players.factory import load_evaluator
 from ringrift_core.players.names import NET_FREE_DIGESTS
-from ringrift_core.players.roster import load_evaluator
 from ringrift_core.storage import make_writable_folder
 from ringrift_core.system.capacity import usable_cores
 

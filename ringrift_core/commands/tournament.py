@@ -18,7 +18,7 @@ from ringrift_core.evaluation.ratings.leaderboard import (
 )
 from ringrift_core.evaluation.result_file import replace_unprintable
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import Agent, load_agent
+from ringrift_core.players.factory import Agent, load_agent
 from ringrift_core.registry import ModelRegistry
 
 BASELINES = ("random", "heuristic")

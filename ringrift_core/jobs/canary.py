@@ -16,8 +16,8 @@ from ringrift_core.jobs.latest_ratings import rate_recent_matches
 from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
 from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_stop_check
 from ringrift_core.jobs.spec import CanarySpec
+from ringrift_core.players.factory import Agent, load_agent
 from ringrift_core.players.names import BUILT_IN_PLAYERS
-from ringrift_core.players.roster import Agent, load_agent
 from ringrift_core.storage import make_writable_folder
 
 PURPOSE = "canary"  # recorded in the stored matches

@@ -18,7 +18,7 @@ from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
 from ringrift_core.jobs.runtime.gpu_priority import GpuPriorityLease
 from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_stop_check
 from ringrift_core.jobs.spec import TrialSpec
-from ringrift_core.players.roster import build_player_and_evaluator
+from ringrift_core.players.factory import build_player_and_evaluator
 from ringrift_core.training.run_folder import WINDOW_FILE
 from ringrift_core.training.window import read_window
 

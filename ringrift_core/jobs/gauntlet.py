@@ -35,7 +35,7 @@ from ringrift_core.jobs.runtime.device_reporter import DeviceReporter
 from ringrift_core.jobs.runtime.game_recording import record_games
 from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_stop_check
 from ringrift_core.jobs.spec import GauntletSpec
-from ringrift_core.players.roster import Agent, load_agent
+from ringrift_core.players.factory import Agent, load_agent
 from ringrift_core.storage import make_writable_folder
 
 CHUNKS_FILE = "chunks.jsonl"

@@ -19,7 +19,7 @@ from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_
 from ringrift_core.jobs.spec import RivalSpec, TrainingSpec
 from ringrift_core.jobs.training import train_on_rank
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
-from ringrift_core.players.roster import load_evaluator
+from ringrift_core.players.factory import load_evaluator
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import copy_atomic, exists, is_read_error, make_folder
 from ringrift_core.training.run_folder import RUN_FILE, WINDOW_FILE

@@ -27,8 +27,8 @@ from ringrift_core.jobs.runtime.job_control import EmitReport
 from ringrift_core.jobs.runtime.net_reloader import NetReloader
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.play.api_records import SeatInfo
+from ringrift_core.players.factory import NamedEvaluator, load_evaluator
 from ringrift_core.players.names import NET_FREE_DIGESTS
-from ringrift_core.players.roster import NamedEvaluator, load_evaluator
 from ringrift_core.search.gumbel import GumbelSettings
 from ringrift_core.selfplay.games_in_play import ConcurrentGameLimit, positions_per_game
 from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer

@@ -21,11 +21,11 @@ from ringrift_core.play.api_records import HintResponse
 from ringrift_core.play.game_file import SearchSummary
 from ringrift_core.play.replay import preview_turn, searched_plies, win_chance_by_seat
 from ringrift_core.play.winning_line import extend_winning_line
+from ringrift_core.players.difficulty_levels import LEVEL_PREFIX, find_level
+from ringrift_core.players.factory import NamedEvaluator, build_player, load_evaluator
 from ringrift_core.players.level_player import create_level_player
-from ringrift_core.players.levels import LEVEL_PREFIX, find_level
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_V1
 from ringrift_core.players.player import Player
-from ringrift_core.players.roster import NamedEvaluator, build_player, load_evaluator
 from ringrift_core.search.batched import BatchedSearch, RootResults
 from ringrift_core.search.findings import summarize_root
 from ringrift_core.search.limit import SearchLimit

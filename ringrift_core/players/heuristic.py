@@ -15,7 +15,7 @@ from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import jit
 from ringrift_core.game.state_vector import scratch_length
-from ringrift_core.players.kernels import features, heuristic
+from ringrift_core.players.kernels import features, one_ply
 from ringrift_core.search.evaluator import Evaluation, Positions
 
 
@@ -93,7 +93,7 @@ def score_positions(weights: FeatureWeights, positions: Positions) -> HeuristicS
     board = positions.board
     states = np.require(positions.states, np.int16, ("C", "W"))
     table = weights.to_array(positions.players)
-    heuristic.judge_decisions(
+    one_ply.judge_decisions(
         jit.as_kernel_arg(board.flat),
         jit.as_kernel_arg(states),
         jit.as_kernel_arg(positions.rows),
@@ -134,7 +134,7 @@ def values_after_best_move(
     """Values [k, players] of the positions, with the mover's value changed by what its best decision gains.
 
     The score of a decision is twice the mover's value minus the best and the mean value of its opponents
-    (kernels/heuristic.py), so half of the gain in score is added to the mover's value.
+    (kernels/one_ply.py), so half of the gain in score is added to the mover's value.
     """
     seat_values = values.astype(np.float64)
     rows = np.arange(len(seat_values))

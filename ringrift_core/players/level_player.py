@@ -8,7 +8,7 @@ from math import log
 import numpy as np
 
 from ringrift_core.game.batch import GameBatch, IntArray, RaggedIds
-from ringrift_core.players.levels import LEVEL_PREFIX, LEVEL_SEARCH, DifficultyLevel
+from ringrift_core.players.difficulty_levels import LEVEL_PREFIX, LEVEL_SEARCH, DifficultyLevel
 from ringrift_core.players.player import Player, argmax_legal_ids, to_positions
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search.evaluator import Evaluator, Float32Array

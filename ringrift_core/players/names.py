@@ -1,27 +1,74 @@
-"""Names and digests of the players that come with RingRift, for code that reads results and plays no games.
+"""Names and digests of the built-in players, and the parser of `NAME:EFFORT:OPTION=VALUE`. Loads no kernels.
 
-This module loads no kernels; roster.py creates the players themselves.
+This module loads no kernels; factory.py creates the players themselves.
 """
 
 import hashlib
 import os
 import re
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.levels import LEVEL_PREFIX
-from ringrift_core.players.search_options import parse_search_options
+from ringrift_core.players.difficulty_levels import LEVEL_PREFIX
+from ringrift_core.search.settings import NEWEST_SEARCH, AnySettings, default_settings
 from ringrift_core.text_normalization import normalize_keyword
 
+VERSION_OPTION = "search"
+HIDDEN_FIELDS = frozenset({"cache_entries"})  # have no effect on decisions
+INTEGER_MAX = 1024  # integer options size arrays
 HEURISTIC_V1_DIGEST = "f557dad18b93fabbf9f0d9075224837b52ac284a4c3d87456deb3afe19f7c6eb"
 UNIFORM_DIGEST = hashlib.sha256(b"uniform").hexdigest()  # of UniformEvaluator
 NET_FREE_DIGESTS = frozenset({HEURISTIC_V1_DIGEST, UNIFORM_DIGEST})  # evaluators that are not nets
 SIMS_MAX = 100_000
 SECONDS_MAX = 3600.0
 NET_SIMS = 64  # simulations per decision of nets in gauntlets, and wherever no number is given
+
+
+def parse_search_options(options: Sequence[str], default_version: int = NEWEST_SEARCH) -> AnySettings:
+    """The settings that `NAME=VALUE` texts select; RulesError for an unknown or repeated name, or an invalid value."""
+    values: dict[str, str] = {}
+    for name, _, value in (option.partition("=") for option in options):
+        if name in values:
+            raise InvalidArgumentError(f"the search option {name} is given twice")
+        values[name] = value
+    version = values.pop(VERSION_OPTION, str(default_version))
+    if version not in (versions := [str(number) for number in range(1, NEWEST_SEARCH + 1)]):
+        raise InvalidArgumentError(f"unknown search version {version!r}; choose {' or '.join(versions)}")
+    defaults = default_settings(int(version))
+    types = {name: kind for name, kind in type(defaults).__annotations__.items() if name in _option_values(defaults)}
+    changes: dict[str, Any] = {}
+    for name, value in values.items():
+        if name not in types:
+            raise InvalidArgumentError(
+                f"search version {version} has no option {name!r}; choose from {', '.join([VERSION_OPTION, *types])}"
+            )
+        changes[name] = _parse_number(name, value, is_integer=types[name] is int)
+    return replace(defaults, **changes)
+
+
+def format_search_options(settings: AnySettings) -> tuple[str, ...]:
+    """`NAME=VALUE` for each setting that differs from its version's default; equal settings give equal texts."""
+    defaults = _option_values(default_settings(settings.VERSION))
+    values = sorted(_option_values(settings).items())
+    return tuple(f"{name}={value}".removesuffix(".0") for name, value in values if value != defaults[name])
+
+
+def _option_values(settings: AnySettings) -> dict[str, float]:
+    return {name: value for name, value in asdict(settings).items() if name not in HIDDEN_FIELDS}
+
+
+def _parse_number(name: str, text: str, *, is_integer: bool) -> float:
+    try:
+        number = float(text)
+    except ValueError:
+        raise InvalidArgumentError(f"the search option {name} needs a number, not {text!r}") from None
+    if is_integer and not (number.is_integer() and number <= INTEGER_MAX):
+        raise InvalidArgumentError(f"the search option {name} needs a whole number up to {INTEGER_MAX}, not {text!r}")
+    return int(number) if is_integer else number
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +120,7 @@ class PlayerSpec(NamedTuple):
 
     name: str
     effort: int | float | None  # simulations (int) or seconds (float) per decision
-    options: tuple[str, ...]  # for search_options.py
+    options: tuple[str, ...]  # for names.py
 
 
 def normalize_player(text: str) -> str:

@@ -16,7 +16,7 @@ import numpy as np
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.kernel_cache import KernelSet, ensure_compiled
-from ringrift_core.players.roster import NamedEvaluator, load_evaluator
+from ringrift_core.players.factory import NamedEvaluator, load_evaluator
 from ringrift_core.selfplay.check import check_shard
 from ringrift_core.selfplay.columns import IntArray
 from ringrift_core.selfplay.merged_parts import find_merged_parts

@@ -19,8 +19,8 @@ from ringrift_core.game.state_vector import PHASE_CODES
 from ringrift_core.play.play_sessions import build_legal_ply
 from ringrift_core.play.replay import PHASES, build_board_shape
 from ringrift_core.play.winning_line import extend_winning_line
+from ringrift_core.players.factory import NamedEvaluator
 from ringrift_core.players.level_player import sample_plausible
-from ringrift_core.players.roster import NamedEvaluator
 from ringrift_core.search.limit import FIRST_SIMS
 from ringrift_core.search.settings import AnySettings, GumbelSettings, PuctSettings
 from ringrift_core.serving.orders import MoveSpec

@@ -12,8 +12,8 @@ from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.formats.checkpoint import parse_checkpoint
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator, all_finite
-from ringrift_core.players.levels import CHAMPION
-from ringrift_core.players.roster import NamedEvaluator, load_evaluator
+from ringrift_core.players.difficulty_levels import CHAMPION
+from ringrift_core.players.factory import NamedEvaluator, load_evaluator
 from ringrift_core.serving.orders import MoveSpec
 from ringrift_core.serving.records import ServedPlayer
 

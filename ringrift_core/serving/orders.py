@@ -5,7 +5,7 @@ from typing import Literal
 from pydantic import BaseModel
 
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.levels import CHAMPION, LEVEL_SEARCH, LEVELS, find_level
+from ringrift_core.players.difficulty_levels import CHAMPION, LEVEL_SEARCH, LEVELS, find_level
 from ringrift_core.players.names import EXPERT, EXPERT_ELOS, EXPERT_V1, NET_SIMS
 from ringrift_core.search.settings import NEWEST_SEARCH
 from ringrift_core.serving.records import MS_MAX, GamePlayers, MoveRequest, ServedPlayer, UnplayableError

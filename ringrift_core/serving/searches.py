@@ -12,8 +12,8 @@ import numpy as np
 
 from ringrift_core.game import Game
 from ringrift_core.game.batch import IntArray
-from ringrift_core.players.levels import LEVEL_SEARCH
-from ringrift_core.players.roster import NamedEvaluator
+from ringrift_core.players.difficulty_levels import LEVEL_SEARCH
+from ringrift_core.players.factory import NamedEvaluator
 from ringrift_core.search.batched import RootResults
 from ringrift_core.search.evaluator import Evaluator, Float32Array
 from ringrift_core.search.lines import RootBranch

@@ -39,8 +39,8 @@ from ringrift_core.evaluation.gate.gauntlet import GameGauntlet, GauntletOpponen
 from ringrift_core.evaluation.gate.thresholds import OpponentRole
 from ringrift_core.evaluation.matches.stored_match import MatchAgent
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.factory import Agent, load_agent
 from ringrift_core.players.player import HeuristicPlayer, RandomPlayer
-from ringrift_core.players.roster import Agent, load_agent
 from ringrift_core.registry.admission import admit_net
 from tests.commanded import StateBuilder
 from tests.exchange_files import FileHolder

@@ -15,8 +15,8 @@ from p2p.node import orchestrator
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs import selfplay
 from ringrift_core.jobs.__main__ import main as run_job
+from ringrift_core.players.factory import NamedEvaluator, load_evaluator
 from ringrift_core.players.names import NET_FREE_DIGESTS
-from ringrift_core.players.roster import NamedEvaluator, load_evaluator
 from ringrift_core.selfplay.shard import read_shard, write_columns, write_shard
 
 JOB = (sys.executable, "-m", "tests.soak.false_player", "job")

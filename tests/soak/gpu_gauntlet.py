@@ -46,7 +46,7 @@ def play(options: argparse.Namespace, folder: Path) -> Iterator[tuple[str, int, 
     from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
     from ringrift_core.nn.net import Net
     from ringrift_core.players import search_player
-    from ringrift_core.players.roster import load_agent
+    from ringrift_core.players.factory import load_agent
 
     inference.get_tuned_settings = lambda *_: RunSettings("fp16", BATCH, 0.0)
     if options.serial:

@@ -9,7 +9,7 @@ from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
-from ringrift_core.players.roster import load_evaluator
+from ringrift_core.players.factory import load_evaluator
 from ringrift_core.search.evaluator import Evaluation, Evaluator, Positions
 from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings
 

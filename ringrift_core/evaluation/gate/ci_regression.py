@@ -21,8 +21,8 @@ from ringrift_core.evaluation.matches.match import play_match
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.factory import Agent, load_agent
 from ringrift_core.players.names import NET_SIMS
-from ringrift_core.players.roster import Agent, load_agent
 
 
 class GateMode(StrEnum):

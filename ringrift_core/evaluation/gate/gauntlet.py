@@ -43,7 +43,7 @@ from ringrift_core.evaluation.matches.series import NO_HOOKS, MatchSeries, Serie
 from ringrift_core.evaluation.matches.stored_match import MatchAgent, fits_v1_format, write_match
 from ringrift_core.evaluation.openings import NEWEST_BOOK, Opening, OpeningBook
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import Agent, load_agent
+from ringrift_core.players.factory import Agent, load_agent
 from ringrift_core.search.settings import GumbelSettings
 from ringrift_core.storage import make_writable_folder
 

@@ -25,8 +25,8 @@ from ringrift_core.jobs.runtime.gpu_priority import pause_other_gpu_jobs
 from ringrift_core.nn.autotune.inference import choose_safe_dtype, random_positions
 from ringrift_core.nn.net_evaluator import NetEvaluator, split_positions
 from ringrift_core.nn.net_size import inference_cost
+from ringrift_core.players.factory import NamedEvaluator
 from ringrift_core.players.names import NET_SIMS
-from ringrift_core.players.roster import NamedEvaluator
 from ringrift_core.players.search_player import SearchPlayer
 
 TIMED_GAMES = 128  # searched at once while a CPU is timed, unless a net's batch is larger

@@ -16,7 +16,7 @@ from ringrift_core.evaluation.matches.stored_match import MatchAgent, StoredGame
 from ringrift_core.evaluation.openings import Opening, OpeningBook
 from ringrift_core.play.api_records import SeatInfo
 from ringrift_core.play.game_recorder import GameRecorder
-from ringrift_core.players.roster import Agent
+from ringrift_core.players.factory import Agent
 
 GPU_CHUNKS = 8  # played at once on a GPU: each of two nets then searches 256 games, not 32
 

@@ -18,7 +18,7 @@ from ringrift_core.evaluation.matches.match import play_match, to_stored_match
 from ringrift_core.evaluation.matches.stored_match import StoredMatch, read_rated_matches, write_match
 from ringrift_core.evaluation.openings import Opening, OpeningBook, choose_openings
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import Agent
+from ringrift_core.players.factory import Agent
 from ringrift_core.storage import make_writable_folder
 
 PURPOSE = "tournament"

@@ -11,7 +11,7 @@ from math import inf
 from time import monotonic
 
 from ringrift_core.jobs.runtime.job_control import EmitReport
-from ringrift_core.players.roster import NamedEvaluator
+from ringrift_core.players.factory import NamedEvaluator
 
 COMPILE_AFTER_S = 60.0  # shorter jobs would lose more time by compiling than they gain
 COMPILE_EVERY_S = 600.0  # between two checks: another job may have measured it, or the precision may have changed

@@ -12,7 +12,7 @@ from time import monotonic
 from ringrift_core.errors import InvalidArgumentError, RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import SelfplaySpec
-from ringrift_core.players.roster import NamedEvaluator, load_evaluator
+from ringrift_core.players.factory import NamedEvaluator, load_evaluator
 
 RETRY_S = 60.0  # after a net that could not be loaded, until the next attempt
 

@@ -10,8 +10,8 @@ from ringrift_core.game.rules.lines import next_on_axis
 from ringrift_core.game.rules.movement import first_obstacle
 from ringrift_core.game.rules.outcome import rings_to_win, territory_to_win
 from ringrift_core.game.rules.stacks import cap_height, height
+from ringrift_core.players.kernels.pocket_threats import can_set_up_pocket, count_closed_sides, has_pocket_threat
 from ringrift_core.players.kernels.regions import claim_after_leaving, open_direction_mask
-from ringrift_core.players.kernels.snares import can_set_up_pocket, count_closed_sides, has_pocket_threat
 
 # ---- places in `weights` ----
 ELIMINATED = 0  # rings credited to the seat
@@ -36,7 +36,7 @@ FROZEN = 18  # nothing in hand and no own stack that can act
 CLAIM_NEXT = 19  # cells and rings of the best region that the seat to act could claim
 CLAIM_LATER = 20  # the same for the other seats
 WALLS = 21  # square of the sides that are closed around each own stack
-SNARE_NEXT = 22  # stacks of the seat to act that can shut themselves in and claim the rest (snares.py)
+SNARE_NEXT = 22  # stacks of the seat to act that can shut themselves in and claim the rest (pocket_threats.py)
 SNARE_LATER = 23  # the same for other stacks
 NEAR_NEXT = 24  # stacks of the seat to act that are one move away from that
 NEAR_LATER = 25  # the same for other stacks

@@ -6,7 +6,7 @@ import msgspec
 import numpy as np
 
 from ringrift_core.errors import RulesError
-from ringrift_core.players.levels import CHAMPION
+from ringrift_core.players.difficulty_levels import CHAMPION
 from ringrift_core.players.names import EXPERT_V1
 from ringrift_core.serving.judges import EvaluatorCache
 from ringrift_core.serving.searches import SearchQuery, SearchResult

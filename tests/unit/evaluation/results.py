@@ -12,8 +12,8 @@ from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.factory import Agent, load_agent
 from ringrift_core.players.player import HeuristicPlayer, Player, RandomPlayer
-from ringrift_core.players.roster import Agent, load_agent
 
 NOW = datetime(2026, 1, 31, 12, tzinfo=UTC)
 

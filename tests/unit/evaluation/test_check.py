@@ -14,7 +14,7 @@ from ringrift_core.evaluation.gate.sprt import SprtOutcome
 from ringrift_core.evaluation.gate.thresholds import OpponentRole
 from ringrift_core.evaluation.matches.stored_match import BookRef, StoredMatch, read_match, write_match
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import load_agent
+from ringrift_core.players.factory import load_agent
 from tests.unit.evaluation.results import NOW, stored_match, strong
 
 

@@ -23,7 +23,7 @@ from ringrift_core.evaluation.ratings.learning_curve import (
 )
 from ringrift_core.evaluation.ratings.tally import tally_config
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import load_agent
+from ringrift_core.players.factory import load_agent
 from tests.unit.evaluation.tournaments import HEURISTIC, net, stored
 
 SVG = "{http://www.w3.org/2000/svg}"

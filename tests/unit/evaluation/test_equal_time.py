@@ -14,8 +14,8 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.runtime.gpu_priority import QUIET, GpuPriorityLease
 from ringrift_core.nn.backends import gpu_net
 from ringrift_core.nn.net_evaluator import NetEvaluator
+from ringrift_core.players.factory import BATCH, NamedEvaluator, load_evaluator
 from ringrift_core.players.player import RandomPlayer
-from ringrift_core.players.roster import BATCH, NamedEvaluator, load_evaluator
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search.evaluator import UniformEvaluator
 from tests.unit.nn.positions import random_net

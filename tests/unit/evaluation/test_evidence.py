@@ -19,9 +19,9 @@ from ringrift_core.evaluation.gate.thresholds import GateThresholds
 from ringrift_core.evaluation.matches.stored_match import StoredMatch, read_match, write_match
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.factory import Agent
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.player import RandomPlayer
-from ringrift_core.players.roster import Agent
 from ringrift_core.players.search_player import SearchPlayer
 from tests.unit.evaluation.results import NOW, strong, weak
 

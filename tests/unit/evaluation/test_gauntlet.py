@@ -22,7 +22,7 @@ from ringrift_core.evaluation.gate.thresholds import GateThresholds, OpponentRol
 from ringrift_core.evaluation.matches.stored_match import read_match, read_rated_matches
 from ringrift_core.evaluation.openings import OpeningBook
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import Agent, load_agent
+from ringrift_core.players.factory import Agent, load_agent
 from tests.unit.evaluation.results import NOW, IllegalMovePlayer, agent, strong, weak
 
 HEX = ConfigKey.parse("hex8_2p")

@@ -14,8 +14,8 @@ from ringrift_core.evaluation.gate.gauntlet import CHUNK_GAMES, join_chunks
 from ringrift_core.evaluation.matches.match import play_match
 from ringrift_core.evaluation.matches.series import MatchSeries
 from ringrift_core.evaluation.openings import OpeningBook
+from ringrift_core.players.factory import Agent, NamedEvaluator
 from ringrift_core.players.heuristic import HeuristicEvaluator
-from ringrift_core.players.roster import Agent, NamedEvaluator
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search import puct
 from ringrift_core.search.evaluator import Evaluation, Positions

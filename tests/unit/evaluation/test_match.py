@@ -12,8 +12,8 @@ from ringrift_core.evaluation.openings import OpeningBook, random_openings
 from ringrift_core.game import Game, GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.factory import load_agent
 from ringrift_core.players.player import GreedyPlayer, Player, RandomPlayer
-from ringrift_core.players.roster import load_agent
 from tests.unit.evaluation.results import IllegalMovePlayer
 
 

@@ -21,7 +21,7 @@ from ringrift_core.evaluation.gate.ci_regression import (
 )
 from ringrift_core.evaluation.gate.thresholds import GateThresholds
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.players.roster import load_agent
+from ringrift_core.players.factory import load_agent
 
 MATCH = FixedMatch("hex8_2p", "heuristic", "random", 100, 0.5)
 

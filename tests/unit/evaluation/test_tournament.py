@@ -10,7 +10,7 @@ from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.matches.stored_match import StoredMatch, read_rated_matches, write_match
 from ringrift_core.evaluation.matches.tournament import Tournament, play_tournament
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import load_agent
+from ringrift_core.players.factory import load_agent
 
 HEX2 = ConfigKey("hex8", 2)
 

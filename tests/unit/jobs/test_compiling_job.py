@@ -9,7 +9,7 @@ from ringrift_core.nn.autotune import result_cache, torch_compile
 from ringrift_core.nn.autotune.inference import make_evaluator, random_positions
 from ringrift_core.nn.autotune.speed_measurement import RunSettings
 from ringrift_core.nn.net_evaluator import NetEvaluator
-from ringrift_core.players.roster import NamedEvaluator
+from ringrift_core.players.factory import NamedEvaluator
 from tests.unit.nn.positions import random_net
 from tests.unit.nn.timed_card import CARD, plug_in
 

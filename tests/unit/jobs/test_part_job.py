@@ -15,7 +15,7 @@ from ringrift_core.evaluation.matches.stored_match import read_match
 from ringrift_core.jobs import gauntlet as job
 from ringrift_core.jobs.gauntlet_part import run_gauntlet_part
 from ringrift_core.jobs.spec import GauntletPartSpec
-from ringrift_core.players.roster import NamedEvaluator
+from ringrift_core.players.factory import NamedEvaluator
 from tests.unit.jobs.test_gauntlet_job import games_of, outcome, play, spec
 
 

@@ -15,7 +15,7 @@ from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, Search
 from ringrift_core.evaluation.gate.sprt import Sprt
 from ringrift_core.evaluation.gate.thresholds import GateThresholds, OpponentRole, candidate_alpha, matchup_rules
 from ringrift_core.evaluation.matches.stored_match import BookRef
-from ringrift_core.players.roster import load_agent
+from ringrift_core.players.factory import load_agent
 from tests.commanded import GAME, KEY, NODE, START, StateBuilder, add_net_command
 from tests.sim.hidden_strengths import net_agent, told_row
 

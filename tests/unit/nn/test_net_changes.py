@@ -17,8 +17,8 @@ from ringrift_core.nn.backends import compiled_trunk, gpu_net
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.weight_transfer import upgrade_net_version
+from ringrift_core.players.factory import NamedEvaluator
 from ringrift_core.players.names import EXPERT_V1, expert_net_path
-from ringrift_core.players.roster import NamedEvaluator
 from tests.unit.nn.cpu_as_gpu import CpuAsGpu
 from tests.unit.nn.positions import random_net
 

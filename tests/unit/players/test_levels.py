@@ -14,11 +14,11 @@ from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.nn.weight_transfer import adapt_net
+from ringrift_core.players.difficulty_levels import LEVELS
+from ringrift_core.players.factory import build_player, load_agent
 from ringrift_core.players.level_player import sample_plausible
-from ringrift_core.players.levels import LEVELS
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT_ELOS, expert_net_path
 from ringrift_core.players.player import PolicyPlayer
-from ringrift_core.players.roster import build_player, load_agent
 
 KEY = ConfigKey.parse("hex8_2p")
 

@@ -12,8 +12,8 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.formats.checkpoint import save_checkpoint
 from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
+from ringrift_core.players.factory import build_player, load_agent
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
-from ringrift_core.players.roster import build_player, load_agent
 
 HEX = ConfigKey.parse("hex8_2p")
 

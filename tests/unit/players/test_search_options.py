@@ -5,8 +5,8 @@ import pytest
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.matches.stored_match import MatchAgent
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.factory import load_agent
 from ringrift_core.players.names import parse_player
-from ringrift_core.players.roster import load_agent
 from ringrift_core.search.settings import PuctSettings
 
 

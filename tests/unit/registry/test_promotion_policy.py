@@ -30,7 +30,7 @@ from ringrift_core.evaluation.gate.thresholds import (
 from ringrift_core.evaluation.matches.stored_match import BookRef, MatchAgent
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.players.roster import load_agent
+from ringrift_core.players.factory import load_agent
 from ringrift_core.registry.promotion_policy import PresentState, PromotionKind, PromotionPolicy
 from tests.unit.evaluation.results import NOW
 

@@ -3,7 +3,7 @@
 The name of an evaluator is `random`, `heuristic`, `expert`, `expert-v1` or the path of a checkpoint. The name of a
 player is one of these, `greedy`, `beginner`, `casual`, a level such as `level:advanced`, or an evaluator followed by
 `:N` for a search with N simulations, `:0` for its policy alone, or `:Ns` for a search of N seconds. Search options may
-follow (search_options.py). These searches have no noise. torch is imported only to load a checkpoint.
+follow (names.py). These searches have no noise. torch is imported only to load a checkpoint.
 """
 
 import hashlib
@@ -17,9 +17,9 @@ import numpy as np
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.matches.stored_match import MatchAgent
 from ringrift_core.game.config_key import ConfigKey
+from ringrift_core.players.difficulty_levels import LEVEL_PREFIX, find_level
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.level_player import create_level_player
-from ringrift_core.players.levels import LEVEL_PREFIX, find_level
 from ringrift_core.players.names import (
     BUILT_IN_PLAYERS,
     EXPERT_V1,
@@ -28,8 +28,10 @@ from ringrift_core.players.names import (
     NET_SIMS,
     UNIFORM_DIGEST,
     expert_net_path,
+    format_search_options,
     normalize_player,
     parse_player,
+    parse_search_options,
     require_net_file,
 )
 from ringrift_core.players.names import SECONDS_MAX as SECONDS_MAX  # noqa: PLC0414 - released under this module
@@ -42,7 +44,6 @@ from ringrift_core.players.player import (
     PolicyPlayer,
     RandomPlayer,
 )
-from ringrift_core.players.search_options import format_search_options, parse_search_options
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search.evaluator import Evaluator, UniformEvaluator, runs_on_gpu
 from ringrift_core.search.settings import NEWEST_SEARCH
