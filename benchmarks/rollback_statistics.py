@@ -18,6 +18,7 @@ import numpy.typing as npt
 from scipy.stats import beta
 
 from ringrift_core.evaluation.elo_conversion import win_rate_after_drop
+from ringrift_core.registry.betting_test import STAKES, FloatArray, log_capital_factors, log_evidence, mean_lower_bound
 from ringrift_core.registry.rollback_policy import (
     ALPHA_BASELINES,
     ERROR_BUDGET,
@@ -26,7 +27,6 @@ from ringrift_core.registry.rollback_policy import (
     RollbackThresholds,
     open_windows,
 )
-from ringrift_core.registry.wager import STAKES, FloatArray, log_capital_factors, log_evidence, mean_lower_bound
 
 HOURS = 720
 GAMES_PER_HOUR = 16

@@ -25,8 +25,8 @@ from p2p.transport.server.error_responses import Handler
 from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef, hash_file_chunks
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.registry.admission import AdmittedNet
 from ringrift_core.registry.model_version import ModelVersion, Stage
+from ringrift_core.registry.net_admission import AdmittedNet
 from ringrift_core.selfplay.manifest import (
     ARRAYS_SUFFIX,
     MANIFEST_SUFFIX,

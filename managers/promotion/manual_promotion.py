@@ -35,7 +35,7 @@ from managers.state.reducers.apply import derive_seed
 from ringrift_core.errors import InvalidArgumentError, RingriftError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import PromotionPolicy
-from ringrift_core.registry.admission import AdmittedNet
+from ringrift_core.registry.net_admission import AdmittedNet
 
 REQUESTS_MAX = 8  # that are not done
 REFUSED_MAX = 100  # that are remembered

@@ -23,8 +23,8 @@ from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.formats.file_detection import needs_conversion, read_net_version
 from ringrift_core.players.names import EXPERT, expert_net_path
-from ringrift_core.registry.admission import ADAPT, RECHECK, AdmittedNet, admit_verified
 from ringrift_core.registry.model_files import SIZE_MAX, file_sha256
+from ringrift_core.registry.net_admission import ADAPT, RECHECK, AdmittedNet, admit_verified
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.registry")
 VERSION = re.compile("versions/([0-9a-f]{64})[.]pth")  # a net of the registry, below `models/`

@@ -9,7 +9,7 @@ from managers.state.records.learners import Learner
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.registry import ModelRegistry, RollbackEvent, Stage
-from ringrift_core.registry.numbering import VersionNumbering, read_numbering, write_numbering
+from ringrift_core.registry.version_numbering import VersionNumbering, read_numbering, write_numbering
 
 DIGEST_DIGITS = 16  # digits of a digest in messages
 

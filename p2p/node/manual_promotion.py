@@ -42,7 +42,7 @@ from p2p.transport.server.error_responses import RequestError
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import EXPERT, expert_net_path, normalize_player, require_net_file
-from ringrift_core.registry.admission import admit_net, admit_verified
+from ringrift_core.registry.net_admission import admit_net, admit_verified
 from ringrift_core.storage import make_folder
 
 CONFLICT = "conflict"  # error code of a node that is asked to distribute a net that is not champion

@@ -1,4 +1,4 @@
-"""The canary job: plays the net in production against other players; registry/canary.py evaluates the results.
+"""The canary job: plays the net in production against other players; registry/canary_observations.py evaluates the results.
 
 Openings are drawn without replacement: canaries with the same seed and different numbers play different openings
 against the same opponent, until the book is used up.

@@ -6,7 +6,6 @@ Open first: model_registry.py.
 """
 
 from ringrift_core.registry.alert_rules import create_rollback_alert_rules
-from ringrift_core.registry.history import RollbackEvent, read_history, write_history
 from ringrift_core.registry.model_registry import ModelRegistry
 from ringrift_core.registry.model_version import Fault, Finding, Lineage, Measured, ModelVersion, Stage, Transition
 from ringrift_core.registry.promotion_policy import (
@@ -14,6 +13,7 @@ from ringrift_core.registry.promotion_policy import (
     PromotionDecision,
     PromotionPolicy,
 )
+from ringrift_core.registry.rollback_history import RollbackEvent, read_history, write_history
 from ringrift_core.registry.rollback_policy import (
     Action,
     Baseline,

@@ -19,8 +19,8 @@ from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.nn.formats.checkpoint_metadata import NetDescription, parse_description, parse_zip_comment
 from ringrift_core.nn.formats.file_detection import needs_conversion
-from ringrift_core.registry.findings import find_faults
 from ringrift_core.registry.index import PendingInstall, RegistryIndex, RegistryTables
+from ringrift_core.registry.integrity_check import find_faults
 from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles, file_sha256, has_content
 from ringrift_core.registry.model_version import (
     LEGAL_TRANSITIONS,

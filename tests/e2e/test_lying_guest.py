@@ -41,7 +41,7 @@ from ringrift_core.evaluation.matches.stored_match import MatchAgent
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import Agent, load_agent
 from ringrift_core.players.player import HeuristicPlayer, RandomPlayer
-from ringrift_core.registry.admission import admit_net
+from ringrift_core.registry.net_admission import admit_net
 from tests.commanded import StateBuilder
 from tests.exchange_files import FileHolder
 from tests.mesh_cluster import SETTINGS, ProcessCluster

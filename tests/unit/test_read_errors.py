@@ -27,7 +27,7 @@ from ringrift_core.jobs.gauntlet_verification import run_verification
 from ringrift_core.jobs.latest_ratings import rate_recent_matches
 from ringrift_core.jobs.net_size_contest import is_net_of_size
 from ringrift_core.jobs.spec import GauntletSpec
-from ringrift_core.registry.history import read_history
+from ringrift_core.registry.rollback_history import read_history
 from ringrift_core.selfplay.reading import ShardReadRequest
 from ringrift_core.selfplay.shard_folder import list_abandoned_files
 from ringrift_core.selfplay.shard_index import ShardIndex

@@ -16,7 +16,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.canary import draw_fresh_openings, run_canary
 from ringrift_core.jobs.spec import CanarySpec
 from ringrift_core.players.names import BUILT_IN_PLAYERS, HEURISTIC_V1_DIGEST
-from ringrift_core.registry.canary import Baseline, CanaryBlock, Observations
+from ringrift_core.registry.canary_observations import Baseline, CanaryBlock, Observations
 
 
 def spec(folder: Path, **changes: Any) -> CanarySpec:

@@ -7,8 +7,8 @@ import pytest
 from pydantic import ValidationError
 
 from ringrift_core.errors import StorageError
-from ringrift_core.registry import history
-from ringrift_core.registry.history import RollbackEvent, format_history_json, read_history, write_history
+from ringrift_core.registry import rollback_history
+from ringrift_core.registry.rollback_history import RollbackEvent, format_history_json, read_history, write_history
 from ringrift_core.registry.rollback_policy import Trigger
 from tests.unit.registry.nets import NOW
 
@@ -64,7 +64,7 @@ def test_what_is_written_is_read(tmp_path):
 
 
 def test_only_the_newest_are_kept(monkeypatch):
-    monkeypatch.setattr(history, "ENTRIES_MAX", 2)
+    monkeypatch.setattr(rollback_history, "ENTRIES_MAX", 2)
     assert [entry["reason"] for entry in json.loads(format_history_json(map(event, range(5))))] == [
         "number 4",
         "number 3",

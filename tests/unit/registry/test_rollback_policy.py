@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.registry.canary import Baseline, CanaryBlock, JobReport, Observations
+from ringrift_core.registry.canary_observations import Baseline, CanaryBlock, JobReport, Observations
 from ringrift_core.registry.rollback_policy import (
     ERROR_BUDGET,
     MONTH_H,

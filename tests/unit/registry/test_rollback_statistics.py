@@ -9,9 +9,9 @@ from benchmarks import rollback_statistics as simulation
 from benchmarks.rollback_statistics import ANCHORS, EDGE, SOUND, StrengthDrop, failure_hours, simulate, trigger_hours
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import rollback_policy
-from ringrift_core.registry.canary import Baseline, CanaryBlock, JobReport, Observations
+from ringrift_core.registry.betting_test import mean_lower_bound
+from ringrift_core.registry.canary_observations import Baseline, CanaryBlock, JobReport, Observations
 from ringrift_core.registry.rollback_policy import ALPHA_BASELINES, RollbackPolicy
-from ringrift_core.registry.wager import mean_lower_bound
 from tests.unit.registry.nets import HOUR, NOW
 
 MODEL = "a" * 64

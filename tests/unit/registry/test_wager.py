@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate, win_rate_after_drop, win_rate_to_elo
-from ringrift_core.registry.wager import STAKES, log_capital, log_capital_factors, log_evidence, mean_lower_bound
+from ringrift_core.registry.betting_test import STAKES, log_capital, log_capital_factors, log_evidence, mean_lower_bound
 
 SHARES = st.floats(0.01, 0.99)
 

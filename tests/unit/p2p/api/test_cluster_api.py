@@ -10,7 +10,7 @@ from managers.events.transition_events import derive_events
 from managers.state.commands import Drain, Fail, HaltAll, Join
 from p2p.api.public.elo_and_config import ResultCache
 from ringrift_core.config.catalog import all_settings
-from ringrift_core.registry.admission import admit_net
+from ringrift_core.registry.net_admission import admit_net
 from tests.commanded import GAME, KEY, NODE, digest, rollback, single_node
 from tests.http_door import SETTINGS, Client, FakeFacade, build_server_parts, run_with_client
 from tests.unit.registry.nets import NOW, family

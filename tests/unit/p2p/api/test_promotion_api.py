@@ -26,8 +26,8 @@ from p2p.api.server import build_route_defs
 from p2p.transport.server.error_responses import error_middleware
 from ringrift_core.config.schema import Settings
 from ringrift_core.players.names import expert_net_path
-from ringrift_core.registry.admission import admit_net
 from ringrift_core.registry.model_files import file_sha256
+from ringrift_core.registry.net_admission import admit_net
 from tests.commanded import GAME, KEY, START, add_net_command
 from tests.lone_node import build_facade, lone_pipeline
 from tests.unit.registry.nets import NOW, SavedNet, family
