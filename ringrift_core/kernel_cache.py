@@ -38,7 +38,13 @@ from ringrift_core.nn.kernels import (
 )
 from ringrift_core.nn.tactics.kernels import observe  # noqa: F401
 from ringrift_core.players.kernels import one_ply  # noqa: F401
-from ringrift_core.search.kernels import graph_batches, graph_results, simulate, turn_solver, winning_turn  # noqa: F401
+from ringrift_core.search.kernels import (
+    graph_batches,  # noqa: F401
+    graph_results,  # noqa: F401
+    tree_search,  # noqa: F401
+    turn_solver,  # noqa: F401
+    winning_turn,  # noqa: F401
+)
 from ringrift_core.selfplay.kernels import replay  # noqa: F401
 
 FIRST_GAMES = (

@@ -23,9 +23,9 @@ from ringrift_core.game.batch import Int16Array, IntArray, RaggedIds
 from ringrift_core.players.heuristic import HEURISTIC_V1, score_positions
 from ringrift_core.players.player import to_positions
 from ringrift_core.search.evaluator import Evaluator
-from ringrift_core.search.lines import RootBranch
+from ringrift_core.search.factory import create_search
+from ringrift_core.search.principal_variation import RootBranch
 from ringrift_core.search.settings import NEWEST_SEARCH, GumbelSettings, default_settings
-from ringrift_core.search.versions import create_search
 
 VISIT_SHARE_MIN = 0.4  # of the most visits: with this many a decision was among the last four that the search compared
 TIE_REGRET = 0.01  # in win probability; up to this a decision is as good as the best one, whatever its visits

@@ -29,7 +29,7 @@ from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
-from ringrift_core.search.noisy_evaluator import NoisyEvaluator
+from ringrift_core.search.evaluator import NoisyEvaluator
 from ringrift_core.search.settings import NEWEST_SEARCH
 from ringrift_core.storage import is_read_error
 

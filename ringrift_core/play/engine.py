@@ -26,11 +26,10 @@ from ringrift_core.players.factory import NamedEvaluator, build_player, load_eva
 from ringrift_core.players.level_player import create_level_player
 from ringrift_core.players.names import BUILT_IN_PLAYERS, EXPERT, EXPERT_V1
 from ringrift_core.players.player import Player
-from ringrift_core.search.batched import BatchedSearch, RootResults
-from ringrift_core.search.findings import summarize_root
-from ringrift_core.search.limit import SearchLimit
+from ringrift_core.search.batched import BatchedSearch, RootResults, summarize_root
+from ringrift_core.search.factory import create_search
+from ringrift_core.search.search_limit import SearchLimit
 from ringrift_core.search.settings import PuctSettings
-from ringrift_core.search.versions import create_search
 
 CACHED_EVALUATORS_MAX = 4
 SETTINGS = PuctSettings(early_stop=0)  # people see the chances, which still improve when the best decision is clear

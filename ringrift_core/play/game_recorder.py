@@ -13,7 +13,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.play.api_records import GameKind, SeatInfo
 from ringrift_core.play.game_file import GAME_FORMAT, LIVE, game_file_path, new_game_id, prune_oldest_games, write_game
-from ringrift_core.search.findings import RootSummary
+from ringrift_core.search.batched import RootSummary
 
 WRITE_INTERVAL_S = 1.0  # between two writes of the game that is played
 TIME_SHARE_MAX = 0.002  # of the time that these writes may take

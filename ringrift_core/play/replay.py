@@ -153,7 +153,7 @@ def narrate_ply(board: Board, text: str, before: StateVector, after: StateVector
 
 
 def preview_turn(start: Game, line: Iterable[int]) -> list[PlyDetails]:
-    """The plies of the present turn that do something, as far as a line of a search (search/lines.py) shows them."""
+    """The plies of the present turn that do something, as far as a line of a search (search/principal_variation.py) shows them."""
     replay = GameReplay(start)
     for action_id in line:
         replay.decide(action_id)

@@ -6,7 +6,7 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.search.kernels.bitboard import CELLS
 from ringrift_core.search.kernels.graph_proofs import EFFORT_MAX, LARGE_BOARD_DIVISOR, MID_TURN_FACTOR
-from ringrift_core.search.lines import RootBranch
+from ringrift_core.search.principal_variation import RootBranch
 from ringrift_core.search.turn_solver import can_win_this_turn
 
 EFFORT_DIVISORS = (256, 16, 1)  # low efforts come first: they are fast, and find the short wins

@@ -8,12 +8,11 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.players.player import is_in_first_turns
-from ringrift_core.search.batched import BatchedSearch
+from ringrift_core.search.batched import BatchedSearch, RootSummary, summarize_root
 from ringrift_core.search.evaluator import Evaluator, runs_on_gpu
-from ringrift_core.search.findings import RootSummary, summarize_root
-from ringrift_core.search.limit import SearchLimit
+from ringrift_core.search.factory import create_search
+from ringrift_core.search.search_limit import SearchLimit
 from ringrift_core.search.settings import NEWEST_SEARCH, AnySettings, default_settings
-from ringrift_core.search.versions import create_search
 
 SLOTS_MAX = 256  # games searched at once
 GPU_SLOTS_MAX = 512  # the same on a GPU: all games that a series plays at once there

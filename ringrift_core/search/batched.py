@@ -1,6 +1,6 @@
-"""BatchedSearch: searches many games at once, so that an evaluator gets their positions in batches.
+"""BatchedSearch, which searches many games at once so that an evaluator gets batches, and its results.
 
-    search = create_search(board, players, slots, PuctSettings())
+search = create_search(board, players, slots, PuctSettings())
     search.begin(slots, states, budgets, seeds)
     while len(positions := search.collect(slots)):
         search.feed(evaluator.evaluate(positions))
@@ -24,13 +24,14 @@ from ringrift_core.game.rules import jit
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.game.state_vector import scratch_length, state_length
 from ringrift_core.search.evaluator import Evaluation, Evaluator, Float32Array, Positions
-from ringrift_core.search.kernels import simulate, tree
-from ringrift_core.search.kernels.cache import EvaluationCache
+from ringrift_core.search.kernels import tree, tree_search
+from ringrift_core.search.kernels.evaluation_cache import EvaluationCache
 from ringrift_core.search.kernels.graph_search import EXCLUDED_LOGIT
-from ringrift_core.search.lines import RootBranch
+from ringrift_core.search.principal_variation import RootBranch
 
 NUMBER_MAX = 1 << 31  # nodes and choices are numbered in 32 bits
 NOT_STARTED = -1
+SUMMARY_DECISIONS = 8  # decisions that are kept
 
 
 @dataclass(frozen=True, slots=True)
@@ -228,7 +229,7 @@ class BatchedSearch(ABC):
         rows = np.array(states, np.int16)  # a copy, since the kernel is compiled for writable arrays
         counts = np.zeros(k, np.int64)
         arrays = (jit.as_kernel_arg(array) for array in (rows, self._w, self._out, counts))
-        if simulate.least_choice(self._g, *arrays) < 2:
+        if tree_search.least_choice(self._g, *arrays) < 2:
             raise InvalidArgumentError(
                 "a search needs a position with a choice: play forced decisions first, and do not search a "
                 "finished game"
@@ -276,3 +277,23 @@ def allocate_cache(entries: int, logits: int) -> EvaluationCache:
         np.zeros(1, np.int64),
     )
     return EvaluationCache(*(jit.as_kernel_arg(array) for array in arrays))
+
+
+@dataclass(frozen=True, slots=True)
+class RootSummary:
+    """The values of a root and the decisions with the most visits."""
+
+    values: list[float]  # win probability by agent
+    top: list[tuple[int, float, int]]  # id, prior, visits; most visits first
+
+
+def summarize_root(search: BatchedSearch, roots: RootResults, i: int, slot: int) -> RootSummary:
+    """What the search in `slot` found, whose results are number `i` of `roots`."""
+    first, last = roots.legal.offsets[i : i + 2]
+    visits, prior = roots.visits[first:last], search.prior(slot)
+    order = np.lexsort((-prior, -visits))[:SUMMARY_DECISIONS]
+    ids = roots.legal.ids[first:last]
+    return RootSummary(
+        [round(float(value), 4) for value in roots.values[i]],
+        [(int(ids[it]), round(float(prior[it]), 4), int(visits[it])) for it in order],
+    )

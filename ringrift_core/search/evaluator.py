@@ -1,4 +1,4 @@
-"""The interface through which the search has positions evaluated, by a net, a heuristic or uniformly."""
+"""The interface through which the search has positions evaluated, with a uniform and a noisy evaluator."""
 
 from dataclasses import dataclass
 from typing import Protocol
@@ -59,3 +59,19 @@ class UniformEvaluator:
             np.zeros(len(positions.legal.ids), np.float32),
             np.full((len(positions), positions.players), 1 / positions.players, np.float32),
         )
+
+
+@dataclass(frozen=True, slots=True)
+class NoisyEvaluator:
+    """Adds Gaussian noise with standard deviation `sigma` to the policy and value logits of an evaluator."""
+
+    evaluator: Evaluator
+    sigma: float
+    rng: np.random.Generator
+
+    def evaluate(self, positions: Positions) -> Evaluation:
+        """Evaluate the positions, with new noise each time."""
+        exact = self.evaluator.evaluate(positions)
+        logits = exact.logits + self.sigma * self.rng.standard_normal(exact.logits.shape, np.float32)
+        odds = exact.values * np.exp(self.sigma * self.rng.standard_normal(exact.values.shape, np.float32))
+        return Evaluation(logits, odds / odds.sum(1, keepdims=True))

@@ -18,9 +18,9 @@ from ringrift_core.game.rules import jit
 from ringrift_core.game.state_vector import state_length
 from ringrift_core.search.batched import NUMBER_MAX, BatchedSearch, RootResults, SearchCounters, allocate_cache
 from ringrift_core.search.evaluator import Float32Array
-from ringrift_core.search.kernels import simulate, tree
-from ringrift_core.search.kernels.choices import KEPT_SHARE
-from ringrift_core.search.lines import RootBranch, extract_branches
+from ringrift_core.search.kernels import tree, tree_search
+from ringrift_core.search.kernels.tree_choices import KEPT_SHARE
+from ringrift_core.search.principal_variation import RootBranch, extract_branches
 from ringrift_core.search.settings import GumbelSettings
 
 __all__ = ["GumbelSearch", "GumbelSettings", "RootResults", "SearchCounters"]
@@ -75,13 +75,13 @@ class GumbelSearch(BatchedSearch):
         offsets = np.zeros(k + 1, np.int64)
         np.cumsum(self._trees["node"][slots, 0, tree.COUNT], out=offsets[1:])
         ids: Uint16Array = np.zeros(offsets[-1], np.uint16)
-        simulate.gather_ids(self._tree, jit.as_kernel_arg(slots), jit.as_kernel_arg(ids))
+        tree_search.gather_ids(self._tree, jit.as_kernel_arg(slots), jit.as_kernel_arg(ids))
         target, visits = np.zeros(offsets[-1], np.float32), np.zeros(offsets[-1], np.int64)
         values = np.zeros((k, tree.AGENTS_MAX), np.float32)
         surprise = np.zeros(k, np.float32)
         best, drawn = np.zeros(k, np.int64), np.zeros(k, np.int64)
         arrays = (slots, offsets, target, visits, values, surprise, best, drawn)
-        simulate.read_roots(self._tree, *(jit.as_kernel_arg(array) for array in arrays))
+        tree_search.read_roots(self._tree, *(jit.as_kernel_arg(array) for array in arrays))
         values = values[:, : self.players].copy()
         return RootResults(
             RaggedIds(ids, offsets),
@@ -119,7 +119,7 @@ class GumbelSearch(BatchedSearch):
 
     def _collect_leaves(self, slots: IntArray) -> int:
         arrays = (slots, self._w, self._out, self._ids, self._leaves, self._offsets)
-        return int(simulate.collect(self._g, self._tree, *(jit.as_kernel_arg(array) for array in arrays)))
+        return int(tree_search.collect(self._g, self._tree, *(jit.as_kernel_arg(array) for array in arrays)))
 
     def _feed_leaves(self, logits: Float32Array, values: Float32Array) -> None:
         arrays = (
@@ -130,7 +130,7 @@ class GumbelSearch(BatchedSearch):
             logits,
             values,
         )
-        simulate.feed(self._tree, *(jit.as_kernel_arg(array) for array in arrays))
+        tree_search.feed(self._tree, *(jit.as_kernel_arg(array) for array in arrays))
 
     def _count_distinct_positions(self, slots: IntArray) -> IntArray:
         """Number of distinct positions in the tree of each slot."""

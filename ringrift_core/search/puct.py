@@ -21,7 +21,7 @@ from ringrift_core.search.kernels import tree
 from ringrift_core.search.kernels.graph_batches import PREFETCH_MAX, collect_leaves, feed_leaves
 from ringrift_core.search.kernels.graph_proofs import EFFORT_MAX, MID_TURN_FACTOR, SharedArrays
 from ringrift_core.search.kernels.graph_results import read_results
-from ringrift_core.search.lines import RootBranch
+from ringrift_core.search.principal_variation import RootBranch
 from ringrift_core.search.settings import PuctSettings
 from ringrift_core.search.turn_solver import allocate_solver
 

@@ -20,11 +20,10 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.batch import GameBatch, Uint16Array
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
-from ringrift_core.search.evaluator import Evaluator, Float32Array
-from ringrift_core.search.noisy_evaluator import NoisyEvaluator
+from ringrift_core.search.evaluator import Evaluator, Float32Array, NoisyEvaluator
+from ringrift_core.search.factory import create_search
 from ringrift_core.search.settings import AnySettings, GumbelSettings, default_settings
-from ringrift_core.search.versions import create_search
-from ringrift_core.search.winning_turn import can_find_wins, override_with_wins
+from ringrift_core.search.turn_solver import can_find_wins, override_with_wins
 from ringrift_core.selfplay.columns import IntArray, counts_to_offsets, dequantize_policy, quantize_policy
 from ringrift_core.selfplay.played_game import FULL, OPENING
 from ringrift_core.selfplay.samples import Samples

@@ -15,12 +15,11 @@ from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules.playout import LEHMER_MODULUS
 from ringrift_core.play.game_recorder import GameRecorder
-from ringrift_core.search.batched import RootResults
+from ringrift_core.search.batched import RootResults, summarize_root
 from ringrift_core.search.evaluator import Evaluator, Float32Array
-from ringrift_core.search.findings import summarize_root
+from ringrift_core.search.factory import create_search
 from ringrift_core.search.settings import AnySettings, GumbelSettings
-from ringrift_core.search.versions import create_search
-from ringrift_core.search.winning_turn import override_with_wins
+from ringrift_core.search.turn_solver import override_with_wins
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING, GameEnding, PlayedGame
 from ringrift_core.selfplay.unfinished import placeholder_ending, replay_unfinished
 

@@ -21,7 +21,7 @@ from ringrift_core.play.replay import PHASES, build_board_shape
 from ringrift_core.play.winning_line import extend_winning_line
 from ringrift_core.players.factory import NamedEvaluator
 from ringrift_core.players.level_player import sample_plausible
-from ringrift_core.search.limit import FIRST_SIMS
+from ringrift_core.search.search_limit import FIRST_SIMS
 from ringrift_core.search.settings import AnySettings, GumbelSettings, PuctSettings
 from ringrift_core.serving.orders import MoveSpec
 from ringrift_core.serving.records import (

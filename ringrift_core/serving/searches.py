@@ -16,9 +16,9 @@ from ringrift_core.players.difficulty_levels import LEVEL_SEARCH
 from ringrift_core.players.factory import NamedEvaluator
 from ringrift_core.search.batched import RootResults
 from ringrift_core.search.evaluator import Evaluator, Float32Array
-from ringrift_core.search.lines import RootBranch
+from ringrift_core.search.factory import create_search
+from ringrift_core.search.principal_variation import RootBranch
 from ringrift_core.search.settings import AnySettings, GumbelSettings, default_settings
-from ringrift_core.search.versions import create_search
 from ringrift_core.serving.records import SIMS_MAX
 
 SLOTS = {0: 128, 256: 128, SIMS_MAX: 16}  # of a lane, by its longest search in simulations

@@ -12,9 +12,8 @@ from ringrift_core.game import Board, GameBatch
 from ringrift_core.game.rules import jit
 from ringrift_core.game.rules.phases import list_legal
 from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings
-from ringrift_core.search.kernels import simulate
-from ringrift_core.search.turn_solver import solve_positions
-from ringrift_core.search.winning_turn import winning_decisions
+from ringrift_core.search.kernels import tree_search
+from ringrift_core.search.turn_solver import solve_positions, winning_decisions
 from tests.property.random_games import guard_kernels
 from tests.unit.search.judges import HashEvaluator, late_states, middle_states
 from tests.unit.search.test_puct import make_batch, run
@@ -49,5 +48,5 @@ if __name__ == "__main__":
     if "guarded" in sys.argv:
         guard_kernels()
     if "planted" in sys.argv:
-        simulate.play_forced_decisions = list_legal  # type: ignore[attr-defined]  # an import of that module
+        tree_search.play_forced_decisions = list_legal  # type: ignore[attr-defined]  # an import of that module
     print(json.dumps(results()))

@@ -9,12 +9,12 @@ from ringrift_core.game.rules.hashing import state_hash
 from ringrift_core.game.rules.jit import Table, Words, entry, kernel
 from ringrift_core.search.kernels import graph as gr
 from ringrift_core.search.kernels import tree
-from ringrift_core.search.kernels.cache import EvaluationCache, cache_key, find_evaluation, store_evaluation
+from ringrift_core.search.kernels.evaluation_cache import EvaluationCache, cache_key, find_evaluation, store_evaluation
 from ringrift_core.search.kernels.graph import ROOT, Graph, Graphs, PuctParameters
 from ringrift_core.search.kernels.graph_proofs import SharedArrays
 from ringrift_core.search.kernels.graph_search import evaluate_leaf, play_next_choice, run_until_cache_miss
-from ringrift_core.search.kernels.simulate import append_leaf
 from ringrift_core.search.kernels.tree import NODES, FloatRows, Floats
+from ringrift_core.search.kernels.tree_search import append_leaf
 
 PREFETCH_MAX = 8  # positions of a slot in one batch; they lie in spare nodes after those in use
 RECENT_NODES = 8

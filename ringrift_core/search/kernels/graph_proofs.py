@@ -8,7 +8,7 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import ARGUMENTS, Table, Words, kernel
 from ringrift_core.search.kernels import graph as gr
 from ringrift_core.search.kernels.bitboard import BOARD
-from ringrift_core.search.kernels.cache import KEY_MULTIPLIER, EvaluationCache
+from ringrift_core.search.kernels.evaluation_cache import KEY_MULTIPLIER, EvaluationCache
 from ringrift_core.search.kernels.graph import ROOT, Graph
 from ringrift_core.search.kernels.tree import NODES
 from ringrift_core.search.kernels.turn_solver import NO_WIN, WIN, SolverArrays, solve_turn

@@ -13,7 +13,7 @@ from ringrift_core.game.rules.phases import apply_action, play_forced_decisions
 from ringrift_core.game.rules.playout import LEHMER_MODULUS, next_random
 from ringrift_core.search.kernels import graph as gr
 from ringrift_core.search.kernels import tree
-from ringrift_core.search.kernels.cache import cache_key, find_evaluation, logits_offset
+from ringrift_core.search.kernels.evaluation_cache import cache_key, find_evaluation, logits_offset
 from ringrift_core.search.kernels.graph import ROOT, Graph, PuctParameters
 from ringrift_core.search.kernels.graph_proofs import EFFORT_STEP, SharedArrays, solve_node, solve_root
 from ringrift_core.search.kernels.puct import back_up_path, best_edge, select_edge, should_stop_search

@@ -10,13 +10,6 @@ import math
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Words, kernel
 from ringrift_core.game.rules.playout import LEHMER_MODULUS, next_random
-from ringrift_core.search.kernels.choices import (
-    PRIOR_MIN,
-    best_unvisited_choice,
-    exponentiate_logits,
-    first_choice_index,
-    sample_gumbel_top_k,
-)
 from ringrift_core.search.kernels.tree import (
     AGENT,
     BUDGET,
@@ -37,6 +30,13 @@ from ringrift_core.search.kernels.tree import (
     Tree,
     root_index,
     simulations_started,
+)
+from ringrift_core.search.kernels.tree_choices import (
+    PRIOR_MIN,
+    best_unvisited_choice,
+    exponentiate_logits,
+    first_choice_index,
+    sample_gumbel_top_k,
 )
 
 

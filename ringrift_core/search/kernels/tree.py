@@ -16,7 +16,7 @@ from numba import types
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.hashing import state_hash
 from ringrift_core.game.rules.jit import ARGUMENTS, Rows, Table, Words, kernel
-from ringrift_core.search.kernels.cache import EvaluationCache
+from ringrift_core.search.kernels.evaluation_cache import EvaluationCache
 
 Floats = MutableSequence[float]
 FloatRows = Sequence[MutableSequence[float]]

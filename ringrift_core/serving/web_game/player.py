@@ -15,7 +15,7 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.state_vector import GameVariant
 from ringrift_core.players.factory import NamedEvaluator
 from ringrift_core.players.level_player import PLAUSIBLE_PRIOR_MIN
-from ringrift_core.search.winning_turn import can_find_wins, winning_decisions
+from ringrift_core.search.turn_solver import can_find_wins, winning_decisions
 from ringrift_core.serving.searches import SearchQuery, SearchResult
 from ringrift_core.serving.web_game.candidates import HangDetector
 from ringrift_core.serving.web_game.ladder import DifficultyTier

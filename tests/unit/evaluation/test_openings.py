@@ -21,7 +21,7 @@ from ringrift_core.evaluation.openings import Opening, OpeningBook, choose_openi
 from ringrift_core.game import GameBatch
 from ringrift_core.game.actions import ActionKind, GameAction, SpecialAction
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
-from ringrift_core.search.winning_turn import winning_decisions
+from ringrift_core.search.turn_solver import winning_decisions
 
 
 @pytest.mark.parametrize("key", CONFIG_KEYS, ids=str)

@@ -9,7 +9,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.play.api_records import SeatInfo
 from ringrift_core.play.game_file import SUFFIX, game_file_path, prune_oldest_games, read_game, write_game
 from ringrift_core.play.game_recorder import GameRecorder
-from ringrift_core.search.findings import RootSummary
+from ringrift_core.search.batched import RootSummary
 
 FOUND = RootSummary([0.4, 0.6], [(7, 0.5, 3), (9, 0.25, 1)])
 

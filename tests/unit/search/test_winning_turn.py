@@ -6,10 +6,10 @@ import pytest
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.search import winning_turn
+from ringrift_core.search import turn_solver
 from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings
-from ringrift_core.search.winning_turn import override_with_wins, winning_decisions
+from ringrift_core.search.turn_solver import override_with_wins, winning_decisions
 from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from tests.forced_wins import winners
 from tests.unit.search.judges import late_states
@@ -42,8 +42,8 @@ def test_all_wins_are_found_and_limits_never_invent_one(key, monkeypatch):
     expected = np.concatenate([slow_wins(games, row) for row in rows])
 
     def found(tries, depth):
-        monkeypatch.setattr(winning_turn, "TRIES_MAX", tries)
-        monkeypatch.setattr(winning_turn, "WIN_DEPTH_MAX", depth)
+        monkeypatch.setattr(turn_solver, "TRIES_MAX", tries)
+        monkeypatch.setattr(turn_solver, "WIN_DEPTH_MAX", depth)
         return set(np.flatnonzero(winning_decisions(games, rows)))
 
     assert winning_decisions(games, rows).sum() > 0.9 * expected.sum()

@@ -9,13 +9,7 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Rows, Table, Words, entry, kernel
 from ringrift_core.game.rules.phases import apply_action, list_legal, play_forced_decisions
 from ringrift_core.search.kernels import tree
-from ringrift_core.search.kernels.cache import cache_key, find_evaluation, logits_offset, store_evaluation
-from ringrift_core.search.kernels.choices import (
-    best_unvisited_choice,
-    exponentiate_logits,
-    keep_top_priors,
-    visits_left,
-)
+from ringrift_core.search.kernels.evaluation_cache import cache_key, find_evaluation, logits_offset, store_evaluation
 from ringrift_core.search.kernels.gumbel import (
     completed_q,
     expand_root,
@@ -27,6 +21,12 @@ from ringrift_core.search.kernels.gumbel import (
     select_root_child,
 )
 from ringrift_core.search.kernels.tree import FloatRows, Floats, Tree
+from ringrift_core.search.kernels.tree_choices import (
+    best_unvisited_choice,
+    exponentiate_logits,
+    keep_top_priors,
+    visits_left,
+)
 
 
 @kernel
