@@ -15,7 +15,7 @@ from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.search.evaluator import Evaluation, Evaluator, Positions
 from ringrift_core.search.gumbel import RootResults
-from ringrift_core.selfplay.selfplay import ActiveGame, Selfplay
+from ringrift_core.selfplay.game_loop import ActiveGame, Selfplay
 
 PRECISIONS = ("fp32", "tf32", "fp16", "bf16", "int8", "limit")
 LIMIT_FACTOR = 4  # takes the error of the bundled nets in bf16 to about what autotune/precision_check.py allows

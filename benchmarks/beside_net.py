@@ -28,7 +28,7 @@ from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.nn import net_evaluator
 from ringrift_core.nn.backends import device_transfer
 from ringrift_core.search.evaluator import Evaluation, Positions
-from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
+from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 
 ANSWERS = 1 << 22  # logits that are drawn in advance
 SEATED = 1 << 16  # the same for chances of the seats

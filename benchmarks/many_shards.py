@@ -30,8 +30,11 @@ from ringrift_core.errors import RulesError
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.selfplay.columns import ShardColumns
-from ringrift_core.selfplay.manifest import (
+from ringrift_core.selfplay.played_game import GameEnding
+from ringrift_core.selfplay.shard import read_manifest
+from ringrift_core.selfplay.shard_columns import ShardColumns
+from ringrift_core.selfplay.shard_folder import list_shard_paths
+from ringrift_core.selfplay.shard_manifest import (
     ARRAYS_SUFFIX,
     MANIFEST_SUFFIX,
     STEM_DIGITS,
@@ -40,10 +43,7 @@ from ringrift_core.selfplay.manifest import (
     ShardPart,
     ShardPlayer,
 )
-from ringrift_core.selfplay.merge import merge_folder
-from ringrift_core.selfplay.played_game import GameEnding
-from ringrift_core.selfplay.shard import read_manifest
-from ringrift_core.selfplay.shard_folder import list_shard_paths
+from ringrift_core.selfplay.shard_merge import merge_folder
 from ringrift_core.storage import make_folder
 
 KEY = ConfigKey.parse("hex8_2p")

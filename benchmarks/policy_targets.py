@@ -20,8 +20,7 @@ from ringrift_core.players.level_player import LevelPlayer
 from ringrift_core.search.batched import RootResults
 from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.search.factory import create_search
-from ringrift_core.search.settings import AnySettings
-from ringrift_core.selfplay.search_settings import SELFPLAY_TARGET_WEIGHT, selfplay_search_settings
+from ringrift_core.search.settings import SELFPLAY_TARGET_WEIGHT, AnySettings, selfplay_search_settings
 
 TEMPERATURE = 0.5  # of the games from which the positions are drawn
 

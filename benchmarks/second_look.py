@@ -21,7 +21,9 @@ import numpy as np
 import torch
 
 from benchmarks.audited_players import PRECISIONS, CheatingPlayer, evaluator_in, perturbed
+from ringrift_core.audit import shard_search
 from ringrift_core.audit.match_decisions import recompute_decisions
+from ringrift_core.audit.shard_verdict import AuditCounts, CheatingTest
 from ringrift_core.evaluation.matches.match import play_match
 from ringrift_core.evaluation.openings import BOOK_BY_SEARCH, OpeningBook
 from ringrift_core.game.config_key import ConfigKey
@@ -34,12 +36,10 @@ from ringrift_core.players.names import NET_SIMS, expert_net_path
 from ringrift_core.players.search_player import SearchPlayer
 from ringrift_core.search.evaluator import Evaluator
 from ringrift_core.search.settings import NEWEST_SEARCH, default_settings
-from ringrift_core.selfplay import second_search
-from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer
+from ringrift_core.selfplay.game_loop import Selfplay
 from ringrift_core.selfplay.played_game import PlayedGame
-from ringrift_core.selfplay.selfplay import Selfplay
 from ringrift_core.selfplay.shard import read_shard, write_shard
-from ringrift_core.selfplay.suspicion import AuditCounts, CheatingTest
+from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
 
 CHANGE, LARGE_CHANGE = 0.05, 0.3  # standard deviation of the factors by which weights are changed
 SAMPLES_PER_NET = 2  # of a game, which on a small board then has about eight nets
@@ -103,13 +103,13 @@ def audit(
     totals, rng = defaultdict[str, AuditCounts](AuditCounts), np.random.default_rng(spec.seed)
     for turn, games in finished.items():
         shard, auditor = read_shard(write_shard(spec.out / label, games, head)), nets[turn][1]
-        totals[label] += second_search.compare_with_search(shard, 0, len(shard), auditor, rng)
+        totals[label] += shard_search.compare_with_search(shard, 0, len(shard), auditor, rng)
         if nets[1:]:
             shard = replace(shard, manifest=replace(shard.manifest, takeovers=None))
-            totals["  without takeovers"] += second_search.compare_with_search(shard, 0, len(shard), auditor, rng)
+            totals["  without takeovers"] += shard_search.compare_with_search(shard, 0, len(shard), auditor, rng)
         else:
-            with patch.object(second_search, "CONTROL_NOISE", 0.0):
-                totals["  without noise"] += second_search.compare_with_search(shard, 0, len(shard), auditor, rng)
+            with patch.object(shard_search, "CONTROL_NOISE", 0.0):
+                totals["  without noise"] += shard_search.compare_with_search(shard, 0, len(shard), auditor, rng)
     for name, total in totals.items():
         print(f"{name}: {total}; {extrapolate(total)}", flush=True)
 

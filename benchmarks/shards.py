@@ -25,10 +25,10 @@ import numpy.typing as npt
 from ringrift_core.commands.bench.engine import cpu_name
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.selfplay.check import check_shard
-from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, GameEnding, PlayedGame
 from ringrift_core.selfplay.shard import read_shard, write_shard
+from ringrift_core.selfplay.shard_check import check_shard
+from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
 from ringrift_core.system.capacity import usable_cores
 
 DEFAULT = ("hex8_2p", "square8_2p", "square8_4p", "hexagonal_2p")

@@ -16,9 +16,9 @@ from pathlib import Path
 from time import process_time
 
 from benchmarks.many_shards import KEY, MONTH, ShardMaker
-from ringrift_core.selfplay.manifest import PARTS_MAX
 from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.selfplay.shard_folder import list_shard_paths
+from ringrift_core.selfplay.shard_manifest import PARTS_MAX
 from ringrift_core.storage import make_folder
 from ringrift_core.training.shard_choice import ShardSelector
 from ringrift_core.training.window import ShardReader, build_replay_window

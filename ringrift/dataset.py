@@ -14,10 +14,10 @@ from managers.files.game_folders import infer_game, is_data_dir, list_shard_fold
 from ringrift_core.errors import InvalidArgumentError, StorageError
 from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.selfplay.fault import ShardError
-from ringrift_core.selfplay.manifest import MANIFEST_SUFFIX
 from ringrift_core.selfplay.samples import Samples
 from ringrift_core.selfplay.shard import Shard
+from ringrift_core.selfplay.shard_errors import ShardError
+from ringrift_core.selfplay.shard_manifest import MANIFEST_SUFFIX
 from ringrift_core.training.shard_choice import newest_first_key
 from ringrift_core.training.shard_inspector import read_first_intact_copy
 from ringrift_core.training.survey import ShardScanner, error_without_path

@@ -27,7 +27,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.registry.model_version import ModelVersion, Stage
 from ringrift_core.registry.net_admission import AdmittedNet
-from ringrift_core.selfplay.manifest import (
+from ringrift_core.selfplay.shard_manifest import (
     ARRAYS_SUFFIX,
     MANIFEST_SUFFIX,
     ShardCounts,

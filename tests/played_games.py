@@ -12,9 +12,9 @@ import numpy as np
 from ringrift_core.blob_digest import BlobRef
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING, GameEnding, PlayedGame
 from ringrift_core.selfplay.shard import read_shard, write_columns
+from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
 
 FULL_SHARE = 0.3
 OPENING_CHOICES = 4

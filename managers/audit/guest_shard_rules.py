@@ -8,8 +8,8 @@ from managers.files.file_ref import FileRef
 from managers.state.cluster_state import ClusterState
 from managers.state.records.tasks import NET_FREE_EVALUATORS, SelfplayTask, TrainingTask
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
-from ringrift_core.selfplay.manifest import ShardManifest
-from ringrift_core.selfplay.search_settings import selfplay_search_settings
+from ringrift_core.search.settings import selfplay_search_settings
+from ringrift_core.selfplay.shard_manifest import ShardManifest
 from ringrift_core.training.window_size import replay_window_size
 
 BUILT_IN_PLAYERS = {HEURISTIC_V1_DIGEST: "heuristic", UNIFORM_DIGEST: "random"}  # that no file describes

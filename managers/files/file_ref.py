@@ -6,7 +6,7 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from managers.state.records.base import Digest, Game, Stem
 from managers.state.records.tokens import GuestName
-from ringrift_core.selfplay.manifest import PARTS_MAX, STEM_DIGITS
+from ringrift_core.selfplay.shard_manifest import PARTS_MAX, STEM_DIGITS
 
 SIZE_MAX = 1 << 30  # of a file that can be fetched
 FileKind = Literal["net", "shard", "match", "gauntlet", "part", "run", "weights"]  # the last three are never listed

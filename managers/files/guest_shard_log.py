@@ -14,7 +14,7 @@ from managers.files.file_ref import FileRef
 from managers.state.records.learners import DataCount
 from managers.state.records.tokens import GUEST_NAME
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.manifest import STEM
+from ringrift_core.selfplay.shard_manifest import STEM
 from ringrift_core.storage import exists, make_folder, write_atomic
 
 SHARDS_MAX = 200_000  # that are remembered, the latest; a line has 100 bytes

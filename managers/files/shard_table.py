@@ -27,7 +27,8 @@ from managers.state.records.base import StateRecord
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.selfplay.manifest import (
+from ringrift_core.selfplay.shard_index import ShardIndex, ShardTotals
+from ringrift_core.selfplay.shard_manifest import (
     ARRAYS_SUFFIX,
     MANIFEST_BYTES_MAX,
     MANIFEST_SUFFIX,
@@ -35,7 +36,6 @@ from ringrift_core.selfplay.manifest import (
     STEM_DIGITS,
     ShardManifest,
 )
-from ringrift_core.selfplay.shard_index import ShardIndex, ShardTotals
 from ringrift_core.storage import UnreadableError, list_folder, read_bounded, walk_files
 
 # Both keep a count short: one that takes minutes would be taken for one that hangs.

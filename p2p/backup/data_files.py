@@ -14,9 +14,9 @@ from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
 from ringrift_core.evaluation.matches.stored_match import read_match
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.registry.model_files import file_sha256
-from ringrift_core.selfplay.fault import ShardError
-from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX
 from ringrift_core.selfplay.shard import read_manifest
+from ringrift_core.selfplay.shard_errors import ShardError
+from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX
 from ringrift_core.storage import copy_atomic, is_read_error, list_folder, make_folder, stat_if_exists
 
 Kind = Literal["net", "match", "gauntlet", "shard"]

@@ -24,9 +24,9 @@ from p2p.backup.header import read_backup_header
 from p2p.backup.verify import PREVIOUS, read_verified_contents
 from p2p.membership.repair.quorum_recovery import ID_BYTES, SEQ_LEAP, read_predecessors, write_lineage
 from ringrift_core.errors import RingriftError, StorageError
-from ringrift_core.selfplay.fault import ShardError
-from ringrift_core.selfplay.merged_parts import find_merged_parts
 from ringrift_core.selfplay.shard import read_manifest
+from ringrift_core.selfplay.shard_errors import ShardError
+from ringrift_core.selfplay.shard_merge import find_merged_parts
 from ringrift_core.storage import exists, fsync_folder, list_folder, make_folder, make_writable_folder
 
 CLIENT = "restore"  # of the commands that take the old nodes out

@@ -24,7 +24,7 @@ from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef, hash_file_chunks
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.registry import ModelRegistry
-from ringrift_core.selfplay.manifest import STEM, STEM_DIGITS
+from ringrift_core.selfplay.shard_manifest import STEM, STEM_DIGITS
 from ringrift_core.storage import UnreadableError
 
 RECORD = ".json"  # suffix of matches, gauntlets and parts of them

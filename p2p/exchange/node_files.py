@@ -24,7 +24,7 @@ from p2p.exchange.transfer.fetcher import FileFetcher
 from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.transport.client.signed_calls import CallError, SignedClient
 from ringrift_core.config.sections import SyncStrategyName
-from ringrift_core.selfplay.manifest import ShardManifest
+from ringrift_core.selfplay.shard_manifest import ShardManifest
 
 PLAYERS_MAX = 3
 RESPONSE_BYTES_MAX = 1000

@@ -16,7 +16,7 @@ from managers.jobs.local.process_group import OOM_SCORE
 from managers.runtime.service import Beat, Service
 from ringrift_core.config.environment import SECRETS, process_environment
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.reading import ShardReadRequest, ShardReadResponse
+from ringrift_core.selfplay.reader_protocol import ShardReadRequest, ShardReadResponse
 from ringrift_core.storage import UnreadableError
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay.reader")

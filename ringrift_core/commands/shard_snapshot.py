@@ -5,8 +5,8 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from ringrift_core.selfplay.manifest import MANIFEST_SUFFIX
 from ringrift_core.selfplay.shard_folder import list_shard_paths
+from ringrift_core.selfplay.shard_manifest import MANIFEST_SUFFIX
 from ringrift_core.storage import copy_atomic, make_folder
 from ringrift_core.training.run_folder import CANDIDATE_FILE, WINDOW_FILE
 

@@ -11,11 +11,17 @@ import numpy as np
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
 from ringrift_core.original_service_data import reject_original_data
-from ringrift_core.selfplay.check import FolderCheckResult, ShardVerdict, check_folder, check_shard, quarantine_shard
-from ringrift_core.selfplay.manifest import ShardManifest
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING
 from ringrift_core.selfplay.shard import Shard, read_manifest, read_shard
+from ringrift_core.selfplay.shard_check import (
+    FolderCheckResult,
+    ShardVerdict,
+    check_folder,
+    check_shard,
+    quarantine_shard,
+)
 from ringrift_core.selfplay.shard_folder import list_abandoned_files, list_shard_paths
+from ringrift_core.selfplay.shard_manifest import ShardManifest
 
 Write = Callable[[str], None]
 

@@ -5,7 +5,7 @@ killed job loses them and those of the last 30 seconds, never part of a shard. W
 games decides when a shard is written, so the same spec gives the same shards on the same kind of CPU.
 
 A job of a node continues its games with the next net of the configuration (runtime/net_reloader.py). With a `spool`
-the shards of all jobs of a machine are packed into larger ones (selfplay/spool.py).
+the shards of all jobs of a machine are packed into larger ones (selfplay/shard_spool.py).
 """
 
 import itertools
@@ -30,14 +30,14 @@ from ringrift_core.play.api_records import SeatInfo
 from ringrift_core.players.factory import NamedEvaluator, load_evaluator
 from ringrift_core.players.names import NET_FREE_DIGESTS
 from ringrift_core.search.gumbel import GumbelSettings
-from ringrift_core.selfplay.games_in_play import ConcurrentGameLimit, positions_per_game
-from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer
+from ringrift_core.search.settings import selfplay_search_settings
+from ringrift_core.selfplay.concurrency_limit import ConcurrentGameLimit, positions_per_game
+from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.played_game import PlayedGame
-from ringrift_core.selfplay.search_settings import selfplay_search_settings
-from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import read_manifest, write_shard
-from ringrift_core.selfplay.spool import PACK_S, lock_spool, pack_spool
-from ringrift_core.selfplay.unfinished import claim_unfinished, write_unfinished
+from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
+from ringrift_core.selfplay.shard_spool import PACK_S, lock_spool, pack_spool
+from ringrift_core.selfplay.unfinished_games import claim_unfinished, write_unfinished
 
 GAMES_PER_SHARD = 256
 FIRST_SHARD_AGE_S = 1.0  # in an empty folder, so that a new user soon sees games being counted

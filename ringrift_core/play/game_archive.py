@@ -30,9 +30,9 @@ from ringrift_core.play.api_records import (
 from ringrift_core.play.game_file import KINDS, LIVE, SUFFIX, GameFile, SearchSummary, read_game
 from ringrift_core.play.games_query import GamesQuery, matches_query
 from ringrift_core.play.replay import GameReplay, build_board_shape, describe_ending, game_limits
-from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_BYTES_MAX, MANIFEST_SUFFIX, ShardManifest
 from ringrift_core.selfplay.played_game import FULL
 from ringrift_core.selfplay.shard import Shard, read_shard
+from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, MANIFEST_BYTES_MAX, MANIFEST_SUFFIX, ShardManifest
 from ringrift_core.storage import is_read_error, read_bounded
 
 PER_FILE = 8  # games of a shard or match in lists that are not about one net

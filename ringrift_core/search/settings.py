@@ -1,4 +1,4 @@
-"""The settings of both versions of the search; their type selects the version. Loads no kernels.
+"""The settings of both search versions, for matches and selfplay. A released default never changes. No kernels.
 
 Stored results name a version and rely on its defaults, so a released default changes only with a new version.
 """
@@ -12,6 +12,14 @@ from ringrift_core.errors import InvalidArgumentError
 NEWEST_SEARCH = 2
 PARAMETER_MAX = 1000.0
 TEMPERATURE_MIN = 0.01
+# Version 1: with these, 16 simulations give targets as good as 32 do with the settings of matches. The heuristic's
+# values are too confident for such a weight.
+SELFPLAY_VALUE_WEIGHT = 4.0
+SELFPLAY_CONSIDERED_MAX = 16  # half as many as simulations, so that each is visited twice
+# Version 2: a policy target needs the values of several decisions, even when the best one is obvious.
+SELFPLAY_ROOT_WIDTH = 0.25
+SELFPLAY_TARGET_WEIGHT = 60.0
+SELFPLAY_EFFORT = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,3 +72,13 @@ def default_settings(version: int) -> AnySettings:
     if version not in {GumbelSettings.VERSION, PuctSettings.VERSION}:
         raise InvalidArgumentError(f"unknown search version {version}; choose 1 or 2")
     return GumbelSettings() if version == GumbelSettings.VERSION else PuctSettings()
+
+
+def selfplay_search_settings(version: int, sims: int, target_weight: float | None = None) -> AnySettings:
+    """The settings for searches of `sims` simulations; `target_weight` replaces that of version 2."""
+    if version == GumbelSettings.VERSION:
+        return GumbelSettings(max(2, min(SELFPLAY_CONSIDERED_MAX, sims // 2)), value_weight=SELFPLAY_VALUE_WEIGHT)
+    weight = SELFPLAY_TARGET_WEIGHT if target_weight is None else target_weight
+    return PuctSettings(
+        root_width=SELFPLAY_ROOT_WIDTH, solver_effort=SELFPLAY_EFFORT, early_stop=0.0, target_weight=weight
+    )

@@ -9,7 +9,7 @@ from datetime import datetime
 from pathlib import Path
 
 from ringrift_core.errors import RingriftError
-from ringrift_core.selfplay.merge import merge_folder
+from ringrift_core.selfplay.shard_merge import merge_folder
 
 NICE = 15
 

@@ -1,4 +1,4 @@
-"""Says which shards are merged, and when: shared by merge.py and the node, which loads no numerical code.
+"""Says which shards are merged, and when: shared by shard_merge.py and the node, which loads no numerical code.
 
 A training run reads whole shards, of which it chooses some from its window (training/shard_choice.py). Merged shards
 stay small, so that the chosen ones come from many parts of the window. Only shards that are large themselves, such as

@@ -13,17 +13,17 @@ from time import monotonic
 import numba
 import numpy as np
 
+from ringrift_core.audit.shard_search import compare_with_search, count_auditable
+from ringrift_core.audit.shard_verdict import LAST_SAMPLES, AuditCounts, CheatingTest
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.kernel_cache import KernelSet, ensure_compiled
 from ringrift_core.players.factory import NamedEvaluator, load_evaluator
-from ringrift_core.selfplay.check import check_shard
-from ringrift_core.selfplay.columns import IntArray
-from ringrift_core.selfplay.merged_parts import find_merged_parts
-from ringrift_core.selfplay.reading import ShardReadRequest, ShardReadResponse
-from ringrift_core.selfplay.second_search import compare_with_search, count_auditable
+from ringrift_core.selfplay.reader_protocol import ShardReadRequest, ShardReadResponse
 from ringrift_core.selfplay.shard import read_shard
-from ringrift_core.selfplay.suspicion import LAST_SAMPLES, AuditCounts, CheatingTest
+from ringrift_core.selfplay.shard_check import check_shard
+from ringrift_core.selfplay.shard_columns import IntArray
+from ringrift_core.selfplay.shard_merge import find_merged_parts
 from ringrift_core.storage import is_read_error
 
 NICE = 10  # as jobs: what is read later counts later

@@ -9,10 +9,10 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import RaggedIds
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import jit
-from ringrift_core.selfplay.columns import IntArray, dequantize_policy
 from ringrift_core.selfplay.kernels.replay import observe_samples
 from ringrift_core.selfplay.played_game import FULL, Float32Array
-from ringrift_core.selfplay.replay import Int16Array, ReplayedStates, ShardReplayer
+from ringrift_core.selfplay.shard_columns import IntArray, dequantize_policy
+from ringrift_core.selfplay.shard_replay import Int16Array, ReplayedStates, ShardReplayer
 
 Int8Array = npt.NDArray[np.int8]
 

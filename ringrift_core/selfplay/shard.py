@@ -16,9 +16,11 @@ import numpy as np
 from ringrift_core.blob_digest import BlobRef
 from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.selfplay.columns import ShardColumns
-from ringrift_core.selfplay.fault import ShardError, ShardFault
-from ringrift_core.selfplay.manifest import (
+from ringrift_core.selfplay.played_game import PlayedGame, check_game
+from ringrift_core.selfplay.samples import Samples, build_samples
+from ringrift_core.selfplay.shard_columns import ShardColumns
+from ringrift_core.selfplay.shard_errors import ShardError, ShardFault
+from ringrift_core.selfplay.shard_manifest import (
     ARRAYS_SUFFIX,
     MANIFEST_BYTES_MAX,
     MANIFEST_SUFFIX,
@@ -29,9 +31,7 @@ from ringrift_core.selfplay.manifest import (
     ShardManifest,
     ShardPart,
 )
-from ringrift_core.selfplay.played_game import PlayedGame, check_game
-from ringrift_core.selfplay.replay import ShardReplayer
-from ringrift_core.selfplay.samples import Samples, build_samples
+from ringrift_core.selfplay.shard_replay import ShardReplayer
 from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write_atomic
 
 

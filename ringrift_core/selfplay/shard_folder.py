@@ -4,7 +4,7 @@ from pathlib import Path
 
 from ringrift_core.errors import StorageError
 from ringrift_core.original_service_data import identify_original_data
-from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, STEM
+from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, STEM
 from ringrift_core.storage import TEMP_PREFIX, exists
 
 LEFTOVER_AGE_S = 3600.0  # an unfinished file that has not changed for this long no longer has a writer

@@ -21,7 +21,7 @@ from ringrift_core.database import DatabaseFormat, SqliteDatabase
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.selfplay.manifest import (
+from ringrift_core.selfplay.shard_manifest import (
     MANIFEST_BYTES_MAX,
     MANIFEST_SUFFIX,
     QUARANTINE,

@@ -1,10 +1,10 @@
-"""Files of unfinished games in a folder, without looking at the games (unfinished.py)."""
+"""Files of unfinished games in a folder, without looking at the games (unfinished_games.py)."""
 
 from pathlib import Path
 
 from ringrift_core.blob_digest import BlobRef
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.manifest import ShardManifest
+from ringrift_core.selfplay.shard_manifest import ShardManifest
 from ringrift_core.storage import make_folder, write_atomic
 
 SUFFIX = ".games"  # after the configuration and the digest of the arrays

@@ -6,8 +6,8 @@ of selfplay that is known from other projects and that no other check notices.
 
 import numpy as np
 
-from ringrift_core.selfplay.columns import counts_to_offsets
 from ringrift_core.selfplay.shard import Shard
+from ringrift_core.selfplay.shard_columns import counts_to_offsets
 
 GAMES_MIN = 50  # fewer games show no pattern
 WIN_SHARE_MAX = 0.9  # of one agent

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Protocol, TypeVar
 
-from ringrift_core.selfplay.manifest import STEM_DIGITS
+from ringrift_core.selfplay.shard_manifest import STEM_DIGITS
 from ringrift_core.training.window_size import WINDOW_MIN, recent_window_size, replay_window_size
 
 # A run reads at least so many rows, if its window has them. They come from eight merged shards or more, so the games of

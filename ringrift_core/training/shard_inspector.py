@@ -7,8 +7,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.fault import ShardError
 from ringrift_core.selfplay.shard import Shard, read_shard
+from ringrift_core.selfplay.shard_errors import ShardError
 from ringrift_core.training.quality import find_quality_problem
 from ringrift_core.training.survey import ScannedShard, error_without_path
 

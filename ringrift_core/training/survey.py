@@ -15,9 +15,9 @@ from pathlib import Path
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.selfplay.fault import ShardError
-from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, STEM, ShardManifest
 from ringrift_core.selfplay.shard import read_manifest
+from ringrift_core.selfplay.shard_errors import ShardError
+from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, STEM, ShardManifest
 from ringrift_core.training.shard_choice import ShardSelector, newest_first_key
 
 

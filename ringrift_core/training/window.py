@@ -19,8 +19,8 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.original_service_data import reject_original_data
-from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, GAMES_MAX, SAMPLES_MAX, STEM_DIGITS
 from ringrift_core.selfplay.shard import Shard
+from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, GAMES_MAX, SAMPLES_MAX, STEM_DIGITS
 from ringrift_core.storage import read_bounded
 from ringrift_core.training.run_folder import WINDOW_BYTES_MAX
 from ringrift_core.training.shard_choice import WHOLE_WINDOW, ShardSelector

@@ -16,7 +16,7 @@ from ringrift_core.jobs.__main__ import main
 from ringrift_core.nn.autotune import inference
 from ringrift_core.nn.autotune.speed_measurement import RunSettings
 from ringrift_core.nn.backends.gpu_net import GpuNet
-from ringrift_core.selfplay import games_in_play
+from ringrift_core.selfplay import concurrency_limit
 from tests.cards import fake_torch
 from tests.cards.card_job import plug_in
 
@@ -32,7 +32,9 @@ if __name__ == "__main__":
     fake_torch.LOADING_S = 0.0  # the tuner has tests of its own
     bare_net.MEASURE_S = 0.2  # these GPUs always have the same speed
     selfplay.REPORT_EVERY_S = training.REPORT_EVERY_S = 0.5
-    games_in_play.GAMES_MIN = 1 << 20  # batches that still grow after the short wait of a test would look like a leak
+    concurrency_limit.GAMES_MIN = (
+        1 << 20
+    )  # batches that still grow after the short wait of a test would look like a leak
     training.LOG_EVERY = 10
     if "no-cuda" not in PLANTED:
         plug_in(program, exact_max=bare_net.COMPARED if program == "net" else 0)  # the doctor compares with the CPU

@@ -13,14 +13,14 @@ from p2p.exchange.audits import guest_shards
 from p2p.exchange.shard_reader_process import ShardReaderProcess
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.transport.client.signed_calls import CallRefusedError
+from ringrift_core.audit.shard_verdict import LAST_SAMPLES
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.names import UNIFORM_DIGEST
 from ringrift_core.search.evaluator import UniformEvaluator
-from ringrift_core.selfplay.manifest import ShardPart, ShardPlayer
+from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.reader import handle_request
-from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import write_columns
-from ringrift_core.selfplay.suspicion import LAST_SAMPLES
+from ringrift_core.selfplay.shard_manifest import ShardPart, ShardPlayer
 from tests.commanded import add_net_command, training
 from tests.e2e.exchange_world import ExchangeCluster, run
 from tests.exchange_files import GAME, NOON

@@ -23,7 +23,7 @@ from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import ExchangeSettings, JobSettings
 from ringrift_core.registry.model_files import file_sha256
-from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX
+from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX
 from tests.training_shards import shard
 from tests.typed import run_cli
 from tests.unpacking import unpack

@@ -36,8 +36,8 @@ from p2p.serve.champion_sources import ChampionUpdateError, NodeSource
 from p2p.serve.champion_updater import ChampionUpdater
 from ringrift_core.config.sections import ExchangeSettings
 from ringrift_core.errors import RingriftError, StorageError
-from ringrift_core.selfplay.manifest import PARTS_MAX
 from ringrift_core.selfplay.reader import handle_request
+from ringrift_core.selfplay.shard_manifest import PARTS_MAX
 from tests.e2e.exchange_world import ExchangeCluster
 from tests.e2e.loop_process import GAME, short_gate, tiny
 from tests.e2e.test_audited_guests import OWNER, A, B, begin, count, play

@@ -20,8 +20,8 @@ from ringrift_core.blob_digest import hash_file_chunks
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.evaluation.gate.gauntlet_result import write_gauntlet
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.selfplay.manifest import PARTS_MAX
 from ringrift_core.selfplay.shard import read_manifest
+from ringrift_core.selfplay.shard_manifest import PARTS_MAX
 from ringrift_core.storage import make_folder
 from ringrift_core.training import shard_choice, window_size
 from ringrift_core.training.shard_choice import SamplingSettings, ShardSelector

@@ -9,7 +9,7 @@ from managers.state.records.tasks import SelfplayTask
 from p2p.exchange.audits import withdrawn_guests
 from ringrift_core.config.schema import Settings
 from ringrift_core.players.heuristic import HeuristicEvaluator
-from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
+from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import read_shard, write_columns
 from tests.e2e.exchange_world import ExchangeCluster, only_replay, run
 from tests.exchange_files import GAME

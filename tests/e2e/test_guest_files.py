@@ -12,8 +12,8 @@ from managers.state.commands import ReportDataCount
 from p2p.exchange.replication import placement
 from p2p.exchange.replication.placement import Holders
 from p2p.exchange.replication.shard_replicator import REFUSED_PASSES
-from ringrift_core.selfplay.manifest import PARTS_MAX, ShardPart
 from ringrift_core.selfplay.shard import read_shard, write_columns
+from ringrift_core.selfplay.shard_manifest import PARTS_MAX, ShardPart
 from tests.commanded import training
 from tests.e2e.exchange_world import ExchangeCluster, ExchangeNode, only_replay, run
 from tests.exchange_files import GAME, write_fake_shard

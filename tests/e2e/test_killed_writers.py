@@ -4,8 +4,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from ringrift_core.selfplay.check import FolderCheckResult, check_folder
-from ringrift_core.selfplay.fault import ShardFault
+from ringrift_core.selfplay.shard_check import FolderCheckResult, check_folder
+from ringrift_core.selfplay.shard_errors import ShardFault
 from ringrift_core.selfplay.shard_folder import LEFTOVER_AGE_S
 from tests.tidy import ROOT
 

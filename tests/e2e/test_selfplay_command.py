@@ -13,7 +13,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from ringrift_core.selfplay.check import check_folder
+from ringrift_core.selfplay.shard_check import check_folder
 from ringrift_core.selfplay.shard_folder import list_shard_paths
 from tests.typed import run_cli
 from tests.waiting import wait_until

@@ -13,9 +13,9 @@ import psutil
 import pytest
 
 from managers.machine.node_folder import NodeFolder
-from ringrift_core.selfplay.manifest import ShardManifest
 from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.selfplay.shard_folder import list_shard_paths
+from ringrift_core.selfplay.shard_manifest import ShardManifest
 from ringrift_core.selfplay.unfinished_files import list_unfinished
 from tests.mesh_cluster import SETTINGS, ProcessCluster
 from tests.soak.servers import promote

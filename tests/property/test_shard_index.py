@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.selfplay.manifest import QUARANTINE
 from ringrift_core.selfplay.shard_index import ShardIndex
+from ringrift_core.selfplay.shard_manifest import QUARANTINE
 from tests.manifests import manifest, write_manifest
 
 KEY = ConfigKey.parse("hex8_2p")

@@ -34,7 +34,7 @@ from managers.state.records.tasks import (
     required_nets,
 )
 from p2p.exchange.retention.shard_retention import SPARE_GB
-from ringrift_core.selfplay.spool import PACK_S
+from ringrift_core.selfplay.shard_spool import PACK_S
 from tests.commanded import origin_from_name
 from tests.sim.gpu_sharing import GpuSharing
 from tests.sim.machines import UniformMachines, mean_sims

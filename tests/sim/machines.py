@@ -14,7 +14,7 @@ from ringrift_core.jobs.net_size_contest import MATCH_GAMES_MAX
 from ringrift_core.jobs.spec import resolve_playout_cap
 from ringrift_core.nn.net_size import inference_cost
 from ringrift_core.players.names import NET_SIMS
-from ringrift_core.selfplay.games_in_play import GAME_S, GAMES_MIN
+from ringrift_core.selfplay.concurrency_limit import GAME_S, GAMES_MIN
 from tests.cards import card_speed
 from tests.sim.hidden_strengths import HiddenStrengths
 from tests.sim.sized_strengths import FITTED, SizedStrengths

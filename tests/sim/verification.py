@@ -12,8 +12,8 @@ from managers.deciders.learning.promotion_controller import PromotionBlocker
 from managers.state.records.learners import Learner, NetRecord
 from managers.state.records.tasks import GauntletOutcome, GauntletTask
 from ringrift_core.audit import gauntlet_verification
+from ringrift_core.audit.shard_verdict import AuditCounts, CheatingTest
 from ringrift_core.players.names import NET_SIMS
-from ringrift_core.selfplay.suspicion import AuditCounts, CheatingTest
 from tests.sim.shards import Shard
 
 if TYPE_CHECKING:

@@ -19,8 +19,8 @@ from p2p.backup.restore import restore
 from p2p.backup.verify import verify_backup
 from p2p.backup.writer import write_backup
 from p2p.exchange.retention import shard_retention
-from ringrift_core.selfplay.manifest import PARTS_MAX
 from ringrift_core.selfplay.shard import read_shard
+from ringrift_core.selfplay.shard_manifest import PARTS_MAX
 from tests.e2e.exchange_world import ExchangeCluster, run
 from tests.exchange_files import GAME
 from tests.played_games import played_games

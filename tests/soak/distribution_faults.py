@@ -19,8 +19,8 @@ from benchmarks.many_shards import ShardMaker
 from managers.machine.node_folder import NodeFolder
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.registry.model_files import file_sha256
-from ringrift_core.selfplay.fault import ShardError
 from ringrift_core.selfplay.shard import read_shard
+from ringrift_core.selfplay.shard_errors import ShardError
 from ringrift_core.selfplay.shard_folder import list_shard_paths
 from tests.soak.servers import GAME, ServerCluster, hindered, is_converged, promote, servers
 

@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from managers.machine.node_folder import NodeFolder
-from ringrift_core.selfplay.columns import ShardColumns
-from ringrift_core.selfplay.selfplay import Selfplay
+from ringrift_core.selfplay.game_loop import Selfplay
 from ringrift_core.selfplay.shard import read_shard
+from ringrift_core.selfplay.shard_columns import ShardColumns
 from ringrift_core.selfplay.shard_folder import list_shard_paths
 from ringrift_core.selfplay.unfinished_files import list_unfinished, split_unfinished_file
 from tests.cards.card_job import main

@@ -15,7 +15,7 @@ from managers.state.records.jobs import JobStatus
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import file_sha256
-from ringrift_core.selfplay.check import check_folder
+from ringrift_core.selfplay.shard_check import check_folder
 from ringrift_core.selfplay.shard_index import ShardIndex
 from tests.e2e.loop_process import GAME, NODE, Fact
 

@@ -28,11 +28,11 @@ from ringrift_core.jobs.latest_ratings import rate_recent_matches
 from ringrift_core.jobs.net_size_contest import is_net_of_size
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.registry.rollback_history import read_history
-from ringrift_core.selfplay.reading import ShardReadRequest
+from ringrift_core.selfplay.reader_protocol import ShardReadRequest
 from ringrift_core.selfplay.shard_folder import list_abandoned_files
 from ringrift_core.selfplay.shard_index import ShardIndex
-from ringrift_core.selfplay.unfinished import claim_unfinished
 from ringrift_core.selfplay.unfinished_files import SUFFIX
+from ringrift_core.selfplay.unfinished_games import claim_unfinished
 from ringrift_core.storage import UnreadableError
 from ringrift_core.training.run_folder import read_window_digests
 from tests.commanded import training

@@ -18,7 +18,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.printable_line import Line
 from managers.state.records.base import Digest, Name, Time
 from managers.state.records.jobs import JobStatus
-from ringrift_core.selfplay.suspicion import LOW_COVERAGE, AuditCounts, AuditCoverage, CheatingTest, Count, CusumChart
+from ringrift_core.audit.shard_verdict import LOW_COVERAGE, AuditCounts, AuditCoverage, CheatingTest, Count, CusumChart
 
 INTERVAL_S = 120.0  # between two screenings of a guest
 SCREENED_GAMES = 32  # at most; a faulty machine raises the alarm within about ten

@@ -59,7 +59,7 @@ def gpu_slots(cores: int, gpus: int, settings: Settings) -> int:
 def process_memory_bytes(task: Task, *, gpus: bool = False) -> int:
     """Free memory that a node, with or without `gpus`, must have for one process of a job.
 
-    With less it swaps, or the system kills the job. Selfplay takes more where there is more (games_in_play.py).
+    With less it swaps, or the system kills the job. Selfplay takes more where there is more (concurrency_limit.py).
     """
     is_large = task.game.partition("_")[0] in LARGE_BOARDS
     if not uses_gpu(task):

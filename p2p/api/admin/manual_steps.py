@@ -38,7 +38,7 @@ from p2p.file_services.job_inputs import READY_S, JobInputFetcher
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, json_response
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, STEM_DIGITS
+from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, STEM_DIGITS
 from ringrift_core.storage import copy_atomic, exists, fsync_folder, make_folder
 
 PROBLEMS_MAX = 10  # in a response

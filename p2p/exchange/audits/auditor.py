@@ -22,10 +22,10 @@ from p2p.exchange.shard_reader_process import RESPONSE_S, ShardReaderProcess
 from p2p.exchange.transfer.download_installer import validate_manifest
 from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.transport.client.signed_calls import CallError
+from ringrift_core.audit.shard_verdict import LAST_SAMPLES, AuditCounts, CheatingTest
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_BYTES_MAX, MANIFEST_SUFFIX, ShardManifest
-from ringrift_core.selfplay.reading import ShardReadRequest
-from ringrift_core.selfplay.suspicion import LAST_SAMPLES, AuditCounts, CheatingTest
+from ringrift_core.selfplay.reader_protocol import ShardReadRequest
+from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, MANIFEST_BYTES_MAX, MANIFEST_SUFFIX, ShardManifest
 from ringrift_core.storage import make_folder, write_atomic
 
 DOWNLOAD_S = 120.0

@@ -20,7 +20,7 @@ from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.manifest import ShardManifest
+from ringrift_core.selfplay.shard_manifest import ShardManifest
 
 LISTED_MAX = 2000  # shards of one guest, the newest
 LIST_BYTES_MAX = 1000 * LISTED_MAX

@@ -28,10 +28,10 @@ from p2p.exchange.replication.placement import Holders
 from p2p.exchange.shard_reader_process import ShardReaderProcess
 from p2p.exchange.transfer.download_installer import find_local_file
 from p2p.exchange.transfer.parallel_download import FetchError, Throttle, no_throttle
+from ringrift_core.audit.shard_verdict import LOW_COVERAGE, AuditCounts, AuditCoverage, CheatingTest
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.manifest import ShardManifest
-from ringrift_core.selfplay.reading import ShardReadRequest, ShardReadResponse
-from ringrift_core.selfplay.suspicion import LOW_COVERAGE, AuditCounts, AuditCoverage, CheatingTest
+from ringrift_core.selfplay.reader_protocol import ShardReadRequest, ShardReadResponse
+from ringrift_core.selfplay.shard_manifest import ShardManifest
 
 INVALID_BLOCK_S = 3600.0  # for which a guest is left alone after a shard that is not what it should be
 SILENT_BLOCK_S = 60.0  # the same after one that could not be fetched

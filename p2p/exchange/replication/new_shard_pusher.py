@@ -12,7 +12,7 @@ from managers.state.ports import JobMessage
 from managers.state.records.jobs import Job
 from p2p.exchange.node_files import NodeFiles
 from p2p.exchange.replication.placement import choose_copy_targets
-from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX
+from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX
 
 IDLE_S = 60.0
 STEP_S = 60.0  # for all shards that wait

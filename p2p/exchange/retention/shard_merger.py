@@ -26,9 +26,9 @@ from p2p.exchange.shard_reader_process import ShardReaderProcess
 from p2p.exchange.transfer.download_installer import find_local_file
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.manifest import PARTS_MAX
 from ringrift_core.selfplay.merge_limits import is_merge_due
-from ringrift_core.selfplay.reading import ShardReadRequest
+from ringrift_core.selfplay.reader_protocol import ShardReadRequest
+from ringrift_core.selfplay.shard_manifest import PARTS_MAX
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.selfplay")
 POLL_S = 300.0

@@ -53,7 +53,7 @@ from p2p.exchange.transfer.parallel_download import (
 from p2p.transport.client.signed_calls import CallError, CallRefusedError, SignedClient
 from ringrift_core.blob_digest import CHUNK_BYTES
 from ringrift_core.config.sections import SyncStrategyName
-from ringrift_core.selfplay.manifest import MANIFEST_BYTES_MAX
+from ringrift_core.selfplay.shard_manifest import MANIFEST_BYTES_MAX
 
 FETCHES_MAX = 4
 SHARD_FETCHES_MAX = 32  # besides those: shards are small, so round trips limit their rate

@@ -22,8 +22,8 @@ from ringrift_core.nn.autotune.inference import choose_device, make_evaluator
 from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.nn.net_evaluator import EvaluationCounters, NetEvaluator
 from ringrift_core.search.evaluator import Evaluation, Positions
+from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.played_game import PlayedGame
-from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
 from ringrift_core.text_normalization import normalize_keyword
 
 Batch = TypeVar("Batch")

@@ -1,7 +1,7 @@
 """Replaying recorded choices: the states at those with a policy target, the endings, and what a net sees.
 
 Nothing recorded is trusted: a choice is carried out only when it is legal, and what does not fit is reported by game
-as one of the problems below. Array bounds are the caller's business (selfplay/replay.py).
+as one of the problems below. Array bounds are the caller's business (selfplay/shard_replay.py).
 """
 
 from ringrift_core.game.rules import array_layout as at

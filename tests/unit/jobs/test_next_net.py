@@ -21,8 +21,8 @@ from ringrift_core.nn.autotune.inference import random_positions
 from ringrift_core.nn.net import Net
 from ringrift_core.play.game_file import read_game
 from ringrift_core.players.factory import load_evaluator
-from ringrift_core.selfplay.check import check_folder
 from ringrift_core.selfplay.shard import read_shard
+from ringrift_core.selfplay.shard_check import check_folder
 from ringrift_core.selfplay.shard_folder import list_shard_paths
 from tests.unit.nn.timed_card import plug_in
 

@@ -16,9 +16,9 @@ from ringrift_core.jobs import selfplay as job
 from ringrift_core.jobs.selfplay import run_selfplay, selfplay_settings
 from ringrift_core.jobs.spec import SelfplaySpec, read_spec
 from ringrift_core.play.game_file import read_game
-from ringrift_core.selfplay.check import check_folder
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING
 from ringrift_core.selfplay.shard import Shard, read_shard
+from ringrift_core.selfplay.shard_check import check_folder
 from ringrift_core.selfplay.shard_folder import list_shard_paths
 
 

@@ -12,7 +12,7 @@ from ringrift_core.play.api_records import GameRow, SeatInfo, format_cursor, pag
 from ringrift_core.play.game_archive import LIVE_TIMEOUT_S, GameArchive, GameFolders, MissingGameError
 from ringrift_core.play.game_file import GAME_FORMAT, LIVE, game_file_path, write_game
 from ringrift_core.play.games_query import GamesQuery
-from ringrift_core.selfplay import merge
+from ringrift_core.selfplay import shard_merge
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard import read_shard, write_shard
 from tests.played_games import played_games, shard_metadata
@@ -186,8 +186,8 @@ def test_a_game_that_does_not_replay_is_an_error(tmp_path: Path):
 
 
 def test_a_game_is_found_by_its_old_id_after_its_shard_was_merged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(merge, "PARTS_MAX", 3)
-    monkeypatch.setattr(merge, "PARTS_MIN", 2)
+    monkeypatch.setattr(shard_merge, "PARTS_MAX", 3)
+    monkeypatch.setattr(shard_merge, "PARTS_MIN", 2)
     games, folder = played_games("hex8_2p", 8), tmp_path / "shards" / "hex8_2p"
     paths = [write_shard(folder, games[2 * it : 2 * it + 2], shard_metadata(seed=it)) for it in range(4)]
     shelf = shelf_in(tmp_path)
@@ -196,7 +196,7 @@ def test_a_game_is_found_by_its_old_id_after_its_shard_was_merged(tmp_path: Path
         for path in paths
         for number in (0, 1)
     }
-    (merged,) = merge.merge_folder(folder, datetime(2027, 1, 1, tzinfo=UTC))
+    (merged,) = shard_merge.merge_folder(folder, datetime(2027, 1, 1, tzinfo=UTC))
     for part in read_shard(merged).manifest.parts:
         (folder / f"{part.stem}.npz").unlink()
         (folder / f"{part.stem}.json").unlink()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from ringrift_core.selfplay.games_in_play import GAME_S, GAMES_MIN, GROWS_EVERY_S, ConcurrentGameLimit
+from ringrift_core.selfplay.concurrency_limit import GAME_S, GAMES_MIN, GROWS_EVERY_S, ConcurrentGameLimit
 
 MB = 1 << 20
 

@@ -8,7 +8,7 @@ import pytest
 from ringrift_core.blob_digest import BlobRef
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
-from ringrift_core.selfplay.manifest import ShardCounts, ShardManifest
+from ringrift_core.selfplay.shard_manifest import ShardCounts, ShardManifest
 from tests.played_games import shard_metadata
 
 PART = {"stem": "a" * 16, "games": 1, "samples": 2, "evaluations": 0}

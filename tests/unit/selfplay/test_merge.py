@@ -8,13 +8,13 @@ import pytest
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
-from ringrift_core.selfplay import merge, merge_limits
-from ringrift_core.selfplay.check import check_folder
-from ringrift_core.selfplay.manifest import PARTS_MAX, ShardPlayer
-from ringrift_core.selfplay.merge import group_for_merging, merge_folder
+from ringrift_core.selfplay import merge_limits, shard_merge
 from ringrift_core.selfplay.merge_limits import is_merge_due
 from ringrift_core.selfplay.shard import read_shard
+from ringrift_core.selfplay.shard_check import check_folder
 from ringrift_core.selfplay.shard_index import ShardIndex
+from ringrift_core.selfplay.shard_manifest import PARTS_MAX, ShardPlayer
+from ringrift_core.selfplay.shard_merge import group_for_merging, merge_folder
 from ringrift_core.training.window import ShardReader, build_replay_window
 from tests.manifests import NOON, manifest
 from tests.training_shards import games, shard
@@ -26,8 +26,8 @@ NETS = [ShardPlayer(f"net {number}", f"{number}" * 64) for number in range(1, 4)
 @pytest.fixture
 def few(monkeypatch: pytest.MonkeyPatch):
     """Three shards are enough to merge."""
-    monkeypatch.setattr(merge, "PARTS_MAX", 3)
-    monkeypatch.setattr(merge, "PARTS_MIN", 2)
+    monkeypatch.setattr(shard_merge, "PARTS_MAX", 3)
+    monkeypatch.setattr(shard_merge, "PARTS_MIN", 2)
 
 
 def written(folder: Path, count: int = 4) -> list[Path]:

@@ -7,9 +7,9 @@ import pytest
 
 from ringrift_core.errors import InvariantError
 from ringrift_core.game import Game, GameBatch
-from ringrift_core.selfplay.columns import dequantize_policy, quantize_policy
 from ringrift_core.selfplay.played_game import FULL, PlayedGame
 from ringrift_core.selfplay.shard import read_shard, write_shard
+from ringrift_core.selfplay.shard_columns import dequantize_policy, quantize_policy
 from tests.played_games import played_games, shard_metadata
 
 

@@ -8,6 +8,9 @@ import pytest
 import torch
 
 from benchmarks.audited_players import CheatingPlayer, evaluator_in
+from ringrift_core.audit import shard_search
+from ringrift_core.audit.shard_search import LAST_SAMPLES, compare_with_search
+from ringrift_core.audit.shard_verdict import AuditCounts, CheatingTest
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
@@ -16,13 +19,10 @@ from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.players.names import EXPERT_V1, HEURISTIC_V1_DIGEST, expert_net_path
 from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.search.gumbel import GumbelSettings
-from ringrift_core.selfplay import second_search
-from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer
-from ringrift_core.selfplay.search_settings import SELFPLAY_VALUE_WEIGHT, selfplay_search_settings
-from ringrift_core.selfplay.second_search import LAST_SAMPLES, compare_with_search
-from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
+from ringrift_core.search.settings import SELFPLAY_VALUE_WEIGHT, selfplay_search_settings
+from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.shard import Shard, read_shard, write_shard
-from ringrift_core.selfplay.suspicion import AuditCounts, CheatingTest
+from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
 
 KEY = ConfigKey.parse("hex8_2p")
 GAMES = 50
@@ -111,7 +111,7 @@ def test_a_net_that_is_rounded_is_not_the_farther_one(tmp_path, monkeypatch, dty
         return round(max(farther - CheatingTest().honest_share * (nearer + farther) for nearer, farther in counts))
 
     assert excess() <= 5
-    monkeypatch.setattr(second_search, "ROUNDING", 0.0)
+    monkeypatch.setattr(shard_search, "ROUNDING", 0.0)
     assert excess() > 5, "without the margin such a player is accused sooner or later"
 
 
@@ -127,7 +127,7 @@ def test_rounding_does_not_count_against_a_player_whose_search_amplifies_it(tmp_
         return farther / (nearer + farther)
 
     assert farther_share() < 0.5
-    monkeypatch.setattr(second_search, "CONTROL_NOISE", 0.0)
+    monkeypatch.setattr(shard_search, "CONTROL_NOISE", 0.0)
     assert farther_share() > 0.5
 
 

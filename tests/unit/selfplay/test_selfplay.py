@@ -5,7 +5,7 @@ from itertools import count
 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.search.evaluator import Evaluation, Positions, UniformEvaluator
-from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
+from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 
 
 def test_playing_max_limits_the_games_in_play():

@@ -9,10 +9,10 @@ import pytest
 
 from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef
 from ringrift_core.errors import InvariantError, StorageError
-from ringrift_core.selfplay.check import check_folder
-from ringrift_core.selfplay.columns import dequantize_policy, quantize_policy
 from ringrift_core.selfplay.played_game import FULL
 from ringrift_core.selfplay.shard import read_shard, write_shard
+from ringrift_core.selfplay.shard_check import check_folder
+from ringrift_core.selfplay.shard_columns import dequantize_policy, quantize_policy
 from ringrift_core.selfplay.shard_folder import list_shard_paths
 from tests.full_disk import full_disk_at
 from tests.played_games import played_games, random_target, shard_metadata

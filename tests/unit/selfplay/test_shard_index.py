@@ -10,9 +10,9 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
 from ringrift_core.selfplay import shard_index
-from ringrift_core.selfplay.check import quarantine_shard
-from ringrift_core.selfplay.manifest import ShardPlayer
+from ringrift_core.selfplay.shard_check import quarantine_shard
 from ringrift_core.selfplay.shard_index import ShardIndex, ShardTotals
+from ringrift_core.selfplay.shard_manifest import ShardPlayer
 from ringrift_core.storage import read_bounded
 from tests.manifests import NOON, manifest, write_manifest
 from tests.training_shards import games, shard

@@ -6,11 +6,11 @@ from itertools import count
 import pytest
 
 from managers.audit.guest_shard_rules import JOB_LAG_S
-from ringrift_core.selfplay import spool
-from ringrift_core.selfplay.check import check_folder
+from ringrift_core.selfplay import shard_spool
 from ringrift_core.selfplay.shard import read_manifest
+from ringrift_core.selfplay.shard_check import check_folder
 from ringrift_core.selfplay.shard_folder import list_shard_paths
-from ringrift_core.selfplay.spool import PACK_S, pack_spool
+from ringrift_core.selfplay.shard_spool import PACK_S, pack_spool
 from tests.training_shards import NOON, games, shard
 
 
@@ -40,7 +40,7 @@ def test_games_with_the_same_search_are_packed_once_a_minute(tmp_path):
     ("step", "call"), [("write_atomic", 0), ("write_columns", 0), ("write_columns", 1), ("move_atomic", 0)]
 )
 def test_a_kill_after_any_step_neither_loses_nor_repeats_a_game(tmp_path, monkeypatch, step, call):
-    pool, out, real, calls = tmp_path / "spool", tmp_path / "out", getattr(spool, step), count()
+    pool, out, real, calls = tmp_path / "spool", tmp_path / "out", getattr(shard_spool, step), count()
 
     def killed(*arguments):
         result = real(*arguments)
@@ -48,7 +48,7 @@ def test_a_kill_after_any_step_neither_loses_nor_repeats_a_game(tmp_path, monkey
             raise SystemExit
         return result
 
-    monkeypatch.setattr(spool, step, killed)
+    monkeypatch.setattr(shard_spool, step, killed)
     fill(pool, range(6))
     with pytest.raises(SystemExit):
         pack_spool(pool, out, time.time())

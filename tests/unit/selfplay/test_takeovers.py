@@ -7,18 +7,18 @@ from itertools import islice
 import numpy as np
 import pytest
 
+from ringrift_core.audit.shard_search import SIMS_MAX, count_auditable
+from ringrift_core.audit.shard_verdict import COVERAGE_GAMES, LAST_SAMPLES, AuditCoverage, CheatingTest
 from ringrift_core.errors import StorageError
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.search.evaluator import UniformEvaluator
-from ringrift_core.selfplay.manifest import KEYS, ShardManifest, ShardPlayer
+from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.reader import handle_request
-from ringrift_core.selfplay.reading import ShardReadRequest
-from ringrift_core.selfplay.second_search import SIMS_MAX, count_auditable
-from ringrift_core.selfplay.selfplay import Selfplay, SelfplaySettings
+from ringrift_core.selfplay.reader_protocol import ShardReadRequest
 from ringrift_core.selfplay.shard import read_manifest, read_shard, write_shard
-from ringrift_core.selfplay.spool import pack_spool
-from ringrift_core.selfplay.suspicion import COVERAGE_GAMES, LAST_SAMPLES, AuditCoverage, CheatingTest
-from ringrift_core.selfplay.unfinished import claim_unfinished, write_unfinished
+from ringrift_core.selfplay.shard_manifest import KEYS, ShardManifest, ShardPlayer
+from ringrift_core.selfplay.shard_spool import pack_spool
+from ringrift_core.selfplay.unfinished_games import claim_unfinished, write_unfinished
 from tests.unit.selfplay.test_second_search import HEAD, KEY, CheatingPlayer
 
 NET_DIGEST = "ab" * 32  # the heuristic stands in for this net

@@ -18,12 +18,12 @@ from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 from ringrift_core.selfplay import unfinished_files
-from ringrift_core.selfplay.check import check_folder
-from ringrift_core.selfplay.manifest import ShardHeader, ShardPlayer
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard import read_shard
-from ringrift_core.selfplay.unfinished import claim_unfinished, write_unfinished
+from ringrift_core.selfplay.shard_check import check_folder
+from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardPlayer
 from ringrift_core.selfplay.unfinished_files import list_unfinished, store_unfinished
+from ringrift_core.selfplay.unfinished_games import claim_unfinished, write_unfinished
 
 KEY = ConfigKey.parse("hex8_2p")
 NOW_S = time.time()

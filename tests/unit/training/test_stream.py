@@ -8,8 +8,8 @@ import pytest
 
 from ringrift_core.errors import StorageError
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
-from ringrift_core.selfplay.manifest import ShardPlayer
 from ringrift_core.selfplay.shard import read_shard
+from ringrift_core.selfplay.shard_manifest import ShardPlayer
 from ringrift_core.training import stream as module
 from ringrift_core.training.stream import (
     REPEATS_MAX,

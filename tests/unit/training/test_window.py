@@ -13,8 +13,8 @@ from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
-from ringrift_core.selfplay.manifest import ShardPlayer
 from ringrift_core.selfplay.shard import read_shard
+from ringrift_core.selfplay.shard_manifest import ShardPlayer
 from ringrift_core.training import window as replay_window
 from ringrift_core.training import window_size
 from ringrift_core.training.shard_choice import ShardSelector

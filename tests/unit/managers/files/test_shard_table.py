@@ -12,8 +12,8 @@ from managers.files.shard_table import ShardTable
 from managers.machine.node_folder import NodeFolder
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.selfplay.manifest import QUARANTINE
 from ringrift_core.selfplay.shard_index import ShardIndex
+from ringrift_core.selfplay.shard_manifest import QUARANTINE
 from tests.exchange_files import GAME, advancing_clock, write_fake_shard
 
 

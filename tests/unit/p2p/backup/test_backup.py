@@ -16,8 +16,8 @@ from p2p.backup.restore import build_new_cluster_state, restore
 from p2p.backup.verify import read_verified_contents, verify_backup
 from p2p.backup.writer import MissingChampionError, write_backup
 from ringrift_core.errors import RingriftError, StorageError
-from ringrift_core.selfplay.manifest import PARTS_MAX
-from ringrift_core.selfplay.merge import merge_folder
+from ringrift_core.selfplay.shard_manifest import PARTS_MAX
+from ringrift_core.selfplay.shard_merge import merge_folder
 from tests.commanded import digest, single_node
 from tests.exchange_files import GAME, NOON, write_fake_shard
 from tests.io_errors import unreadable

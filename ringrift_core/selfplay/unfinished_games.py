@@ -21,9 +21,9 @@ from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state_vector import END_REASONS
-from ringrift_core.selfplay.columns import ShardColumns, counts_to_offsets, dequantize_policy
-from ringrift_core.selfplay.manifest import ShardHeader, ShardManifest
 from ringrift_core.selfplay.played_game import FULL, GameEnding, PlayedGame
+from ringrift_core.selfplay.shard_columns import ShardColumns, counts_to_offsets, dequantize_policy
+from ringrift_core.selfplay.shard_manifest import ShardHeader, ShardManifest
 from ringrift_core.selfplay.unfinished_files import (
     BYTES_MAX,
     list_unfinished,

@@ -15,14 +15,14 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from ringrift_core.errors import StorageError
-from ringrift_core.selfplay.check import quarantine_shard
-from ringrift_core.selfplay.columns import ShardColumns
-from ringrift_core.selfplay.fault import ShardError
-from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, GAMES_MAX, MANIFEST_SUFFIX, ShardManifest
-from ringrift_core.selfplay.merge import BYTES_MAX
 from ringrift_core.selfplay.merge_limits import MERGED_SAMPLES_MAX
 from ringrift_core.selfplay.shard import read_shard, write_columns
+from ringrift_core.selfplay.shard_check import quarantine_shard
+from ringrift_core.selfplay.shard_columns import ShardColumns
+from ringrift_core.selfplay.shard_errors import ShardError
 from ringrift_core.selfplay.shard_folder import list_abandoned_files, list_shard_paths
+from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, GAMES_MAX, MANIFEST_SUFFIX, ShardManifest
+from ringrift_core.selfplay.shard_merge import BYTES_MAX
 from ringrift_core.storage import exists, make_folder, move_atomic, write_atomic
 
 PACK_S = 60.0  # between two batches; a machine that vanishes loses the games of about this long

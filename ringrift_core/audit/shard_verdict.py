@@ -1,4 +1,4 @@
-"""Decides from repeated searches (second_search.py) whether a player is the one that it claims to be."""
+"""Decides from repeated searches (shard_search.py) whether a player is the one that it claims to be."""
 
 from dataclasses import dataclass
 from math import log

@@ -21,7 +21,7 @@ from ringrift_core.search.factory import create_search
 from ringrift_core.search.settings import AnySettings, GumbelSettings
 from ringrift_core.search.turn_solver import override_with_wins
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING, GameEnding, PlayedGame
-from ringrift_core.selfplay.unfinished import placeholder_ending, replay_unfinished
+from ringrift_core.selfplay.unfinished_games import placeholder_ending, replay_unfinished
 
 LEARNER = 0  # index in the table of players of the one that the games are for; only its searches give policy targets
 

@@ -10,9 +10,9 @@ from ringrift_core.game import Board, Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import jit
 from ringrift_core.game.state_vector import END_REASONS, StateVector, scratch_length
-from ringrift_core.selfplay.columns import IntArray, ShardColumns, counts_to_offsets
 from ringrift_core.selfplay.kernels import replay as kernels
 from ringrift_core.selfplay.played_game import Uint16Array
+from ringrift_core.selfplay.shard_columns import IntArray, ShardColumns, counts_to_offsets
 
 Int16Array = npt.NDArray[np.int16]
 

@@ -13,7 +13,7 @@ import psutil
 
 from ringrift_core.game import GameBatch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.selfplay.selfplay import SelfplaySettings
+from ringrift_core.selfplay.game_loop import SelfplaySettings
 
 GAME_S = 900.0  # that a game may take on average
 GAMES_MIN = 64  # games; fewer leave a GPU idle

@@ -16,6 +16,7 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
+from ringrift_core.audit.shard_verdict import LAST_SAMPLES, AuditCounts, NearerFarther
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.batch import GameBatch, Uint16Array
 from ringrift_core.game.board import Board
@@ -24,11 +25,10 @@ from ringrift_core.search.evaluator import Evaluator, Float32Array, NoisyEvaluat
 from ringrift_core.search.factory import create_search
 from ringrift_core.search.settings import AnySettings, GumbelSettings, default_settings
 from ringrift_core.search.turn_solver import can_find_wins, override_with_wins
-from ringrift_core.selfplay.columns import IntArray, counts_to_offsets, dequantize_policy, quantize_policy
 from ringrift_core.selfplay.played_game import FULL, OPENING
 from ringrift_core.selfplay.samples import Samples
 from ringrift_core.selfplay.shard import Shard
-from ringrift_core.selfplay.suspicion import LAST_SAMPLES, AuditCounts, NearerFarther
+from ringrift_core.selfplay.shard_columns import IntArray, counts_to_offsets, dequantize_policy, quantize_policy
 
 SIMS_MAX = 4096  # longer searches are not repeated
 ROUNDING = 0.1  # summed over a policy or the winning chances; smaller differences do not count

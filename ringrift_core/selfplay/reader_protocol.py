@@ -4,8 +4,8 @@ from pathlib import Path
 
 from pydantic import BaseModel, ConfigDict
 
-from ringrift_core.selfplay.manifest import GAMES_MAX
-from ringrift_core.selfplay.suspicion import AuditCounts
+from ringrift_core.audit.shard_verdict import AuditCounts
+from ringrift_core.selfplay.shard_manifest import GAMES_MAX
 
 
 class ShardReadRequest(BaseModel):

@@ -1,24 +1,28 @@
-"""Merges shards, so that a folder has few files after months of selfplay.
+"""Merges small shards into larger ones, and verifies that a merged shard has the games of its parts.
 
 A merged shard has the same games, and its manifest names its parts (docs/formats/shard.md). The parts stay where they
 are: code that deletes them must know that the merged shard is safe.
+
+A manifest may come from another node and name any shards, so code that deletes a part compares the games first.
 """
 
 import json
-from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import fields, replace
 from datetime import datetime
+from itertools import accumulate
 from pathlib import Path
 
 import numpy as np
 
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.selfplay.columns import ShardColumns
-from ringrift_core.selfplay.fault import ShardError
-from ringrift_core.selfplay.manifest import PARTS_MAX, PLAYERS_MAX, ShardManifest, ShardPart, ShardPlayer
 from ringrift_core.selfplay.merge_limits import PARTS_MIN, is_merge_due, merged_samples_max
 from ringrift_core.selfplay.shard import Shard, read_manifest, read_shard, write_columns
+from ringrift_core.selfplay.shard_columns import ShardColumns
+from ringrift_core.selfplay.shard_errors import ShardError
 from ringrift_core.selfplay.shard_folder import list_shard_paths
+from ringrift_core.selfplay.shard_manifest import PARTS_MAX, PLAYERS_MAX, ShardManifest, ShardPart, ShardPlayer
+from ringrift_core.storage import is_read_error
 
 BYTES_MAX = 16 << 20  # of the parts of a merged shard
 
@@ -98,3 +102,30 @@ def reindex_players(shard: Shard, table: Sequence[ShardPlayer]) -> ShardColumns:
     """The columns of a shard with the numbers of its players in another table."""
     number = np.array([table.index(player) for player in shard.manifest.header.players], np.uint16)
     return replace(shard.columns, players=number[shard.columns.players])
+
+
+def find_merged_parts(merged: Path, parts: Iterable[Path]) -> list[str]:
+    """Return the names of those shards whose games are all in a merged one, equal in every column.
+
+    ShardError when a read fails or the merged one is invalid; a missing or damaged part is not found.
+    """
+    whole = read_shard(merged)
+    named = whole.manifest.parts
+    firsts = dict(zip((part.stem for part in named), accumulate((it.games for it in named), initial=0), strict=False))
+    ranges = {it.stem: (firsts[it.stem], firsts[it.stem] + it.games) for it in named}
+    return [path.stem for path in parts if path.stem in ranges and _contains_part(whole, *ranges[path.stem], path)]
+
+
+def _contains_part(whole: Shard, first: int, last: int, path: Path) -> bool:
+    try:
+        part = read_shard(path)
+    except ShardError as error:
+        if is_read_error(error):
+            raise
+        return False
+    table, header = whole.manifest.header.players, part.manifest.header
+    alike = (header.config_key, header.swap) == (whole.manifest.header.config_key, whole.manifest.header.swap)
+    if not alike or part.manifest.stem != path.stem or last > len(whole) or not {*header.players} <= {*table}:
+        return False
+    ours, theirs = reindex_players(part, table), whole.columns.slice_games(first, last)
+    return all(np.array_equal(getattr(ours, it.name), getattr(theirs, it.name)) for it in fields(ShardColumns))

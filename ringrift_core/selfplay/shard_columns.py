@@ -17,7 +17,6 @@ import numpy.typing as npt
 
 from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.game.state_vector import END_REASONS
-from ringrift_core.selfplay.manifest import ShardCounts, ShardManifest
 from ringrift_core.selfplay.played_game import (
     CHOICES_MAX,
     FLAGS,
@@ -27,6 +26,7 @@ from ringrift_core.selfplay.played_game import (
     Uint8Array,
     Uint16Array,
 )
+from ringrift_core.selfplay.shard_manifest import ShardCounts, ShardManifest
 
 IntArray = npt.NDArray[np.int64]
 Float16Array = npt.NDArray[np.float16]

@@ -7,10 +7,10 @@ from pathlib import Path
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.selfplay.fault import ShardError, ShardFault
-from ringrift_core.selfplay.manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, QUARANTINE, ShardManifest
 from ringrift_core.selfplay.shard import Shard, read_manifest, read_shard
+from ringrift_core.selfplay.shard_errors import ShardError, ShardFault
 from ringrift_core.selfplay.shard_folder import list_abandoned_files, list_shard_paths
+from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, QUARANTINE, ShardManifest
 from ringrift_core.storage import fsync_folder, is_read_error, make_folder, write_atomic
 
 
