@@ -20,7 +20,7 @@ from benchmarks.serve_process import ServeProcess
 from benchmarks.web_game_requests import WebGame
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import CONFIG_KEYS
-from ringrift_core.serving.web_game.ladder import LADDER
+from ringrift_core.serving.web_game.difficulty_ladder import LADDER
 
 CONCURRENCY = 16
 GRACE_S = 1.0

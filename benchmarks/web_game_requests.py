@@ -7,7 +7,7 @@ import msgspec
 from ringrift_core.game import Game
 from ringrift_core.game.notation import Position
 from ringrift_core.serving.web_game.messages import WebCaller
-from ringrift_core.serving.web_game.moves import encode_cell_key, encode_move
+from ringrift_core.serving.web_game.move_encoding import encode_cell_key, encode_move
 
 
 class WebGame:

@@ -21,8 +21,8 @@ from managers.serving.play_process import END_S, IDLE_S, PlayResponse
 from managers.serving.socket_process import SocketProcess, open_socket_process
 from managers.state.ports import BusyError
 from ringrift_core.errors import StorageError
-from ringrift_core.serving.orders import CANCEL, WorkerTask
-from ringrift_core.serving.records import MS_MAX
+from ringrift_core.serving.move_spec import CANCEL, WorkerTask
+from ringrift_core.serving.schemas import MS_MAX
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.serving")  # followed by device, niceness and worker index
 PENDING_MAX = 512  # requests for each worker

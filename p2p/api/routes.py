@@ -53,7 +53,7 @@ from p2p.training.ddp_invitation import GroupInvitation
 from p2p.training.weight_transfer import HelpRequest, RunPace, TeamPlan, WeightsRef
 from ringrift_core.config.sections import RollbackSettings
 from ringrift_core.play import api_records as play
-from ringrift_core.serving import records as serving
+from ringrift_core.serving import schemas as serving
 
 SEGMENT = "[A-Za-z0-9._~-]{1,128}"  # what a {name} in a path matches; no characters that need escaping
 PATH_CHARS_MAX = 1024

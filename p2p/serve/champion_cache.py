@@ -21,7 +21,7 @@ from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles
-from ringrift_core.serving.records import ServedPlayer
+from ringrift_core.serving.schemas import ServedPlayer
 from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write_atomic
 
 ORIGIN_BYTES_MAX = 1 << 12

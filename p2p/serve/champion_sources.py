@@ -25,7 +25,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.registry.model_files import SIZE_MAX, ModelFiles
-from ringrift_core.serving.records import ServedPlayersResponse
+from ringrift_core.serving.schemas import ServedPlayersResponse
 
 LIST_S = 5.0
 DOWNLOAD_S = 300.0  # for one net

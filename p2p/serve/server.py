@@ -53,7 +53,7 @@ from p2p.transport.tls.contexts import is_loopback_host
 from ringrift_core.config.environment import ConfigError, read_secret
 from ringrift_core.config.sections import NotifySettings
 from ringrift_core.errors import StorageError
-from ringrift_core.serving.records import MS_MAX
+from ringrift_core.serving.schemas import MS_MAX
 
 FILES_S = 1.0  # between two checks of the champions' files
 FOLLOW_S = 5.0  # between two questions to the cluster

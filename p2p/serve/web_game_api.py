@@ -21,9 +21,15 @@ from p2p.transport.server.json_io import Handlers, raw_json_response, read_body
 from p2p.transport.server.refusal_log import RateLimitBucket
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.serving.web_game import messages, responses
-from ringrift_core.serving.web_game.ladder import EVALUATION_TIER, LADDER, DifficultyTier
+from ringrift_core.serving.web_game.difficulty_ladder import EVALUATION_TIER, LADDER, DifficultyTier
 from ringrift_core.serving.web_game.messages import BODY_BYTES_MAX, GameState
-from ringrift_core.serving.web_game.orders import ChooseMove, EvaluatePosition, ValidateMove, WebTask, WebTaskResult
+from ringrift_core.serving.web_game.worker_protocol import (
+    ChooseMove,
+    EvaluatePosition,
+    ValidateMove,
+    WebTask,
+    WebTaskResult,
+)
 
 UPLOAD_S = 30.0  # the game's limit for a whole request
 UPLOADS_BYTES_MAX = 16 * BODY_BYTES_MAX  # being received at once; a game server sends up to 16 requests

@@ -25,13 +25,13 @@ from ringrift_core.config.environment import disable_openmp_spinning
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.kernel_cache import KernelSet, ensure_compiled
-from ringrift_core.serving.answers import compute_move, describe_position
-from ringrift_core.serving.judges import EvaluatorCache
-from ringrift_core.serving.orders import CANCEL, MoveSpec, resolve_move_spec
-from ringrift_core.serving.records import MoveRequest, PositionRequest, UnplayableError
-from ringrift_core.serving.replays import PositionCache
-from ringrift_core.serving.searches import IDLE_S, SearchQuery, SearchResult, SearchScheduler
-from ringrift_core.serving.web_game.tasks import run_web_task
+from ringrift_core.serving.evaluator_cache import EvaluatorCache
+from ringrift_core.serving.move_spec import CANCEL, MoveSpec, resolve_move_spec
+from ringrift_core.serving.position_cache import PositionCache
+from ringrift_core.serving.responses import compute_move, describe_position
+from ringrift_core.serving.schemas import MoveRequest, PositionRequest, UnplayableError
+from ringrift_core.serving.search_scheduler import IDLE_S, SearchQuery, SearchResult, SearchScheduler
+from ringrift_core.serving.web_game.worker_tasks import run_web_task
 
 INTAKE_S = 0.02  # for new requests between two steps of the searches
 READ_BYTES = 1 << 20

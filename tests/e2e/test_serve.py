@@ -24,7 +24,7 @@ from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.play.api_records import BoardShape, LegalPly
 from ringrift_core.players.difficulty_levels import LevelName
 from ringrift_core.players.names import expert_net_path
-from ringrift_core.serving import records
+from ringrift_core.serving import schemas
 from tests.browser.chromium import chromium, program
 from tests.deploy.test_services import HARDENED, complaints
 from tests.property import SCALE
@@ -111,7 +111,7 @@ def test_the_typescript_types_have_the_fields_of_the_server():
     declared = {}
     for name, base, body in re.findall(r"export interface (\w+)(?: extends (\w+))? \{\n(.*?)\n\}", text, re.DOTALL):
         declared[name] = declared.get(base, set()) | set(re.findall(r"(?m)^  (\w+)\??:", body))
-    ours = (it for it in vars(records).values() if getattr(it, "__module__", "") == records.__name__)
+    ours = (it for it in vars(schemas).values() if getattr(it, "__module__", "") == schemas.__name__)
     for model in (*(it for it in ours if issubclass(it, BaseModel)), BoardShape, LegalPly):
         assert declared[model.__name__] == {field.alias or name for name, field in model.model_fields.items()}
     assert f"Level = {' | '.join(map(repr, get_args(LevelName)))};" in text

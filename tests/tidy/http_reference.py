@@ -17,7 +17,7 @@ from p2p.api.schemas.responses import OpenApiResponse
 from p2p.auth.principals import Principal
 from ringrift_core.play import api_records as play
 from ringrift_core.registry import RollbackEvent
-from ringrift_core.serving import records as serving
+from ringrift_core.serving import schemas as serving
 from tests.tidy import ROOT
 
 PAGE = ROOT / "docs" / "reference" / "http.md"

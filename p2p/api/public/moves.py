@@ -23,8 +23,8 @@ from p2p.transport.server.error_responses import RequestError, parse_request_bod
 from p2p.transport.server.json_io import Handlers, json_response, raw_json_response
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.serving.orders import WorkerTask, list_game_players, may_use_champion, resolve_move_spec
-from ringrift_core.serving.records import (
+from ringrift_core.serving.move_spec import WorkerTask, list_game_players, may_use_champion, resolve_move_spec
+from ringrift_core.serving.schemas import (
     MoveRequest,
     PositionRequest,
     ServedPlayer,

@@ -13,7 +13,7 @@ from p2p.transport.server.json_io import Handlers
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.players.difficulty_levels import CHAMPION
-from ringrift_core.serving.records import ServedPlayer
+from ringrift_core.serving.schemas import ServedPlayer
 
 
 class NodeChampions:

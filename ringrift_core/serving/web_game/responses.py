@@ -9,8 +9,8 @@ from msgspec.structs import asdict
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.players.names import EXPERT
-from ringrift_core.serving.records import ServedPlayer
-from ringrift_core.serving.web_game.ladder import LADDER
+from ringrift_core.serving.schemas import ServedPlayer
+from ringrift_core.serving.web_game.difficulty_ladder import LADDER
 from ringrift_core.serving.web_game.messages import (
     ChoiceRequest,
     GameState,
@@ -18,7 +18,7 @@ from ringrift_core.serving.web_game.messages import (
     SeatScoreRequest,
     WebMoveRequest,
 )
-from ringrift_core.serving.web_game.orders import WebTaskResult
+from ringrift_core.serving.web_game.worker_protocol import WebTaskResult
 
 DIGITS = 4
 # These requests have no position, so each choice has a rule of thumb: the option with the highest score is selected.

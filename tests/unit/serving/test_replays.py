@@ -5,8 +5,8 @@ import pytest
 from ringrift_core.errors import RulesError
 from ringrift_core.game import Game
 from ringrift_core.game.record_reader import extract_plies, read_records
-from ringrift_core.serving.records import PositionRequest
-from ringrift_core.serving.replays import PositionCache
+from ringrift_core.serving.position_cache import PositionCache
+from ringrift_core.serving.schemas import PositionRequest
 from tests.tidy import ROOT
 
 _, RECORD = next(read_records(ROOT / "tests/conformance/parity/hex8-3p.jsonl.gz"))

@@ -17,11 +17,11 @@ from ringrift_core.nn.formats.checkpoint import load_checkpoint, save_checkpoint
 from ringrift_core.play.engine import PlayEngine, PositionSnapshot, compute_hint
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.search.turn_solver import can_win_this_turn
-from ringrift_core.serving import searches
+from ringrift_core.serving import search_scheduler
 from ringrift_core.serving.__main__ import WARM_UP_REQUEST, MoveWorker
-from ringrift_core.serving.judges import EvaluatorCache
-from ringrift_core.serving.orders import resolve_move_spec
-from ringrift_core.serving.records import MoveRequest, ServedPlayer
+from ringrift_core.serving.evaluator_cache import EvaluatorCache
+from ringrift_core.serving.move_spec import resolve_move_spec
+from ringrift_core.serving.schemas import MoveRequest, ServedPlayer
 from tests.tidy import ROOT
 from tests.unit.nn.cpu_as_gpu import CpuAsGpu
 
@@ -154,7 +154,7 @@ def test_more_time_buys_more_simulations_and_a_limit_cuts_a_search_short(asked: 
 
 
 def test_long_searches_hold_up_no_others(asked: Asked, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setitem(searches.SLOTS, 2000, 2)
+    monkeypatch.setitem(search_scheduler.SLOTS, 2000, 2)
     long = [asked.order(game=GAME, sims=2000) for _ in range(3)]
     assert asked.move(game=GAME, plies=OPENING, sims=8)["sims"] == 8
     assert asked.move(game=GAME, plies=OPENING, sims=2000, ms=10)["sims"] == 0  # no slot was free in time
@@ -250,7 +250,7 @@ def test_the_rehearsal_at_the_start_replays_and_searches(asked: Asked):
 
 @pytest.mark.parametrize("steps", [0, 5])
 def test_cancelled_searches_stop_and_do_not_affect_the_next(asked: Asked, monkeypatch: pytest.MonkeyPatch, steps: int):
-    monkeypatch.setitem(searches.SLOTS, 256, 1)
+    monkeypatch.setitem(search_scheduler.SLOTS, 256, 1)
     expected = Asked().move(game=GAME, plies=OPENING, sims=16)
     running, queued = (asked.order(game=GAME, sims=256) for _ in range(2))
     remaining = asked.order(game=GAME, plies=OPENING, sims=16)

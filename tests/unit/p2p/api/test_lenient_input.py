@@ -21,7 +21,7 @@ from ringrift_core.config.readers.hosts_file import SshHost, read_hosts
 from ringrift_core.config.rental_section import MachineRequest
 from ringrift_core.config.schema import GameConfigEntry
 from ringrift_core.jobs.spec import AnySpec, read_spec
-from ringrift_core.serving.records import MoveRequest
+from ringrift_core.serving.schemas import MoveRequest
 from tests.games_node import games_node
 
 USER_ROUTES = [route for route in ROUTES if not route.pattern.startswith(NODE_PATHS)]

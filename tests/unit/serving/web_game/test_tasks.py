@@ -11,14 +11,14 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.notation import Position
 from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings
-from ringrift_core.serving.judges import EvaluatorCache
-from ringrift_core.serving.web_game.candidates import HangDetector, list_accepted_moves
-from ringrift_core.serving.web_game.ladder import LADDER
+from ringrift_core.serving.evaluator_cache import EvaluatorCache
+from ringrift_core.serving.web_game.accepted_moves import HangDetector, list_accepted_moves
+from ringrift_core.serving.web_game.difficulty_ladder import LADDER
 from ringrift_core.serving.web_game.messages import Point, WebCaller, WebMoveRequest
-from ringrift_core.serving.web_game.orders import ChooseMove, WebTaskResult
-from ringrift_core.serving.web_game.player import TierPlayer
-from ringrift_core.serving.web_game.positions import build_position
-from ringrift_core.serving.web_game.tasks import run_web_task
+from ringrift_core.serving.web_game.position_decoding import build_position
+from ringrift_core.serving.web_game.tier_player import TierPlayer
+from ringrift_core.serving.web_game.worker_protocol import ChooseMove, WebTaskResult
+from ringrift_core.serving.web_game.worker_tasks import run_web_task
 
 # Leaving 2,0 joins the markers to a line of five.
 GAP = {"s": {"2,0": "11", "7,7": "1", "0,6": "2"}, "m": dict.fromkeys(["0,0", "1,0", "3,0", "4,0"], 1), "t": [0, 0]}

@@ -14,7 +14,7 @@ from ringrift_core.game import Game
 from ringrift_core.game.record_reader import GameRecord, extract_plies
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state_vector import StateVector
-from ringrift_core.serving.records import PLIES_MAX, PositionRequest, UnplayableError
+from ringrift_core.serving.schemas import PLIES_MAX, PositionRequest, UnplayableError
 
 POSITIONS_MAX = 4096  # remembered; on the largest board they take 30 MB
 NEW_PLIES_MAX = 32  # since a remembered position; with more the game is played from its start

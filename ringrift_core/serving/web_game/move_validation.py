@@ -4,8 +4,8 @@ from collections.abc import Iterable
 
 from ringrift_core.game.notation import iter_legal_plies
 from ringrift_core.serving.web_game.messages import GameState, Move, Point
-from ringrift_core.serving.web_game.moves import CELL_FREE_TYPES, encode_move
-from ringrift_core.serving.web_game.positions import build_position
+from ringrift_core.serving.web_game.move_encoding import CELL_FREE_TYPES, encode_move
+from ringrift_core.serving.web_game.position_decoding import build_position
 
 TYPE_ALIASES = {"choose_line_option": "process_line", "forced_elimination": "eliminate_rings_from_stack"}
 

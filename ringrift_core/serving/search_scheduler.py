@@ -19,7 +19,7 @@ from ringrift_core.search.evaluator import Evaluator, Float32Array
 from ringrift_core.search.factory import create_search
 from ringrift_core.search.principal_variation import RootBranch
 from ringrift_core.search.settings import AnySettings, GumbelSettings, default_settings
-from ringrift_core.serving.records import SIMS_MAX
+from ringrift_core.serving.schemas import SIMS_MAX
 
 SLOTS = {0: 128, 256: 128, SIMS_MAX: 16}  # of a lane, by its longest search in simulations
 SMALL_CELLS = 100  # larger boards get a share of the slots: their trees are larger, and their batches take longer

@@ -14,8 +14,8 @@ from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator, all_finite
 from ringrift_core.players.difficulty_levels import CHAMPION
 from ringrift_core.players.factory import NamedEvaluator, load_evaluator
-from ringrift_core.serving.orders import MoveSpec
-from ringrift_core.serving.records import ServedPlayer
+from ringrift_core.serving.move_spec import MoveSpec
+from ringrift_core.serving.schemas import ServedPlayer
 
 TRIAL_POSITIONS = 16
 

@@ -1,4 +1,4 @@
-"""TierPlayer: chooses a decision at one difficulty. Its generators yield searches, like those of ../answers.py."""
+"""TierPlayer: chooses a decision at one difficulty. Its generators yield searches, like those of responses.py."""
 
 from collections.abc import Generator
 from dataclasses import dataclass
@@ -16,9 +16,9 @@ from ringrift_core.game.state_vector import GameVariant
 from ringrift_core.players.factory import NamedEvaluator
 from ringrift_core.players.level_player import PLAUSIBLE_PRIOR_MIN
 from ringrift_core.search.turn_solver import can_find_wins, winning_decisions
-from ringrift_core.serving.searches import SearchQuery, SearchResult
-from ringrift_core.serving.web_game.candidates import HangDetector
-from ringrift_core.serving.web_game.ladder import DifficultyTier
+from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult
+from ringrift_core.serving.web_game.accepted_moves import HangDetector
+from ringrift_core.serving.web_game.difficulty_ladder import DifficultyTier
 from ringrift_core.serving.web_game.messages import WebCaller
 
 SQUARE8_CENTRE = range(2, 6)

@@ -23,8 +23,9 @@ from ringrift_core.players.factory import NamedEvaluator
 from ringrift_core.players.level_player import sample_plausible
 from ringrift_core.search.search_limit import FIRST_SIMS
 from ringrift_core.search.settings import AnySettings, GumbelSettings, PuctSettings
-from ringrift_core.serving.orders import MoveSpec
-from ringrift_core.serving.records import (
+from ringrift_core.serving.move_spec import MoveSpec
+from ringrift_core.serving.position_cache import copy_position
+from ringrift_core.serving.schemas import (
     SIMS_MAX,
     ConsideredPly,
     GameResult,
@@ -33,8 +34,7 @@ from ringrift_core.serving.records import (
     PositionResponse,
     UnplayableError,
 )
-from ringrift_core.serving.replays import copy_position
-from ringrift_core.serving.searches import SearchQuery, SearchResult
+from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult
 
 CONSIDERED = {"move": 3, "analysis": 16}  # plies in an answer, at most
 # Callers get the simulations that they request, and an analysis has chances for all its plies.

@@ -8,7 +8,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.difficulty_levels import CHAMPION, LEVEL_SEARCH, LEVELS, find_level
 from ringrift_core.players.names import EXPERT, EXPERT_ELOS, EXPERT_V1, NET_SIMS
 from ringrift_core.search.settings import NEWEST_SEARCH
-from ringrift_core.serving.records import MS_MAX, GamePlayers, MoveRequest, ServedPlayer, UnplayableError
+from ringrift_core.serving.schemas import MS_MAX, GamePlayers, MoveRequest, ServedPlayer, UnplayableError
 
 ANALYSIS_SIMS = 256  # of an analysis that names no effort
 HEURISTIC = "heuristic"
