@@ -22,14 +22,14 @@ from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.training_helper import WARMUP_STEPS
 from ringrift_core.nn.net import Net
-from ringrift_core.training.batches import Batch, BatchBuilder
-from ringrift_core.training.feed import open_batch_feed
-from ringrift_core.training.rank import Rank
-from ringrift_core.training.round_files import DILOCO_ROUNDS
-from ringrift_core.training.round_weights import DeltaMerger, WeightDelta
-from ringrift_core.training.stream import SampleStream
+from ringrift_core.training.diloco_deltas import DeltaMerger, WeightDelta
+from ringrift_core.training.diloco_files import DILOCO_ROUNDS
+from ringrift_core.training.loading.batch_builder import Batch, BatchBuilder
+from ringrift_core.training.loading.batch_feed import open_batch_feed
+from ringrift_core.training.loading.sample_stream import SampleStream
+from ringrift_core.training.process_rank import Rank
+from ringrift_core.training.replay_window.window import ShardReader, build_replay_window
 from ringrift_core.training.trainer import Trainer, TrainerSettings
-from ringrift_core.training.window import ShardReader, build_replay_window
 
 CPU = torch.device("cpu")
 BATCH, RATE = 64, 1e-3

@@ -26,14 +26,14 @@ from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.weight_transfer import upgrade_net_version
 from ringrift_core.selfplay.shard import read_shard
-from ringrift_core.training.batches import BatchBuilder
-from ringrift_core.training.losses import compute_losses
-from ringrift_core.training.stream import (
+from ringrift_core.training.loading.batch_builder import BatchBuilder
+from ringrift_core.training.loading.sample_stream import (
     TrainingSamples,
     add_training_targets,
     concatenate_samples,
     draw_sample_indices,
 )
+from ringrift_core.training.losses import compute_losses
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 
 CPU = torch.device("cpu")

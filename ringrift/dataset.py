@@ -18,9 +18,9 @@ from ringrift_core.selfplay.samples import Samples
 from ringrift_core.selfplay.shard import Shard
 from ringrift_core.selfplay.shard_errors import ShardError
 from ringrift_core.selfplay.shard_manifest import MANIFEST_SUFFIX
-from ringrift_core.training.shard_choice import newest_first_key
-from ringrift_core.training.shard_inspector import read_first_intact_copy
-from ringrift_core.training.survey import ShardScanner, error_without_path
+from ringrift_core.training.replay_window.shard_scanner import ShardScanner, error_without_path
+from ringrift_core.training.replay_window.shard_selector import newest_first_key
+from ringrift_core.training.replay_window.shard_validator import read_first_intact_copy
 
 
 def load_samples(folder: str | Path, game: str | None = None, *, max_games: int | None = None) -> Samples:

@@ -8,8 +8,8 @@ from pathlib import Path
 import psutil
 import torch
 
-from ringrift_core.training.run_folder import RUN_FILE, STATE_FILE, WINDOW_FILE, read_saved_step
-from ringrift_core.training.train_state import read_train_state
+from ringrift_core.training.run_files.folder import RUN_FILE, STATE_FILE, WINDOW_FILE, read_saved_step
+from ringrift_core.training.run_files.train_state import read_train_state
 from tests.training_shards import train
 from tests.waiting import wait_until
 

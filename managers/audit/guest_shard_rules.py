@@ -10,7 +10,7 @@ from managers.state.records.tasks import NET_FREE_EVALUATORS, SelfplayTask, Trai
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
 from ringrift_core.search.settings import selfplay_search_settings
 from ringrift_core.selfplay.shard_manifest import ShardManifest
-from ringrift_core.training.window_size import replay_window_size
+from ringrift_core.training.replay_window.window_size import replay_window_size
 
 BUILT_IN_PLAYERS = {HEURISTIC_V1_DIGEST: "heuristic", UNIFORM_DIGEST: "random"}  # that no file describes
 COUNT_LAG_S = 1200.0  # from a shard to its count, at most: the nodes of a large cluster report rarely

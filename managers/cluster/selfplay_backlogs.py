@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from managers.state.cluster_state import ClusterState
 from managers.state.records.learners import Learner
 from managers.state.records.tasks import TrainingTask
-from ringrift_core.training.window_size import replay_window_size
+from ringrift_core.training.replay_window.window_size import replay_window_size
 
 FIRST_GAME_S = 1200.0  # for a job to finish a game: it plays thousands in lockstep, and large boards take long
 SPARE_RUNS = 2  # for the new samples of this many runs, unused draws are carried over

@@ -35,8 +35,8 @@ from managers.state.records.tasks import (
 )
 from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.storage import move_atomic
-from ringrift_core.training.loss_curve import read_loss_curve
-from ringrift_core.training.run_folder import CANDIDATE_FILE
+from ringrift_core.training.run_files.folder import CANDIDATE_FILE
+from ringrift_core.training.run_files.loss_curve import read_loss_curve
 
 RATINGS_MAX = int(BOUNDS["ratings"])  # of the strongest agents
 Report = Mapping[str, object]

@@ -5,7 +5,7 @@ from managers.state.ports import LaunchError
 from managers.state.records.jobs import Job
 from managers.state.records.learners import DataCount
 from managers.state.records.tasks import TrainingTask
-from ringrift_core.training.shard_choice import ShardSelector
+from ringrift_core.training.replay_window.shard_selector import ShardSelector
 
 FIRST_RUN_SHARE = 0.9  # of its samples, without which the first run does not start
 LATER_RUN_SHARE = 0.5  # lower, because rented machines come and go, and the next run follows soon

@@ -34,7 +34,7 @@ from ringrift_core.jobs.spec import (
     TrainingSpec,
     TrialSpec,
 )
-from ringrift_core.training.run_folder import CANDIDATE_FILE
+from ringrift_core.training.run_files.folder import CANDIDATE_FILE
 
 SPOT_SHARD_S = 1.0  # between two shards of a job on an own machine that may be gone at any time
 SPOOL_S = 15.0  # between two writes of a job to its machine's spool

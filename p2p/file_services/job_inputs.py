@@ -2,7 +2,7 @@
 
 A job cannot start without its nets. A training that started elsewhere continues from its last copied state
 (run_restorer.py) and gets the shards of its window; if one of them is lost it starts over. A new training gets the shards
-that it will choose (`ringrift_core/training/shard_choice.py`); one that no node can send is left out with a line in the
+that it will choose (`ringrift_core/training/replay_window/shard_selector.py`); one that no node can send is left out with a line in the
 log, and the training takes another. With too few games it does not start (`managers/jobs/lost_training_data.py`).
 """
 
@@ -32,8 +32,8 @@ from p2p.training.ddp_invitation import fetch_invitation
 from p2p.training.run_restorer import RunRestorer
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import UnreadableError
-from ringrift_core.training.run_folder import WINDOW_FILE, read_window_digests
-from ringrift_core.training.shard_choice import ShardSelector
+from ringrift_core.training.replay_window.shard_selector import ShardSelector
+from ringrift_core.training.run_files.folder import WINDOW_FILE, read_window_digests
 
 READY_S = 1800.0  # for all inputs of a job
 REFRESH_S = 5.0  # for the manifests of the other nodes

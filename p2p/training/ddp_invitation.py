@@ -18,7 +18,7 @@ from ringrift_core.config.addresses import is_in_network
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.ddp.protocol import ENDPOINT_FILE, GroupEndpoint
 from ringrift_core.storage import make_folder, write_atomic
-from ringrift_core.training.run_folder import WINDOW_FILE
+from ringrift_core.training.run_files.folder import WINDOW_FILE
 
 CALL_S = 20.0
 

@@ -8,7 +8,7 @@ from managers.state.records.jobs import Job
 from managers.state.records.tasks import HelperTask
 from p2p.exchange.node_files import NodeFiles
 from p2p.training.weight_transfer import ROUND_S, WeightsRef, fetch_weights, serve_weights
-from ringrift_core.training.round_files import DELTA_FILE, START_FILE
+from ringrift_core.training.diloco_files import DELTA_FILE, START_FILE
 
 
 class DilocoHelper:

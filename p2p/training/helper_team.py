@@ -22,7 +22,7 @@ from p2p.training.weight_transfer import READY_S, ROUND_S, WeightsRef, fetch_wei
 from ringrift_core.errors import RingriftError
 from ringrift_core.jobs.ddp.protocol import GroupEndpoint
 from ringrift_core.storage import write_atomic
-from ringrift_core.training.round_files import CLOSED_FILE, DELTA_FILE, START_FILE, ClosedRound, read_round_header
+from ringrift_core.training.diloco_files import CLOSED_FILE, DELTA_FILE, START_FILE, ClosedRound, read_round_header
 
 CLIENT = "SHARED_RUNS"  # of the replicated state
 POLL_S = 0.25  # between two reads of the helper jobs

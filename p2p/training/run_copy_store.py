@@ -13,8 +13,8 @@ from p2p.exchange.messages import RunCopyRef
 from p2p.exchange.transfer.download_installer import RUN_COPY, destination_path
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import TEMP_PREFIX, make_folder, move_atomic
-from ringrift_core.training.run_copy import RunArchiveHeader, archive_bytes_max, pack_run, read_archive_header
-from ringrift_core.training.run_folder import read_saved_step
+from ringrift_core.training.run_files.archive import RunArchiveHeader, archive_bytes_max, pack_run, read_archive_header
+from ringrift_core.training.run_files.folder import read_saved_step
 
 UNKNOWN_S = 86_400.0  # how long a copy stays whose job the state does not know: it may be an old one, as after a start
 

@@ -20,7 +20,7 @@ from p2p.exchange.replication.placement import LiveNodes, choose_replica_nodes
 from p2p.training.run_copy_store import RunCopyStore
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import remove_temporary_files
-from ringrift_core.training.run_copy import archive_bytes_max, read_archive_header
+from ringrift_core.training.run_files.archive import archive_bytes_max, read_archive_header
 
 POLL_S = 5.0
 STEP_S = 3600.0  # for all runs that wait

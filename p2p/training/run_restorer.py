@@ -20,7 +20,7 @@ from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.training.run_copy_store import RunCopyStore
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.errors import StorageError
-from ringrift_core.training.run_folder import read_saved_step
+from ringrift_core.training.run_files.folder import read_saved_step
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.jobs.moved_training")
 REQUEST_S = 20.0  # a node that has just stopped the training makes the copy first

@@ -8,7 +8,7 @@ from pathlib import Path
 from ringrift_core.selfplay.shard_folder import list_shard_paths
 from ringrift_core.selfplay.shard_manifest import MANIFEST_SUFFIX
 from ringrift_core.storage import copy_atomic, make_folder
-from ringrift_core.training.run_folder import CANDIDATE_FILE, WINDOW_FILE
+from ringrift_core.training.run_files.folder import CANDIDATE_FILE, WINDOW_FILE
 
 SNAPSHOT = "shard-snapshot"  # in the run's folder
 

@@ -15,7 +15,7 @@ from ringrift_core.config.loading import parse_override
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.jobs.spec import TrainingSpec, format_validation_error
 from ringrift_core.system.capacity import usable_cores
-from ringrift_core.training.run_folder import RUN_FILE, read_run_settings
+from ringrift_core.training.run_files.folder import RUN_FILE, read_run_settings
 
 SEED_BITS = 48
 THREADS_MAX = 256  # of a spec

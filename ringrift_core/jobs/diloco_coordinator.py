@@ -16,9 +16,8 @@ import torch
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.ddp.process_group import broadcast_tensor
 from ringrift_core.storage import make_folder, read_bounded
-from ringrift_core.training.change_validator import DeltaValidator
-from ringrift_core.training.rank import Rank
-from ringrift_core.training.round_files import (
+from ringrift_core.training.diloco_deltas import DeltaMerger, DeltaValidator, WeightDelta, read_weights, write_weights
+from ringrift_core.training.diloco_files import (
     CLOSED_BYTES_MAX,
     CLOSED_FILE,
     DILOCO_ROUNDS,
@@ -26,7 +25,7 @@ from ringrift_core.training.round_files import (
     ClosedRound,
     RoundHeader,
 )
-from ringrift_core.training.round_weights import DeltaMerger, WeightDelta, read_weights, write_weights
+from ringrift_core.training.process_rank import Rank
 from ringrift_core.training.trainer import Trainer
 
 ROUND_STEPS_MIN = 12  # of a round; with five, the loss rises instead of falling

@@ -19,8 +19,8 @@ from ringrift_core.jobs.runtime.gpu_priority import GpuPriorityLease
 from ringrift_core.jobs.runtime.job_control import EmitReport, JobStopped, make_stop_check
 from ringrift_core.jobs.spec import TrialSpec
 from ringrift_core.players.factory import build_player_and_evaluator
-from ringrift_core.training.run_folder import WINDOW_FILE
-from ringrift_core.training.window import read_window
+from ringrift_core.training.replay_window.window import read_window
+from ringrift_core.training.run_files.folder import WINDOW_FILE
 
 CHUNK_BLOCKS = 256  # between two progress reports; enough to fill the batches of a GPU
 

@@ -22,8 +22,8 @@ from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.players.factory import load_evaluator
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import copy_atomic, exists, is_read_error, make_folder
-from ringrift_core.training.run_folder import RUN_FILE, WINDOW_FILE
-from ringrift_core.training.window import read_window
+from ringrift_core.training.replay_window.window import read_window
+from ringrift_core.training.run_files.folder import RUN_FILE, WINDOW_FILE
 
 MATCH_GAMES_MAX = 400  # at most
 SMALLER, LARGER = "parent", "larger"  # folders of the two runs

@@ -38,13 +38,27 @@ from ringrift_core.nn.overflow_check import require_finite_outputs
 from ringrift_core.nn.weight_transfer import grow_net, upgrade_net_version
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import exists, fsync_folder, make_folder, read_bounded, remove_temporary_files, write_atomic
-from ringrift_core.training.batches import Batch, BatchBuilder
-from ringrift_core.training.budget import plan_training_steps, spent_sample_budget
-from ringrift_core.training.feed import choose_loader_count, open_batch_feed
-from ringrift_core.training.journal import MetricsWriter
+from ringrift_core.training.autotune import (
+    StepTimer,
+    ThreadTuner,
+    TuningOptions,
+    make_benchmark_batches,
+    tune_training_settings,
+)
+from ringrift_core.training.loading.batch_builder import Batch, BatchBuilder
+from ringrift_core.training.loading.batch_feed import choose_loader_count, open_batch_feed
+from ringrift_core.training.loading.sample_stream import SampleStream
 from ringrift_core.training.losses import Losses
-from ringrift_core.training.rank import Rank
-from ringrift_core.training.run_folder import (
+from ringrift_core.training.process_rank import Rank
+from ringrift_core.training.replay_window.shard_selector import ShardSelector
+from ringrift_core.training.replay_window.window import (
+    DataTotals,
+    ReplayWindow,
+    ShardReader,
+    build_replay_window,
+    read_window,
+)
+from ringrift_core.training.run_files.folder import (
     CANDIDATE_FILE,
     CHANGEABLE_FIELDS,
     RUN_BYTES_MAX,
@@ -57,18 +71,10 @@ from ringrift_core.training.run_folder import (
     parse_fixed_settings,
     write_saved_step,
 )
-from ringrift_core.training.shard_choice import ShardSelector
-from ringrift_core.training.stream import SampleStream
-from ringrift_core.training.train_state import TrainState, read_train_state, write_train_state
+from ringrift_core.training.run_files.metrics_writer import MetricsWriter
+from ringrift_core.training.run_files.train_state import TrainState, read_train_state, write_train_state
+from ringrift_core.training.step_budget import plan_training_steps, spent_sample_budget
 from ringrift_core.training.trainer import Trainer, TrainerSettings
-from ringrift_core.training.tuning import (
-    StepTimer,
-    ThreadTuner,
-    TuningOptions,
-    make_benchmark_batches,
-    tune_training_settings,
-)
-from ringrift_core.training.window import DataTotals, ReplayWindow, ShardReader, build_replay_window, read_window
 
 LOG_EVERY = 50  # steps
 VALIDATION_BATCH = 1024

@@ -10,12 +10,12 @@ from ringrift_core.jobs.ddp.process_group import broadcast_tensor, join_process_
 from ringrift_core.jobs.runtime.job_control import EmitReport
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.jobs.training import TrainingSession
-from ringrift_core.training.batches import Batch
-from ringrift_core.training.round_files import DELTA_FILE, START_FILE, RoundHeader
-from ringrift_core.training.round_weights import read_weights, write_weights
-from ringrift_core.training.run_folder import WINDOW_FILE
+from ringrift_core.training.diloco_deltas import read_weights, write_weights
+from ringrift_core.training.diloco_files import DELTA_FILE, START_FILE, RoundHeader
+from ringrift_core.training.loading.batch_builder import Batch
+from ringrift_core.training.replay_window.window import read_window
+from ringrift_core.training.run_files.folder import WINDOW_FILE
 from ringrift_core.training.trainer import Trainer
-from ringrift_core.training.window import read_window
 
 POLL_S = 0.02
 WARMUP_STEPS = 10  # a helper joins with a new optimiser, whose first steps are too long

@@ -1,6 +1,6 @@
 """Says which shards are merged, and when: shared by shard_merge.py and the node, which loads no numerical code.
 
-A training run reads whole shards, of which it chooses some from its window (training/shard_choice.py). Merged shards
+A training run reads whole shards, of which it chooses some from its window (training/replay_window/shard_selector.py). Merged shards
 stay small, so that the chosen ones come from many parts of the window. Only shards that are large themselves, such as
 those from GPUs, make large ones, and only a day later: machines that play so fast have no window as long as that.
 """

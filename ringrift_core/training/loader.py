@@ -1,6 +1,6 @@
 """`python -m ringrift_core.training.loader FILE RING_IN RING_OUT`: prepares batches for the training process.
 
-The arguments are descriptors, inherited from that process (loader_pool.py). FILE holds the order at first, and batches
+The arguments are descriptors, inherited from that process (loading/batch_feed.py). FILE holds the order at first, and batches
 from then on. Several loaders take blocks in turn. The symmetries of a batch depend on the number of its step, and so on
 the number of batches in all blocks before it. Each loader therefore passes the first step after its block to the next
 loader through the ring of pipes, as soon as the rows of the block are drawn.
@@ -12,22 +12,46 @@ taken. It exits when the training process does.
 import os
 import sys
 from contextlib import suppress
+from pathlib import Path
 
 import numba
+from pydantic import BaseModel, ConfigDict
 
 from ringrift_core.errors import RingriftError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.runtime.job_control import exit_with_parent
-from ringrift_core.training.batch_encoder import BatchEncoder, sample_offsets
-from ringrift_core.training.batch_file import SharedBatchBuffer
-from ringrift_core.training.loader_order import LoaderSpec
-from ringrift_core.training.stream import StreamCursor
+from ringrift_core.training.loading.batch_buffer import SharedBatchBuffer
+from ringrift_core.training.loading.batch_encoder import BatchEncoder, sample_offsets
+from ringrift_core.training.loading.sample_stream import SampleStream, StreamCursor
+from ringrift_core.training.replay_window.window import ReplayWindow, ShardReader
 
 PREFETCH_BYTES = 32 << 20  # of batches that wait; replaying takes most of the time, so more would hardly help
 PREFETCH_MIN = 2  # batches
 NUMBER_BYTES = 8  # of a message: a slot, a step, or one of the next two
 END, EMPTY_BLOCK = -1, -2  # a block has no more batches; it never had one
 READ_BYTES = 4096
+
+
+class LoaderSpec(BaseModel):
+    """The batches of a run from a cursor on, of which each of `loaders` processes prepares every n-th block."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    folders: tuple[Path, ...]  # of shards
+    window: ReplayWindow
+    batch: int
+    seed: int
+    root_share: float
+    net_version: int
+    cursor: StreamCursor
+    rank: int  # the process that trains takes every `ranks`-th row of a batch, from this one on
+    ranks: int
+    loader: int
+    loaders: int
+
+    def open_stream(self) -> SampleStream:
+        """The stream from the cursor on."""
+        return SampleStream(ShardReader(self.folders), self.window, self.batch, self.seed, self.root_share, self.cursor)
 
 
 class TrainingEnded(Exception):  # noqa: N818 - nothing is wrong

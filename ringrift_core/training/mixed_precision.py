@@ -13,7 +13,7 @@ import torch
 from torch import Tensor, nn
 
 from ringrift_core.fallback_reports import ComputeFallback
-from ringrift_core.training.muon import Muon
+from ringrift_core.training.muon_optimiser import Muon
 
 SCALE_MIN = 1.0  # if unscaled gradients overflow too, the net itself is beyond the range of fp16
 SCALE_MAX = 2.0**64  # of a saved state

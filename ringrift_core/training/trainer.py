@@ -1,4 +1,7 @@
-"""Trains one net with one optimiser, one step at a time.
+"""Trains one net with one optimiser, one step at a time, in micro-batches if memory is short.
+
+Every loss is a mean over rows, so the gradients of the parts, weighted by their shares of the rows, sum to those of the
+whole batch, apart from rounding.
 
 The published weights are an exponential moving average of the trained ones. Nothing here draws random numbers or looks
 at the clock: the same net, settings and batches give the same weights, on one thread bit for bit.
@@ -6,9 +9,10 @@ at the clock: the same net, settings and batches give the same weights, on one t
 
 import logging
 from collections import OrderedDict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import fields
+from itertools import pairwise
 from math import cos, pi
 from typing import Any
 
@@ -24,12 +28,13 @@ from ringrift_core.game.rules import jit
 from ringrift_core.nn.backends.cpu_training import CpuTrainingNet
 from ringrift_core.nn.backends.device_transfer import tensor_device_name
 from ringrift_core.nn.net import Net, NetInputs
-from ringrift_core.training.batch_parts import split_micro_batches
-from ringrift_core.training.batches import TrainingTargets
+from ringrift_core.training.loading.batch_builder import TrainingTargets
+from ringrift_core.training.loading.batch_encoder import sample_offsets
 from ringrift_core.training.losses import Losses, compute_losses
 from ringrift_core.training.mixed_precision import MixedPrecision
-from ringrift_core.training.muon import Muon
+from ringrift_core.training.muon_optimiser import Muon
 
+MicroBatch = tuple[NetInputs, TrainingTargets, float]  # the number is its share of the rows
 GRAD_NORM_MAX = 2.0  # largest norm of a gradient
 WARMUP_STEPS = 100
 FINAL_LR_SHARE = 0.05  # share of the learning rate that is left at the last step
@@ -37,6 +42,35 @@ MUON_DECAY = 0.04  # extra weight decay: Muon's steps do not shrink with the gra
 CONVOLUTION_DIMS = 4  # of a weight
 
 logger = logging.getLogger(__name__)
+
+
+def split_micro_batches(
+    inputs: NetInputs, targets: TrainingTargets, count: int, starts: IntArray | None = None
+) -> Iterator[MicroBatch]:
+    """The batch in `count` parts of about the same number of rows; a single part is the batch itself.
+
+    `starts` are the batch's `sample_offsets`. Without them they are read from the device, which waits for it.
+    """
+    if count == 1:
+        yield inputs, targets, 1.0
+        return
+    if starts is None:
+        starts = sample_offsets({name: getattr(inputs, name).cpu().numpy() for name in ("counts", "rays", "member_of")})
+    size = len(inputs.counts)
+    ends = [size * number // count for number in range(count + 1)]
+    for first, last in pairwise(ends):
+        legal, rays, members = (slice(*it) for it in starts[:, [first, last]].tolist())
+        part = NetInputs(
+            cells=inputs.cells[first:last],
+            globals=inputs.globals[first:last],
+            counts=inputs.counts[first:last],
+            ids=inputs.ids[legal],
+            rays=inputs.rays[rays] - legal.start,
+            member_of=inputs.member_of[members] - legal.start,
+            member_cell=inputs.member_cell[members],
+        )
+        rest = (it[first:last] for it in (targets.value, targets.ownership, targets.score, targets.finish))
+        yield part, TrainingTargets(targets.policy[legal], *rest), (last - first) / size
 
 
 class TrainerSettings(Hyperparameters):

@@ -23,9 +23,9 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX
 from ringrift_core.storage import make_folder
-from ringrift_core.training import shard_choice, window_size
-from ringrift_core.training.shard_choice import SamplingSettings, ShardSelector
-from ringrift_core.training.window import ShardReader, build_replay_window
+from ringrift_core.training.replay_window import shard_selector, window_size
+from ringrift_core.training.replay_window.shard_selector import SamplingSettings, ShardSelector
+from ringrift_core.training.replay_window.window import ShardReader, build_replay_window
 from tests.commanded import digest, selfplay, training
 from tests.e2e.exchange_world import NAMES, ExchangeCluster, ExchangeNode, run
 from tests.exchange_files import GAME, NOON, random_content
@@ -305,7 +305,7 @@ def test_a_training_reads_the_shards_that_were_fetched_for_it(tmp_path: Path, mo
     """Also where its node has shards of its own that are older than the window."""
     monkeypatch.setattr(window_size, "WINDOW_MIN", 1000)
     monkeypatch.setattr(window_size, "WINDOW_SCALE", 0.0)
-    monkeypatch.setattr(shard_choice, "SAMPLES_READ_MIN", 400)
+    monkeypatch.setattr(shard_selector, "SAMPLES_READ_MIN", 400)
     if planted:
         monkeypatch.setattr(job_inputs, "ShardSelector", NewestHalf)
 

@@ -15,7 +15,7 @@ from p2p.cli.report.command import report
 from p2p.membership.repair.quorum_recovery import prepare_recovery
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.registry.model_files import file_sha256
-from ringrift_core.training.train_state import read_train_state
+from ringrift_core.training.run_files.train_state import read_train_state
 from tests.e2e.tutorial import run_tutorial
 from tests.ports import free_port
 from tests.training_shards import train

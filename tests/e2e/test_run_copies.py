@@ -14,8 +14,8 @@ from p2p.exchange.messages import RunCopyRef
 from p2p.transport.client.signed_calls import CallRefusedError
 from ringrift_core.blob_digest import BlobRef
 from ringrift_core.storage import make_folder
-from ringrift_core.training.run_copy import RunArchiveHeader, pack_run, read_archive_header
-from ringrift_core.training.run_folder import read_saved_step
+from ringrift_core.training.run_files.archive import RunArchiveHeader, pack_run, read_archive_header
+from ringrift_core.training.run_files.folder import read_saved_step
 from tests.commanded import training
 from tests.e2e import exchange_world
 from tests.e2e.test_exchange import GAME, NAMES, ExchangeCluster, ExchangeNode, run

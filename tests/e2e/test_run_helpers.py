@@ -21,7 +21,7 @@ from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.training import helper_team
 from p2p.training.weight_transfer import WeightsRef
 from p2p.transport.client.signed_calls import CallRefusedError
-from ringrift_core.training.round_files import CLOSED_FILE, DELTA_FILE, START_FILE, ClosedRound, RoundHeader
+from ringrift_core.training.diloco_files import CLOSED_FILE, DELTA_FILE, START_FILE, ClosedRound, RoundHeader
 from tests.commanded import training
 from tests.exchange_files import advancing_clock, fake_net_admitter
 from tests.mesh_nodes import InProcessMesh

@@ -19,7 +19,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net import Net
-from ringrift_core.training.train_state import read_train_state
+from ringrift_core.training.run_files.train_state import read_train_state
 from ringrift_core.training.trainer import parameter_groups
 from tests.training_shards import KEY, games, shard, spec, train
 from tests.typed import run_cli

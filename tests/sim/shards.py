@@ -19,7 +19,7 @@ from p2p.exchange.replication.placement import choose_copy_targets
 from p2p.exchange.retention.shard_retention import choose_guest_evictions, find_expired_shards
 from p2p.file_services.job_inputs import AT_ONCE
 from ringrift_core.selfplay.merge_limits import MERGED_SAMPLES_MAX
-from ringrift_core.training.shard_choice import ShardSelector
+from ringrift_core.training.replay_window.shard_selector import ShardSelector
 
 if TYPE_CHECKING:
     from tests.sim.loop import ClusterSim

@@ -10,7 +10,7 @@ from managers.state.commands import Fail, ReportTrainingPace
 from managers.state.records.jobs import Job, JobEndCause, JobStatus, TrainingPace, assigned_helpers
 from managers.state.records.tasks import TrainingTask
 from ringrift_core.nn.net_size import WEIGHT_BYTES, count_parameters
-from ringrift_core.training.round_files import DILOCO_ROUNDS
+from ringrift_core.training.diloco_files import DILOCO_ROUNDS
 from tests.sim.resources import MBIT
 from tests.sim.shards import Shard
 

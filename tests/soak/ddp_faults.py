@@ -18,7 +18,7 @@ import psutil
 
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.jobs.ddp.protocol import ENDPOINT_FILE
-from ringrift_core.training.run_folder import WINDOW_FILE
+from ringrift_core.training.run_files.folder import WINDOW_FILE
 from tests import ddp_runs
 from tests.soak.ddp_nodes import LIMIT_S, main
 from tests.soak.servers import HOSTS, hosts

@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from ringrift_core.jobs.spec import read_spec
-from ringrift_core.training.run_folder import read_saved_step
+from ringrift_core.training.run_files.folder import read_saved_step
 from tests import ddp_runs
 from tests.e2e.test_moved_training import COMPUTES, journal, lose
 from tests.mesh_cluster import SETTINGS

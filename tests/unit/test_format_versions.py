@@ -10,7 +10,7 @@ from p2p.node.data_folder import lock_data_folder
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.matches.stored_match import UNRATED_FILE, read_unrated, write_unrated
 from ringrift_core.game.record_reader import parse_header
-from ringrift_core.training.run_folder import SAVED_FILE, read_saved_step, write_saved_step
+from ringrift_core.training.run_files.folder import SAVED_FILE, read_saved_step, write_saved_step
 
 
 async def open_folder(folder):

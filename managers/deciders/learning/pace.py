@@ -23,7 +23,7 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import MACHINES_MAX
 from ringrift_core.jobs.spec import resolve_playout_cap
 from ringrift_core.nn.net_size import inference_cost
-from ringrift_core.training.window_size import replay_window_size
+from ringrift_core.training.replay_window.window_size import replay_window_size
 
 FIRST_CHAMPION_SHARE = 0.5  # everybody waits for the first champion
 FULL_TIME_SHARE = 1.0  # the share with which every candidate has a gauntlet at once

@@ -30,8 +30,8 @@ from managers.state.reducers.apply import derive_seed
 from managers.state.schema import NotFinalizedError
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError
-from ringrift_core.training.budget import plan_training_steps
-from ringrift_core.training.window_size import WINDOW_MIN, replay_window_size
+from ringrift_core.training.replay_window.window_size import WINDOW_MIN, replay_window_size
+from ringrift_core.training.step_budget import plan_training_steps
 
 TRAINING_PRIORITY = 70
 GAUNTLET_PRIORITY = 80

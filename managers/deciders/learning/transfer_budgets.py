@@ -12,7 +12,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.records.learners import Learner
 from ringrift_core.config.sections import MACHINES_MAX
 from ringrift_core.nn.net_size import ROUNDED_WEIGHTS_MIN, WEIGHT_BYTES
-from ringrift_core.training.round_files import DILOCO_ROUNDS
+from ringrift_core.training.diloco_files import DILOCO_ROUNDS
 
 PLAYER_BYTES_S = 200_000  # of new nets into each player
 HELPER_BYTES_S = 100_000  # of shared runs, for each rented machine in the cluster

@@ -38,7 +38,7 @@ from p2p.api.schemas.responses import JobResponse, JobsResponse, LossCurvePoint,
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, get_query_param, json_response, parse_limit_param
 from ringrift_core.errors import StorageError
-from ringrift_core.training.loss_curve import read_loss_curve
+from ringrift_core.training.run_files.loss_curve import read_loss_curve
 
 STATUSES = ("active", "ended", *(status.value for status in JobStatus))
 KINDS = ("selfplay", "training", "gauntlet", "part", "canary", "helper", "rival", "trial")

@@ -33,12 +33,12 @@ from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.search.evaluator import Positions
-from ringrift_core.training.batches import BatchBuilder
-from ringrift_core.training.feed import open_batch_feed
-from ringrift_core.training.rank import Rank
-from ringrift_core.training.stream import SampleStream
+from ringrift_core.training.loading.batch_builder import BatchBuilder
+from ringrift_core.training.loading.batch_feed import open_batch_feed
+from ringrift_core.training.loading.sample_stream import SampleStream
+from ringrift_core.training.process_rank import Rank
+from ringrift_core.training.replay_window.window import ShardReader, build_replay_window
 from ringrift_core.training.trainer import Trainer, TrainerSettings
-from ringrift_core.training.window import ShardReader, build_replay_window
 
 CALLERS = 3  # threads that feed the GPU with ready positions
 COMPARED = 64  # positions; few, because the CPU evaluates them too

@@ -17,7 +17,7 @@ from managers.runtime.condition import ConditionType
 from managers.runtime.duty import DutySpec
 from managers.runtime.every import periodic_service
 from p2p.exchange.node_files import NodeFiles
-from ringrift_core.training.window_size import replay_window_size
+from ringrift_core.training.replay_window.window_size import replay_window_size
 
 POLL_S = 60.0
 POLL_TIMEOUT_S = 600.0

@@ -18,7 +18,7 @@ from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.registry.net_admission import AdmittedNet
 from ringrift_core.selfplay.shard_manifest import MANIFEST_SUFFIX, STEM_DIGITS, ShardManifest
 from ringrift_core.storage import fsync_folder, make_folder, move_atomic, write_atomic
-from ringrift_core.training.run_copy import read_archive_header
+from ringrift_core.training.run_files.archive import read_archive_header
 
 RUN_COPY = ".zip"  # suffix
 AdmitNet = Callable[[str, ConfigKey], Awaitable[AdmittedNet]]  # NetImporter.admit

@@ -34,19 +34,19 @@ from ringrift_core.nn.instructions import detect_cpu_instruction_sets
 from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.system.capacity import usable_cores
 from ringrift_core.text_normalization import normalize_keyword
-from ringrift_core.training.batches import BatchBuilder, TrainingTargets
-from ringrift_core.training.losses import compute_losses
-from ringrift_core.training.run_folder import TUNED_FILE
-from ringrift_core.training.stream import SampleStream
-from ringrift_core.training.trainer import Trainer
-from ringrift_core.training.tuning import (
+from ringrift_core.training.autotune import (
     SETTINGS,
     StepTimer,
     TuningOptions,
     make_benchmark_batches,
     tune_training_settings,
 )
-from ringrift_core.training.window import ShardReader, build_replay_window
+from ringrift_core.training.loading.batch_builder import BatchBuilder, TrainingTargets
+from ringrift_core.training.loading.sample_stream import SampleStream
+from ringrift_core.training.losses import compute_losses
+from ringrift_core.training.replay_window.window import ShardReader, build_replay_window
+from ringrift_core.training.run_files.folder import TUNED_FILE
+from ringrift_core.training.trainer import Trainer
 
 TURN_S = 1.0
 Batches = list[tuple[NetInputs, TrainingTargets]]

@@ -17,7 +17,7 @@ from ringrift_core.jobs.runtime.job_control import OUT_OF_MEMORY_EVENT, EmitRepo
 from ringrift_core.jobs.spec import DdpGroupSpec, TrainingSpec
 from ringrift_core.jobs.torchrun import POLL_S, Rendezvous, Report, TorchrunProcess
 from ringrift_core.storage import make_folder, write_atomic
-from ringrift_core.training.run_folder import CANDIDATE_FILE
+from ringrift_core.training.run_files.folder import CANDIDATE_FILE
 
 RANK_SPEC = "group-spec.json"
 GATHER_S = 15.0  # that a ready helper waits for the other planned ones, because each admission costs a restart

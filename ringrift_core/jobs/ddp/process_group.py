@@ -15,8 +15,8 @@ from ringrift_core.jobs.ddp.protocol import PEER_LOST
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.nn.autotune.inference import choose_device
 from ringrift_core.storage import read_bounded, write_atomic
-from ringrift_core.training.rank import Rank
-from ringrift_core.training.train_state import STATE_BYTES_MAX
+from ringrift_core.training.process_rank import Rank
+from ringrift_core.training.run_files.train_state import STATE_BYTES_MAX
 
 
 @contextmanager

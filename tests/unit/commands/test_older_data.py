@@ -23,7 +23,7 @@ from ringrift_core.play.game_file import prune_oldest_games
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import ModelFiles
 from ringrift_core.selfplay.shard_folder import list_abandoned_files
-from ringrift_core.training.window import ShardReader, build_replay_window
+from ringrift_core.training.replay_window.window import ShardReader, build_replay_window
 
 KEY = ConfigKey.parse("hex8_2p")
 NOW = datetime(2026, 1, 1, tzinfo=UTC)

@@ -17,7 +17,7 @@ VOTER = """
 import sys
 import torch.distributed as dist
 from ringrift_core.jobs.ddp.process_group import StopAllReduce
-from ringrift_core.training.rank import Rank
+from ringrift_core.training.process_rank import Rank
 
 number = int(sys.argv[1])
 dist.init_process_group("gloo", init_method=f"file://{sys.argv[2]}", rank=number, world_size=2)

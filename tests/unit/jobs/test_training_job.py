@@ -21,12 +21,12 @@ from ringrift_core.jobs.spec import TrainingSpec, read_spec
 from ringrift_core.nn.autotune.speed_measurement import RunSettings
 from ringrift_core.nn.formats.checkpoint import Checkpoint, load_checkpoint, save_checkpoint
 from ringrift_core.nn.net import Net
-from ringrift_core.training import tuning
-from ringrift_core.training.batches import BatchBuilder
-from ringrift_core.training.train_state import read_train_state, write_train_state
+from ringrift_core.training import autotune
+from ringrift_core.training.autotune import StepTimer, TuningOptions
+from ringrift_core.training.loading.batch_builder import BatchBuilder
+from ringrift_core.training.replay_window.window import read_window
+from ringrift_core.training.run_files.train_state import read_train_state, write_train_state
 from ringrift_core.training.trainer import Trainer
-from ringrift_core.training.tuning import StepTimer, TuningOptions
-from ringrift_core.training.window import read_window
 from tests.training_shards import KEY, build_window, games, shard, spec, train
 from tests.unit.nn.positions import encoded, random_positions
 from tests.unit.nn.test_saved_forms import write_overflowing
@@ -401,7 +401,7 @@ def measured(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[RunSetting
         found.append(RunSettings("fp32" if found else "bf16", steps.batch, 1.0, 2))
         return found[-1]
 
-    monkeypatch.setattr(tuning, "benchmark_training", fake)
+    monkeypatch.setattr(autotune, "benchmark_training", fake)
     return found
 
 
@@ -416,7 +416,7 @@ def test_a_run_keeps_its_precision_when_it_goes_on_and_another_machine_measures_
     shutil.rmtree(tmp_path / "cache")
     train(asked, stop_at=1)
     assert [it.precision for it in measured] == ["bf16"]
-    monkeypatch.setattr(tuning, "describe_hardware", lambda _device: "another machine")
+    monkeypatch.setattr(autotune, "describe_hardware", lambda _device: "another machine")
     assert events(train(asked))[-1] == "done"
     assert [it.precision for it in measured] == ["bf16", "fp32"]
 

@@ -10,7 +10,7 @@ import ringrift
 from managers.machine.node_folder import NodeFolder
 from ringrift_core.commands.shard_snapshot import SNAPSHOT, snapshot_shards
 from ringrift_core.selfplay.shard import read_shard
-from ringrift_core.training.run_folder import WINDOW_FILE
+from ringrift_core.training.run_files.folder import WINDOW_FILE
 from tests.training_shards import build_window, count_samples, games, shard
 from tests.typed import run_cli
 

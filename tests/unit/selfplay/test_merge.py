@@ -15,7 +15,7 @@ from ringrift_core.selfplay.shard_check import check_folder
 from ringrift_core.selfplay.shard_index import ShardIndex
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX, ShardPlayer
 from ringrift_core.selfplay.shard_merge import group_for_merging, merge_folder
-from ringrift_core.training.window import ShardReader, build_replay_window
+from ringrift_core.training.replay_window.window import ShardReader, build_replay_window
 from tests.manifests import NOON, manifest
 from tests.training_shards import games, shard
 

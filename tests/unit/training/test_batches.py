@@ -11,8 +11,8 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import jit
 from ringrift_core.nn.position_encoder import PositionEncoder
 from ringrift_core.search.evaluator import Positions
-from ringrift_core.training.batches import BatchBuilder
-from ringrift_core.training.stream import TrainingSamples
+from ringrift_core.training.loading.batch_builder import BatchBuilder
+from ringrift_core.training.loading.sample_stream import TrainingSamples
 from tests.training_shards import all_samples, games, shard
 
 CPU = torch.device("cpu")

@@ -3,7 +3,7 @@
 import pytest
 
 from ringrift_core.errors import RulesError
-from ringrift_core.training.budget import plan_training_steps
+from ringrift_core.training.step_budget import plan_training_steps
 
 
 def steps(**changes) -> int:

@@ -4,8 +4,7 @@ import pytest
 import torch
 
 from ringrift_core.errors import StorageError
-from ringrift_core.training.change_validator import DeltaValidator
-from ringrift_core.training.round_weights import WeightDelta
+from ringrift_core.training.diloco_deltas import DeltaValidator, WeightDelta
 
 
 def validate(falsify, rounds: int) -> None:

@@ -9,8 +9,8 @@ import pytest
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator  # type: ignore[import-untyped]
 
 from ringrift_core.errors import StorageError
-from ringrift_core.training import journal as module
-from ringrift_core.training.journal import MetricsWriter, lines_up_to_step
+from ringrift_core.training.run_files import metrics_writer as module
+from ringrift_core.training.run_files.metrics_writer import MetricsWriter, lines_up_to_step
 
 
 def lines(folder: Path) -> list[dict[str, object]]:

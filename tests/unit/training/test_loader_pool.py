@@ -20,14 +20,13 @@ import torch
 
 from ringrift_core.errors import StorageError, TrainingError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.training import loader_pool, memory_file
-from ringrift_core.training import stream as module
-from ringrift_core.training.batches import Batch, BatchBuilder
-from ringrift_core.training.feed import choose_loader_count, open_batch_feed
 from ringrift_core.training.loader import NUMBER_BYTES, PREFETCH_MIN
-from ringrift_core.training.loader_pool import LoaderPool
-from ringrift_core.training.rank import Rank
-from ringrift_core.training.stream import SampleStream, StreamCursor
+from ringrift_core.training.loading import batch_buffer, batch_feed
+from ringrift_core.training.loading import sample_stream as module
+from ringrift_core.training.loading.batch_builder import Batch, BatchBuilder
+from ringrift_core.training.loading.batch_feed import LoaderPool, choose_loader_count, open_batch_feed
+from ringrift_core.training.loading.sample_stream import SampleStream, StreamCursor
+from ringrift_core.training.process_rank import Rank
 from tests.training_shards import KEY, build_stream, games, shard
 
 STEP = 7  # of the first batch
@@ -43,9 +42,9 @@ import sys, time
 from pathlib import Path
 import torch
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.training.batches import BatchBuilder
-from ringrift_core.training.loader_pool import LoaderPool
-from ringrift_core.training.rank import Rank
+from ringrift_core.training.loading.batch_builder import BatchBuilder
+from ringrift_core.training.loading.batch_feed import LoaderPool
+from ringrift_core.training.process_rank import Rank
 from tests.training_shards import KEY, build_stream
 
 builder = BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
@@ -61,7 +60,7 @@ def data(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Three shards in three blocks, for this process and for loaders."""
     monkeypatch.setattr(module, "SEGMENT_SAMPLES", 80)
     monkeypatch.setattr(module, "BLOCK_CELLS", 61 * 240)
-    monkeypatch.setattr(loader_pool, "LOADER_COMMAND", ("-c", SMALL_BLOCKS))
+    monkeypatch.setattr(batch_feed, "LOADER_COMMAND", ("-c", SMALL_BLOCKS))
     for seed in (1, 2, 3):
         shard(tmp_path / "data", games(count=16, seed=seed), hour=seed)
     return tmp_path / "data"
@@ -137,7 +136,7 @@ def test_loaders_work_in_a_python_without_optional_calls(data, monkeypatch, capl
     for name in ("memfd_create", "preadv"):
         monkeypatch.delattr(os, name, raising=False)
     if not libc_has_memfd:
-        monkeypatch.setattr(memory_file.ctypes, "CDLL", lambda *_, **__: object())
+        monkeypatch.setattr(batch_buffer.ctypes, "CDLL", lambda *_, **__: object())
     assert_same(expected, taken(build_stream(data), 1, 5))
     assert ("using a temporary file" in caplog.text) != libc_has_memfd
 
@@ -168,7 +167,7 @@ def test_a_shard_that_vanished_is_named_in_one_line(data):
 )
 def test_a_loader_that_dies_is_an_error_with_its_cause(tmp_path, monkeypatch, program, message):
     shard(tmp_path)
-    monkeypatch.setattr(loader_pool, "LOADER_COMMAND", ("-c", program))
+    monkeypatch.setattr(batch_feed, "LOADER_COMMAND", ("-c", program))
     with pytest.raises(TrainingError, match=message):
         taken(build_stream(tmp_path), 2, 1)
 
@@ -216,7 +215,7 @@ def test_loaders_are_small_and_get_no_signal_for_the_group_of_the_training(data,
 
 def test_a_loader_is_a_bounded_number_of_batches_ahead(data, monkeypatch):
     monkeypatch.setattr(
-        loader_pool, "LOADER_COMMAND", ("-c", SMALL_BLOCKS.replace("sys.exit", "loader.AHEAD_BYTES = 1\nsys.exit"))
+        batch_feed, "LOADER_COMMAND", ("-c", SMALL_BLOCKS.replace("sys.exit", "loader.AHEAD_BYTES = 1\nsys.exit"))
     )
     builder = BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
     with LoaderPool(build_stream(data), builder, ALONE, STEP, 1) as pool:

@@ -7,7 +7,7 @@ from copy import deepcopy
 import pytest
 import torch
 
-from ringrift_core.training.muon import Muon
+from ringrift_core.training.muon_optimiser import Muon
 from tests.tidy import ROOT
 from tests.training_shards import shard
 

@@ -15,8 +15,8 @@ from ringrift_core.jobs.training_helper import run_diloco_helper
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net_size import count_parameters
 from ringrift_core.storage import write_atomic
-from ringrift_core.training.round_files import CLOSED_FILE, DELTA_FILE, START_FILE, ClosedRound, RoundHeader
-from ringrift_core.training.round_weights import DeltaMerger, WeightDelta, read_weights, write_weights
+from ringrift_core.training.diloco_deltas import DeltaMerger, WeightDelta, read_weights, write_weights
+from ringrift_core.training.diloco_files import CLOSED_FILE, DELTA_FILE, START_FILE, ClosedRound, RoundHeader
 from ringrift_core.training.trainer import warmup_cosine_factor
 from tests.training_shards import KEY, games, shard, spec, train
 

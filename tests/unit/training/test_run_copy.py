@@ -6,7 +6,7 @@ from zipfile import ZIP_DEFLATED, ZipFile
 import pytest
 
 from ringrift_core.errors import StorageError
-from ringrift_core.training.run_copy import (
+from ringrift_core.training.run_files.archive import (
     ARCHIVED_FILES,
     HEADER_FILE,
     RunArchiveHeader,
@@ -14,7 +14,7 @@ from ringrift_core.training.run_copy import (
     read_archive_header,
     unpack_run,
 )
-from ringrift_core.training.run_folder import read_saved_step, write_saved_step
+from ringrift_core.training.run_files.folder import read_saved_step, write_saved_step
 
 COPY = RunArchiveHeader(job="training-1", game="hex8_2p", step=40)
 

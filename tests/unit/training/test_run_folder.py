@@ -5,7 +5,7 @@ import json
 import pytest
 
 from ringrift_core.errors import StorageError
-from ringrift_core.training.run_folder import lock_run_folder, read_run_settings
+from ringrift_core.training.run_files.folder import lock_run_folder, read_run_settings
 
 
 @pytest.mark.parametrize("content", ["", "[]", "{}", '{"spec": 3}', '{"spec": {"seed": "3"}}', "[" * 100_000, "\x00"])

@@ -10,8 +10,8 @@ from ringrift_core.errors import StorageError
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.selfplay.shard_manifest import ShardPlayer
-from ringrift_core.training import stream as module
-from ringrift_core.training.stream import (
+from ringrift_core.training.loading import sample_stream as module
+from ringrift_core.training.loading.sample_stream import (
     REPEATS_MAX,
     VALIDATION_PARTS,
     StreamCursor,
@@ -21,7 +21,7 @@ from ringrift_core.training.stream import (
     sampling_weights,
     value_targets,
 )
-from ringrift_core.training.window import ShardReader
+from ringrift_core.training.replay_window.window import ShardReader
 from tests.training_shards import all_samples, build_stream, games, shard
 
 FIELDS = ("states", "policy", "value", "ownership", "score", "surprise", "position")

@@ -15,14 +15,14 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs
 from ringrift_core.training import trainer as module
-from ringrift_core.training.batch_encoder import sample_offsets
-from ringrift_core.training.batch_parts import split_micro_batches
-from ringrift_core.training.batches import BatchBuilder, TrainingTargets
+from ringrift_core.training.loading.batch_builder import BatchBuilder, TrainingTargets
+from ringrift_core.training.loading.batch_encoder import sample_offsets
 from ringrift_core.training.trainer import (
     GRAD_NORM_MAX,
     Trainer,
     TrainerSettings,
     parameter_groups,
+    split_micro_batches,
     warmup_cosine_factor,
 )
 from tests.training_shards import KEY, all_samples, games, shard
@@ -106,7 +106,7 @@ import torch
 import torch.distributed as dist
 from pathlib import Path
 from ringrift_core.training.trainer import Trainer, TrainerSettings
-from ringrift_core.training.batches import BatchBuilder
+from ringrift_core.training.loading.batch_builder import BatchBuilder
 from tests.training_shards import *
 from tests.unit.training.test_trainer import CPU, FullNet, new_net
 

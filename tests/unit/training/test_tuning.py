@@ -6,15 +6,15 @@ import torch
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.autotune.speed_measurement import PRECISIONS, RunSettings
 from ringrift_core.nn.net import Net
-from ringrift_core.training import tuning
-from ringrift_core.training.batches import BatchBuilder
-from ringrift_core.training.tuning import (
+from ringrift_core.training import autotune
+from ringrift_core.training.autotune import (
     StepTimer,
     ThreadTuner,
     TuningOptions,
     benchmark_training,
     tune_training_settings,
 )
+from ringrift_core.training.loading.batch_builder import BatchBuilder
 from tests.training_shards import KEY, all_samples, shard
 
 CPU = torch.device("cpu")
@@ -108,7 +108,7 @@ class Machine:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, speeds: dict[int, float]) -> None:
         self.now_s, self.learning_speeds, self.used = 0.0, speeds, [0]
-        monkeypatch.setattr(tuning, "monotonic", lambda: self.now_s)
+        monkeypatch.setattr(autotune, "monotonic", lambda: self.now_s)
         monkeypatch.setattr(torch, "set_num_threads", self.used.append)
 
     def learn_addresses(self, threads: ThreadTuner, seconds: float) -> float:

@@ -15,11 +15,17 @@ from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST, UNIFORM_DIGEST
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.selfplay.shard_manifest import ShardPlayer
-from ringrift_core.training import window as replay_window
-from ringrift_core.training import window_size
-from ringrift_core.training.shard_choice import ShardSelector
-from ringrift_core.training.window import DataTotals, ReplayWindow, ShardReader, build_replay_window, read_window
-from ringrift_core.training.window_size import replay_window_size
+from ringrift_core.training.replay_window import window as replay_window
+from ringrift_core.training.replay_window import window_size
+from ringrift_core.training.replay_window.shard_selector import ShardSelector
+from ringrift_core.training.replay_window.window import (
+    DataTotals,
+    ReplayWindow,
+    ShardReader,
+    build_replay_window,
+    read_window,
+)
+from ringrift_core.training.replay_window.window_size import replay_window_size
 from tests.played_games import edit_manifest, replace_shard_content, tamper_shard
 from tests.training_shards import KEY, NOON, build_window, count_samples, games, shard, strip_policy_targets
 

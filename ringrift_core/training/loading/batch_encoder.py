@@ -17,7 +17,7 @@ from ringrift_core.game.batch import IntArray, RaggedIds
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.position_encoder import PositionEncoder
 from ringrift_core.search.evaluator import Positions
-from ringrift_core.training.stream import TrainingSamples, philox_key
+from ringrift_core.training.loading.sample_stream import TrainingSamples, philox_key
 
 SYMMETRIES = 1 << 63  # generator counters with this bit draw symmetries; those of the stream lie below
 

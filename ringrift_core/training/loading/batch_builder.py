@@ -10,9 +10,9 @@ from ringrift_core.config.net_sizes import NET_VERSION
 from ringrift_core.game.batch import IntArray
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import NetInputs
-from ringrift_core.training.batch_encoder import BatchArrays, BatchEncoder
-from ringrift_core.training.block_layout import BufferLayout
-from ringrift_core.training.stream import TrainingSamples
+from ringrift_core.training.loading.batch_buffer import BufferLayout
+from ringrift_core.training.loading.batch_encoder import BatchArrays, BatchEncoder
+from ringrift_core.training.loading.sample_stream import TrainingSamples
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,7 +18,7 @@ from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.selfplay.shard_errors import ShardError
 from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, MANIFEST_SUFFIX, STEM, ShardManifest
-from ringrift_core.training.shard_choice import ShardSelector, newest_first_key
+from ringrift_core.training.replay_window.shard_selector import ShardSelector, newest_first_key
 
 
 @dataclass(slots=True)

@@ -28,8 +28,8 @@ from ringrift_core.nn.autotune.speed_measurement import (
 from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.backends.device_transfer import CPU
 from ringrift_core.nn.net import Net, NetInputs
-from ringrift_core.training.batches import BatchBuilder, TrainingTargets
-from ringrift_core.training.stream import SampleStream, TrainingSamples
+from ringrift_core.training.loading.batch_builder import BatchBuilder, TrainingTargets
+from ringrift_core.training.loading.sample_stream import SampleStream, TrainingSamples
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 
 TIMED_SAMPLES_MIN = 16  # of a timed step

@@ -1,6 +1,6 @@
 """Commits the window of a training run: the list of shards that it reads (docs/formats/training.md).
 
-shard_choice.py chooses them; here they are checked, and an unusable one is replaced by the next. Rows of the heuristic
+shard_selector.py chooses them; here they are checked, and an unusable one is replaced by the next. Rows of the heuristic
 count only while nets have made few. The list names its shards by digest and a run reads exactly those, so the same
 window and seed give the same net.
 """
@@ -22,10 +22,10 @@ from ringrift_core.original_service_data import reject_original_data
 from ringrift_core.selfplay.shard import Shard
 from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX, GAMES_MAX, SAMPLES_MAX, STEM_DIGITS
 from ringrift_core.storage import read_bounded
-from ringrift_core.training.run_folder import WINDOW_BYTES_MAX
-from ringrift_core.training.shard_choice import WHOLE_WINDOW, ShardSelector
-from ringrift_core.training.shard_inspector import ShardValidator, read_first_intact_copy
-from ringrift_core.training.survey import ScannedShard, ShardScanner
+from ringrift_core.training.replay_window.shard_scanner import ScannedShard, ShardScanner
+from ringrift_core.training.replay_window.shard_selector import WHOLE_WINDOW, ShardSelector
+from ringrift_core.training.replay_window.shard_validator import ShardValidator, read_first_intact_copy
+from ringrift_core.training.run_files.folder import WINDOW_BYTES_MAX
 
 NET_SAMPLES_MIN = 40_000  # from nets: with this many, a window has none from the heuristic, which have less to teach
 

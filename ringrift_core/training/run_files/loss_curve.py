@@ -7,7 +7,7 @@ from math import isfinite
 from pathlib import Path
 
 from ringrift_core.storage import read_bounded
-from ringrift_core.training.run_folder import METRICS_BYTES_MAX, METRICS_FILE
+from ringrift_core.training.run_files.folder import METRICS_BYTES_MAX, METRICS_FILE
 
 NON_LOSS_FIELDS = frozenset({"step", "at", "rows_per_s", "learning_rate", "epoch"})  # numbers that are not losses
 

@@ -20,7 +20,7 @@ from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.architecture import FINISH_ROUNDS
 from ringrift_core.selfplay.samples import Int8Array, Samples
-from ringrift_core.training.window import ReplayWindow, ShardReader, WindowShard
+from ringrift_core.training.replay_window.window import ReplayWindow, ShardReader, WindowShard
 
 IntArray = npt.NDArray[np.int64]
 Float32Array = npt.NDArray[np.float32]

@@ -1,4 +1,4 @@
-"""LoaderPool: processes that prepare the batches of a run, so that the one that trains only copies and computes.
+"""Supplies the batches of a run, prepared in its own process or by loader processes; the same either way.
 
 PyTorch's DataLoader is not suitable: its workers take turns by batch, so each would replay all blocks, and they pass
 tensors through /dev/shm, which is limited to 64 MB in many containers.
@@ -10,24 +10,27 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from types import TracebackType
 from typing import Self
 
+import numpy as np
+import torch
+
 from ringrift_core.errors import RingriftError, StorageError, TrainingError
-from ringrift_core.training.batch_file import SharedBatchBuffer
-from ringrift_core.training.batches import Batch, BatchBuilder
-from ringrift_core.training.loader import EMPTY_BLOCK, TrainingEnded, receive_int, send_int
-from ringrift_core.training.loader_order import LoaderSpec
-from ringrift_core.training.memory_file import create_memory_file
-from ringrift_core.training.rank import Rank
-from ringrift_core.training.stream import SampleStream
+from ringrift_core.training.loader import EMPTY_BLOCK, LoaderSpec, TrainingEnded, receive_int, send_int
+from ringrift_core.training.loading.batch_buffer import SharedBatchBuffer, create_memory_file
+from ringrift_core.training.loading.batch_builder import Batch, BatchBuilder
+from ringrift_core.training.loading.batch_encoder import sample_offsets
+from ringrift_core.training.loading.sample_stream import SampleStream
+from ringrift_core.training.process_rank import Rank
 
 LOADER_COMMAND = ("-m", "ringrift_core.training.loader")
 SILENT_S = 600.0  # a loader that sends nothing for this long while it is waited for counts as stuck
 END_S = 10.0  # for a loader that has closed its pipe to end
 ERROR_BYTES_MAX = 1 << 16
+LOADERS_MAX = 4  # replaying takes three times as long as encoding, and only one loader encodes for the next steps
 
 
 class LoaderPool:
@@ -169,3 +172,35 @@ class LoaderProcess:
             memory = "; the system does this when memory runs out" if -code == signal.SIGKILL else ""
             return TrainingError(f"the batch loader was killed by {name}{memory}")
         return TrainingError(f"the batch loader exited with code {code}: {stderr.rpartition(chr(10))[2]}")
+
+
+def choose_loader_count(device: torch.device, cores: int) -> int:
+    """The number of loaders for a process that trains with these cores.
+
+    A GPU waits while its process prepares batches. On a CPU the same cores do both, so loaders gain nothing.
+    """
+    return min(cores - 1, LOADERS_MAX) if device.type == "cuda" else 0
+
+
+@contextmanager
+def open_batch_feed(
+    stream: SampleStream, builder: BatchBuilder, rank: Rank, step: int, loaders: int
+) -> Iterator[Iterator[Batch]]:
+    """The rank's batches from the cursor of a stream on, without end; `step` is the number of the next one.
+
+    The cursor is moved past each batch before it is yielded. StorageError when a shard cannot be used.
+    """
+    if loaders == 0:
+        yield in_process_batches(stream, builder, rank, step)
+        return
+    with LoaderPool(stream, builder, rank, step, loaders) as pool:
+        yield pool.batches()
+
+
+def in_process_batches(stream: SampleStream, builder: BatchBuilder, rank: Rank, step: int) -> Iterator[Batch]:
+    """The batches, prepared in this process."""
+    for number, samples in enumerate(stream.batches(), start=step):
+        symmetries = builder.draw_step_symmetries(len(samples), stream.seed, number)
+        mine = samples if rank.world_size == 1 else samples.select(np.arange(len(samples))[rank.batch_slice])
+        arrays = builder.encode(mine, symmetries[rank.batch_slice])
+        yield (*builder.to_device(arrays), sample_offsets(arrays))

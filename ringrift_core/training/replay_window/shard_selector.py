@@ -12,7 +12,7 @@ from functools import cached_property
 from typing import Protocol, TypeVar
 
 from ringrift_core.selfplay.shard_manifest import STEM_DIGITS
-from ringrift_core.training.window_size import WINDOW_MIN, recent_window_size, replay_window_size
+from ringrift_core.training.replay_window.window_size import WINDOW_MIN, recent_window_size, replay_window_size
 
 # A run reads at least so many rows, if its window has them. They come from eight merged shards or more, so the games of
 # no single net make up most of them.

@@ -16,7 +16,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from ringrift_core.errors import StorageError
 from ringrift_core.storage import COPY_BYTES, make_folder
-from ringrift_core.training.run_folder import METRICS_FILE, RUN_FILE, SAVED_FILE, STATE_FILE, WINDOW_FILE
+from ringrift_core.training.run_files.folder import METRICS_FILE, RUN_FILE, SAVED_FILE, STATE_FILE, WINDOW_FILE
 
 HEADER_FILE = "copy.json"
 HEADER_BYTES_MAX = 4096

@@ -71,7 +71,7 @@ def default_net_version(folder: Path) -> int:
 def read_window_digests(folder: Path) -> tuple[str, ...]:
     """The digests of the shards that a run reads, empty before it has a window; StorageError when that is damaged.
 
-    Without checking the rest of the window, which needs the compiler (window.py).
+    Without checking the rest of the window, which needs the compiler (replay_window/window.py).
     """
     path = folder / WINDOW_FILE
     if not exists(path):

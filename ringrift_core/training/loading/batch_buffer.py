@@ -1,0 +1,146 @@
+"""Lays out batches as blocks of bytes, and passes them between processes through an anonymous file in memory.
+
+The file has no name, so it vanishes with the last process that has it open, however that process exits. It needs no
+room in /dev/shm, which is limited to 64 MB in many containers. It is read and written by system calls and never mapped,
+so its memory counts once and not for each process.
+"""
+
+import ctypes
+import errno
+import json
+import logging
+import os
+import tempfile
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import cached_property
+from math import prod
+from typing import Any, Self
+
+import numpy as np
+import numpy.typing as npt
+
+from ringrift_core.errors import InvariantError
+
+ALIGNED_BYTES = 64  # each array begins at a multiple of it
+SLOT_BYTES = 1 << 34  # from one slot to the next; only what is written takes memory
+HEADER_BYTES = 4096  # for the layout, before the arrays
+MFD_CLOEXEC = 1
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class ArraySpan:
+    """The place of an array in a block."""
+
+    dtype: str
+    shape: tuple[int, ...]
+    first: int  # byte
+
+    @property
+    def end(self) -> int:
+        """The byte after the last one."""
+        return self.first + prod(self.shape) * np.dtype(self.dtype).itemsize
+
+
+@dataclass(frozen=True)
+class BufferLayout:
+    """The places of all arrays, by name, one after the other."""
+
+    spans: Mapping[str, ArraySpan]
+
+    @classmethod
+    def from_arrays(cls, arrays: Mapping[str, npt.NDArray[Any]]) -> Self:
+        """A layout with room for these arrays."""
+        return cls.from_shapes({name: (it.dtype.str, it.shape) for name, it in arrays.items()})
+
+    @classmethod
+    def from_shapes(cls, shapes: Mapping[str, tuple[str, tuple[int, ...]]]) -> Self:
+        """A layout for arrays of these types and shapes."""
+        spans, first = {}, 0
+        for name, (dtype, shape) in shapes.items():
+            spans[name] = span = ArraySpan(dtype, tuple(shape), first)
+            first = -(-span.end // ALIGNED_BYTES) * ALIGNED_BYTES
+        return cls(spans)
+
+    @cached_property
+    def size_bytes(self) -> int:
+        """The size of the block."""
+        return max((it.end for it in self.spans.values()), default=0)
+
+    def array_views(self, block: npt.NDArray[np.uint8]) -> dict[str, npt.NDArray[Any]]:
+        """The arrays in a block, sharing its memory."""
+        return {name: block[it.first : it.end].view(it.dtype).reshape(it.shape) for name, it in self.spans.items()}
+
+    def to_json(self) -> bytes:
+        """The JSON form."""
+        return json.dumps({name: (it.dtype, it.shape) for name, it in self.spans.items()}).encode()
+
+    @classmethod
+    def from_json(cls, content: bytes) -> Self:
+        """Read the JSON form, which another process of the same run has written."""
+        return cls.from_shapes(json.loads(content))
+
+
+class SharedBatchBuffer:
+    """A file with a number of slots, each for one batch."""
+
+    def __init__(self, descriptor: int) -> None:
+        self._file = descriptor
+
+    def write(self, slot: int, arrays: Mapping[str, npt.NDArray[Any]]) -> int:
+        """Write a batch; returns its size in bytes."""
+        layout, first = BufferLayout.from_arrays(arrays), slot * SLOT_BYTES
+        self._write_at(first, layout.to_json().ljust(HEADER_BYTES))
+        for name, place in layout.spans.items():
+            content = np.ascontiguousarray(arrays[name]).reshape(-1).view(np.uint8)
+            self._write_at(first + HEADER_BYTES + place.first, content.data)
+        return HEADER_BYTES + layout.size_bytes
+
+    def read_layout(self, slot: int) -> BufferLayout:
+        """The layout of the batch in a slot."""
+        return BufferLayout.from_json(os.pread(self._file, HEADER_BYTES, slot * SLOT_BYTES))
+
+    def read(self, slot: int, block: npt.NDArray[np.uint8]) -> None:
+        """Fill a block of the layout's size with the arrays of the batch in a slot."""
+        done = 0
+        while done < len(block):  # a single call reads at most 2 GiB
+            count = self._read_into(block[done:].data, slot * SLOT_BYTES + HEADER_BYTES + done)
+            if count == 0:
+                raise InvariantError(f"slot {slot} of the batch file ends after {done} of {len(block)} bytes")
+            done += count
+
+    def _read_into(self, buffer: memoryview, offset: int) -> int:
+        if hasattr(os, "preadv"):  # saves a copy
+            return os.preadv(self._file, [buffer], offset)
+        content = os.pread(self._file, len(buffer), offset)
+        buffer[: len(content)] = content
+        return len(content)
+
+    def _write_at(self, first: int, content: bytes | memoryview) -> None:
+        done, content = 0, memoryview(content)
+        while done < len(content):
+            done += os.pwrite(self._file, content[done:], first + done)
+
+
+def create_memory_file(name: str) -> int:
+    """Return the descriptor of a new file without a path; a temporary file where the system has none in memory."""
+    try:
+        return _memfd_create(name)
+    except OSError as error:
+        logger.warning("cannot create %s in memory (%s); using a temporary file", name, error.strerror)
+    with tempfile.TemporaryFile(prefix=name) as file:
+        return os.dup(file.fileno())
+
+
+def _memfd_create(name: str) -> int:
+    if hasattr(os, "memfd_create"):
+        return os.memfd_create(name)
+    libc = ctypes.CDLL(None, use_errno=True)
+    if not hasattr(libc, "memfd_create"):  # macOS
+        raise OSError(errno.ENOSYS, "this system has no memfd_create")
+    descriptor: int = libc.memfd_create(name.encode(), MFD_CLOEXEC)
+    if descriptor < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return descriptor
