@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.browser.prepared import FakeCluster
+from tests.browser.fake_cluster import FakeCluster
 from tests.browser.server import fake_server
 
 

@@ -12,8 +12,8 @@ from pydantic import BaseModel
 
 from p2p.api.dashboard_api import dashboard_handlers
 from p2p.transport.server.error_responses import error_middleware, error_response
-from tests.browser.played import ROUTES, FakeGameRoutes
-from tests.browser.prepared import FakeCluster
+from tests.browser.fake_cluster import FakeCluster
+from tests.browser.fake_game_routes import ROUTES, FakeGameRoutes
 
 
 class FakeDashboardApi:

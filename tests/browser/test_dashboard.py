@@ -8,8 +8,8 @@ from tempfile import TemporaryDirectory
 from pydantic import BaseModel
 
 from tests.browser.chromium import Page, chromium, program
-from tests.browser.playing import PLY, play_by_keys
-from tests.browser.prepared import FakeCluster
+from tests.browser.fake_cluster import FakeCluster
+from tests.browser.game_input import PLY, play_by_keys
 from tests.browser.server import FakeDashboardApi, fake_server
 from tests.skips import skip_missing
 

@@ -7,8 +7,8 @@ import numpy as np
 
 from ringrift_core.play.replay import GameReplay
 from tests.browser.chromium import Page
-from tests.browser.played import recorded
-from tests.browser.playing import PLY
+from tests.browser.fake_game_routes import recorded
+from tests.browser.game_input import PLY
 from tests.browser.server import FakeDashboardApi
 from tests.browser.test_dashboard import browse, go
 

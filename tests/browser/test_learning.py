@@ -12,9 +12,9 @@ from ringrift_core.play.play_sessions import build_legal_ply
 from ringrift_core.play.puzzles import build_puzzle_option
 from ringrift_core.play.replay import GameReplay
 from tests.browser.chromium import Page
-from tests.browser.played import recorded, recording
-from tests.browser.playing import PLY
-from tests.browser.prepared import FakeCluster
+from tests.browser.fake_cluster import FakeCluster
+from tests.browser.fake_game_routes import recorded, recording
+from tests.browser.game_input import PLY
 from tests.browser.server import FakeDashboardApi
 from tests.browser.test_dashboard import browse, go
 

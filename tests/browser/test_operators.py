@@ -3,9 +3,9 @@
 import time
 
 from managers.cluster.machine_reports import OWN_VERSIONS
-from tests.browser.prepared import FakeCluster
+from tests.browser.fake_cluster import FakeCluster
 from tests.browser.test_dashboard import browse, go
-from tests.browser.test_numbers import shows
+from tests.browser.test_views import shows
 
 DIALOG = "document.querySelector('dialog')"
 

@@ -6,7 +6,7 @@ from tempfile import TemporaryDirectory
 
 from p2p.cli.report.command import BYTES_MAX, report
 from tests.browser.chromium import Page
-from tests.browser.prepared import FakeCluster
+from tests.browser.fake_cluster import FakeCluster
 from tests.browser.server import FakeDashboardApi
 from tests.browser.test_dashboard import browse, go
 

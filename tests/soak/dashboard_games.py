@@ -17,7 +17,7 @@ from time import monotonic
 from managers.machine.node_folder import NodeFolder
 from ringrift_core.game.config_key import ConfigKey
 from tests.browser.chromium import Page, chromium
-from tests.browser.playing import PLY, play_by_keys, play_by_mouse
+from tests.browser.game_input import PLY, play_by_keys, play_by_mouse
 from tests.mesh_cluster import SETTINGS, JsonResponse, ProcessCluster
 from tests.unit.registry.nets import saved_net
 

@@ -15,7 +15,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from tests.browser.chromium import Page, chromium
-from tests.browser.prepared import FakeCluster
+from tests.browser.fake_cluster import FakeCluster
 from tests.browser.server import FakeDashboardApi, fake_server
 from tests.browser.test_dashboard import go
 

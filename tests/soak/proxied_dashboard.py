@@ -17,7 +17,7 @@ from pathlib import Path
 from managers.machine.node_folder import NodeFolder
 from tests.browser import chromium as browser
 from tests.browser.chromium import Page, chromium
-from tests.browser.playing import NEXT, OVER, PLY
+from tests.browser.game_input import NEXT, OVER, PLY
 from tests.mesh_cluster import ProcessCluster, is_converged
 from tests.ports import free_ports
 from tests.soak.dashboard_cluster import BUTTON, REFUSED

@@ -17,7 +17,7 @@ from p2p.transport.client.errors import NodeUnreachable
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
-from tests.browser.prepared import FakeCluster
+from tests.browser.fake_cluster import FakeCluster
 
 
 def prepared(cluster: FakeCluster) -> Callable[[str], bytes]:

@@ -8,7 +8,7 @@ from ringrift_core.play.api_records import SeatInfo
 from ringrift_core.play.game_archive import GameArchive, GameFolders
 from ringrift_core.play.play_sessions import PERSON, GameStateError, PlaySessions, SessionPlayer
 from ringrift_core.play.replay import GameReplay, preview_turn
-from tests.browser.played import RandomSearcher
+from tests.browser.fake_game_routes import RandomSearcher
 
 SEATS = [
     SessionPlayer("random", SeatInfo(name="random", sha256="e" * 64)),

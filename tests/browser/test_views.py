@@ -3,7 +3,7 @@
 from pydantic import BaseModel
 
 from tests.browser.chromium import Page
-from tests.browser.prepared import SEED, FakeCluster, digest
+from tests.browser.fake_cluster import SEED, FakeCluster, digest
 from tests.browser.server import FakeDashboardApi
 from tests.browser.test_dashboard import browse, go
 
