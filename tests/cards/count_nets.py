@@ -13,7 +13,7 @@ from ringrift_core.nn.architecture import ARCHS
 from ringrift_core.nn.autotune.inference import random_positions
 from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.nn.net_evaluator import NetEvaluator
-from tests.cards.card_speed import SEARCH_S, TABLE, NetCost
+from tests.cards.cost_model import SEARCH_S, TABLE, NetCost
 
 POSITIONS = 64
 

@@ -13,7 +13,7 @@ from types import SimpleNamespace
 import torch
 
 from tests.cards.allocator import Block, CachingAllocator
-from tests.cards.card_speed import CARDS
+from tests.cards.cost_model import CARDS
 from tests.cards.driver import Driver
 
 STREAM_POOL = 32  # PyTorch hands out its streams in turn

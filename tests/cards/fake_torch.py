@@ -15,7 +15,7 @@ from torch import Tensor, nn
 
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs
 from tests.cards.allocator import Block
-from tests.cards.card_speed import BACKWARD, NETS, activation_bytes, batch_s
+from tests.cards.cost_model import BACKWARD, NETS, activation_bytes, batch_s
 from tests.cards.driver import Driver
 from tests.cards.fake_cuda import Context, FakeCuda
 

@@ -47,7 +47,7 @@ async def playing_node(
     game: str,
     overrides: Mapping[str, Plain],
     size: str = "small",
-    program: str = "tests.cards.card_job",
+    program: str = "tests.cards.gpu_job",
 ) -> AsyncIterator[Pipeline]:
     """A node with this GPU and a champion of this size; `program` is the module of its jobs."""
     base = {"games": (game,), "node.node_id": "a", "node.data_dir": str(folder / "node"), "node.disk_floor_gb": 0}

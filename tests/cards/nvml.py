@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pynvml
 
-from tests.cards.card_speed import CARDS
+from tests.cards.cost_model import CARDS
 from tests.cards.simulated_gpu import SimulatedGpu
 from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
 

@@ -16,7 +16,7 @@ from tempfile import TemporaryDirectory
 from threading import Event, Thread
 from typing import Any, Self
 
-from tests.cards.card_speed import CARDS
+from tests.cards.cost_model import CARDS
 from tests.cards.device import Device, Pass, Process
 
 UUID = "GPU-cccccccc-0000-0000-0000-000000000000"

@@ -12,7 +12,7 @@ from ringrift_core.nn.architecture import ARCHS
 from ringrift_core.nn.autotune.inference import random_positions, replace_net
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from tests.cards import fake_torch
-from tests.cards.card_speed import CONTEXT_BYTES, NETS, SEARCH_S, activation_bytes, process_bytes, time_shares
+from tests.cards.cost_model import CONTEXT_BYTES, NETS, SEARCH_S, activation_bytes, process_bytes, time_shares
 from tests.cards.count_nets import count_net
 from tests.cards.driver import FOLDER, Driver
 from tests.cards.fake_cuda import STREAM_POOL

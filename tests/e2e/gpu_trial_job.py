@@ -18,7 +18,7 @@ from ringrift_core.nn.autotune.speed_measurement import RunSettings
 from ringrift_core.nn.backends.gpu_net import GpuNet
 from ringrift_core.selfplay import concurrency_limit
 from tests.cards import fake_torch
-from tests.cards.card_job import plug_in
+from tests.cards.gpu_job import plug_in
 
 PLANTED = os.environ.get("RINGRIFT_PLANTED", "").split()
 

@@ -15,7 +15,7 @@ from ringrift_core.jobs.spec import resolve_playout_cap
 from ringrift_core.nn.net_size import inference_cost
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.selfplay.concurrency_limit import GAME_S, GAMES_MIN
-from tests.cards import card_speed
+from tests.cards import cost_model
 from tests.sim.hidden_strengths import HiddenStrengths
 from tests.sim.sized_strengths import FITTED, SizedStrengths
 
@@ -109,14 +109,14 @@ class CpuMachines(UniformMachines):
 
 @dataclass(frozen=True)
 class GpuMachines(CpuMachines):
-    """Machines with the GPU of tests/cards/card_speed.py."""
+    """Machines with the GPU of tests/cards/cost_model.py."""
 
     gpus_per_core: float  # a few simulated cores may stand for many real ones
     slots: int = 0  # games that a process plays at a time, at most; 0: games take no time
     model: str = "NVIDIA GeForce RTX 4090"
 
     def position_s(self, size: str) -> float:
-        return card_speed.batch_s(self.model, BOARD, size, FULL_BATCH) / FULL_BATCH
+        return cost_model.batch_s(self.model, BOARD, size, FULL_BATCH) / FULL_BATCH
 
     def games_per_s(self, sims: float, size: str) -> float:
         load = _gpu_load(self.model, size, _processes(self.model, size))
@@ -127,7 +127,7 @@ class GpuMachines(CpuMachines):
         return processes * min(self.slots, max(GAMES_MIN, GAME_S * self.games_per_s(sims, size) / processes))
 
     def step_s(self, size: str, samples: float) -> float:
-        return max(card_speed.step_s(self.model, BOARD, size, samples), samples * SAMPLE_CPU_S)
+        return max(cost_model.step_s(self.model, BOARD, size, samples), samples * SAMPLE_CPU_S)
 
     def match_s(self, games: int, size: str) -> float:
         """The GPU time of a match between two nets."""
@@ -139,7 +139,7 @@ class GpuMachines(CpuMachines):
         return _gpu_load(self.model, size, processes) / processes
 
     def _lone_position_s(self, size: str) -> float:
-        return self.position_s(size) + card_speed.SEARCH_S[BOARD]
+        return self.position_s(size) + cost_model.SEARCH_S[BOARD]
 
 
 @cache
@@ -151,7 +151,7 @@ def _cpu_cost(size: str) -> float:
 
 @cache
 def _gpu_load(model: str, size: str, processes: int) -> float:
-    return card_speed.time_shares(model, BOARD, size, processes, training=False)[1]
+    return cost_model.time_shares(model, BOARD, size, processes, training=False)[1]
 
 
 @cache

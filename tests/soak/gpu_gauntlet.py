@@ -14,9 +14,9 @@ from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.cards.card_job import plug_in
-from tests.cards.card_speed import CARDS, SEARCH_S, batch_s
+from tests.cards.cost_model import CARDS, SEARCH_S, batch_s
 from tests.cards.driver import FOLDER, Driver
+from tests.cards.gpu_job import plug_in
 from tests.cards.simulated_gpu import UUID, SimulatedGpu
 
 BATCH = 1024

@@ -1,4 +1,4 @@
-"""`python -m tests.cards.card_job SPEC_FILE`: the shipped job, on the simulated GPUs that CUDA_VISIBLE_DEVICES names."""
+"""`python -m tests.cards.gpu_job SPEC_FILE`: the shipped job, on the simulated GPUs that CUDA_VISIBLE_DEVICES names."""
 
 import json
 import runpy
