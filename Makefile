@@ -78,9 +78,9 @@ soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a
 	rm -rf $(OUT)/rented
 	$(BIN)/python -m tests.soak.rented_cluster $(OUT)/rented
 	$(BIN)/python -m tests.soak.node_soak --minutes 20
-	RINGRIFT_TEST_SCALE=2 $(BIN)/python -m pytest tests/e2e/test_serve.py -k guide
+	RINGRIFT_TEST_SCALE=2 $(BIN)/python -m pytest tests/e2e/serving/test_serve.py -k guide
 	RINGRIFT_TEST_SCALE=2 $(BIN)/python -m pytest tests/conformance/test_documents.py
-	RINGRIFT_TEST_SCALE=25 $(BIN)/python -m pytest tests/e2e/test_faulty_nodes.py tests/e2e/test_removed_voter.py
+	RINGRIFT_TEST_SCALE=25 $(BIN)/python -m pytest tests/e2e/faults/test_faulty_nodes.py tests/e2e/cluster/test_removed_voter.py
 	$(BIN)/ringrift warmup
 	rm -rf $(OUT)/killed-loop
 	$(BIN)/python -m tests.killer loop $(OUT)/killed-loop --kills 50
@@ -147,7 +147,7 @@ hosts: $(VENV)/dev.stamp tools  ## as root: nodes of all kinds on a small intern
 	$(BIN)/python -m tests.soak.mixes $(OUT)/hosts/mixes
 	$(BIN)/python -m tests.soak.lossy_path $(OUT)/hosts/lossy
 	$(BIN)/python -m tests.soak.idle_cluster $(OUT)/hosts/idle
-	RINGRIFT_TEST_SCALE=10 $(BIN)/python -m pytest tests/e2e/test_laptop.py
+	RINGRIFT_TEST_SCALE=10 $(BIN)/python -m pytest tests/e2e/cluster/test_node_behind_nat.py
 	$(BIN)/python -m tests.soak.upgrade $(OUT)/hosts/upgrade --hosts --back
 	sh tests/get_sshd.sh $(VENV)/sshd
 	$(BIN)/python -m tests.soak.rollout $(OUT)/hosts/rollout

@@ -23,7 +23,7 @@ from ringrift_core.registry import ModelRegistry
 from tests.cards.driver import FOLDER
 from tests.cards.nvml import SimulatedNvml
 from tests.cards.simulated_gpu import SimulatedGpu
-from tests.e2e.test_loop_faults import LoopFaults, node
+from tests.e2e.faults.test_loop_faults import LoopFaults, node
 from tests.unit.registry.nets import saved_net
 
 GRANT_DEFAULTS = GpuAllocator.__init__.__defaults__ or ()

@@ -29,7 +29,7 @@ from typing import Any
 
 from ringrift_core.config.readers.yaml_file import Plain
 from ringrift_core.registry.model_files import file_sha256
-from tests.e2e.loop_process import GAME, TINY
+from tests.e2e.programs.loop_process import GAME, TINY
 from tests.killer import Line, say
 from tests.killer.processes import ProcessTags
 from tests.mesh_cluster import SETTINGS, JsonResponse, ProcessCluster, has_active_jobs

@@ -1,6 +1,6 @@
 """A loop that is killed (kill -9), itself or a child of it, at seeded instants; what it had acknowledged must be there.
 
-With `--planted BUG` (tests/e2e/loop_process.py) it ends at the first fault. `--victim` and `--instant` (several: in
+With `--planted BUG` (tests/e2e/programs/loop_process.py) it ends at the first fault. `--victim` and `--instant` (several: in
 turn) are drawn where they are not given. A life is a fork of this process; its jobs are real child processes.
 After each kill of the loop a copy of its log is read and compared with the ledger, then the next life begins: at once,
 or when the jobs of the last one have ended by themselves. Instants are drawn: a time, or something acknowledged or
@@ -25,7 +25,7 @@ import psutil
 
 from managers.machine.node_folder import NodeFolder
 from ringrift_core.registry.model_files import file_sha256
-from tests.e2e import loop_process
+from tests.e2e.programs import loop_process
 from tests.killer import Line, say
 from tests.killer.processes import ProcessTags, exit_code, fork, signal_process
 from tests.soak.loop_ledger import LoopLedger, state_on_disk, unsound

@@ -21,7 +21,7 @@ from p2p.backup.writer import write_backup
 from p2p.exchange.retention import shard_retention
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX
-from tests.e2e.exchange_world import ExchangeCluster, run
+from tests.e2e.programs.exchange_cluster import ExchangeCluster, run
 from tests.exchange_files import GAME
 from tests.played_games import played_games
 from tests.training_shards import shard

@@ -21,7 +21,7 @@ from typing import Any
 
 from managers.machine.node_folder import NodeFolder
 from tests.browser.chromium import Page, chromium
-from tests.e2e.loop_process import GAME
+from tests.e2e.programs.loop_process import GAME
 from tests.killer.cluster import learning_settings
 from tests.mesh_cluster import JsonResponse, ProcessCluster, is_converged
 from tests.tidy import ROOT

@@ -16,7 +16,7 @@ from pathlib import Path
 from ringrift_core.jobs.spec import read_spec
 from ringrift_core.training.run_files.folder import read_saved_step
 from tests import ddp_runs
-from tests.e2e.test_moved_training import COMPUTES, journal, lose
+from tests.e2e.training.test_moved_training import COMPUTES, journal, lose
 from tests.mesh_cluster import SETTINGS
 from tests.ports import free_ports
 from tests.slurm import SlurmCluster

@@ -8,7 +8,7 @@ from typing import Any
 
 from managers.log.durable_log import DurableLog
 from p2p.consensus.__main__ import main
-from tests.e2e.loop_process import plant
+from tests.e2e.programs.loop_process import plant
 
 
 def flushed(compact: Any, append: Any) -> Any:

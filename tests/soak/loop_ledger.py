@@ -17,7 +17,7 @@ from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.selfplay.shard_check import check_folder
 from ringrift_core.selfplay.shard_index import ShardIndex
-from tests.e2e.loop_process import GAME, NODE, Fact
+from tests.e2e.programs.loop_process import GAME, NODE, Fact
 
 UNENDED = {JobStatus.QUEUED, JobStatus.LEASED, JobStatus.RUNNING}
 

@@ -5,7 +5,7 @@ import tempfile
 from pathlib import Path
 
 from p2p import client
-from tests.e2e.test_manager_methods import GAME, calling, manual_cluster
+from tests.e2e.operations.test_manager_methods import GAME, calling, manual_cluster
 from tests.waiting import wait_until
 
 SHORT_JOBS = (

@@ -7,7 +7,7 @@ import argparse
 from pathlib import Path
 from time import sleep
 
-from tests.e2e.test_moved_training import COMPUTES, journal
+from tests.e2e.training.test_moved_training import COMPUTES, journal
 from tests.mesh_cluster import SETTINGS, ProcessCluster
 
 RUN = (

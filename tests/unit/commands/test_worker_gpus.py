@@ -13,7 +13,7 @@ from ringrift_core.commands.selfplay import WorkerTotals, run_selfplay_command
 from ringrift_core.commands.worker_processes import WorkerProcesses, visible_gpu_names, worker_gpus
 from ringrift_core.nn.autotune import inference
 from ringrift_core.nn.backends import cuda_devices
-from tests.e2e.card_job import UUIDS
+from tests.e2e.programs.fake_gpu_job import UUIDS
 from tests.unit.commands.test_workers import own_handlers
 from tests.unit.registry.nets import saved_net
 
@@ -62,13 +62,13 @@ def test_workers_take_the_gpus_in_turn(monkeypatch: pytest.MonkeyPatch, gpus: tu
 def test_selfplay_computes_on_every_gpu_and_says_so(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ):
-    """The jobs see two cards that do not exist (tests/e2e/card_job.py)."""
+    """The jobs see two cards that do not exist (tests/e2e/programs/fake_gpu_job.py)."""
     names = [f"GPU-{uuid}" for uuid in UUIDS]
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", ",".join(names))
     monkeypatch.setenv("PYTHONPATH", os.getcwd(), prepend=os.pathsep)
     monkeypatch.setattr(cuda_devices, "gpu_count", lambda: 2)
     monkeypatch.setattr(inference, "choose_device", lambda _name: torch.device("cpu"))  # of this process
-    monkeypatch.setattr(WorkerProcesses.__init__, "__defaults__", (["-m", "tests.e2e.card_job"], ()))
+    monkeypatch.setattr(WorkerProcesses.__init__, "__defaults__", (["-m", "tests.e2e.programs.fake_gpu_job"], ()))
     take, reported = WorkerTotals.record_report, set()
 
     def until_both_have_computed(totals: WorkerTotals, number: int, report: dict[str, Any]) -> None:

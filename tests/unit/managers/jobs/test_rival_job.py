@@ -12,7 +12,7 @@ from managers.machine.gpu_probe import Gpu
 from managers.state.commands import Cancel, Complete
 from managers.state.ports import ExitCause
 from tests.commanded import GAME, A, B, StateBuilder, training, training_outcome
-from tests.e2e.test_run_helpers import until
+from tests.e2e.training.test_run_helpers import until
 from tests.game_settings import build_settings
 from tests.unit.managers.deciders.test_dispatcher import decide
 from tests.unit.managers.jobs.test_job_manager import JobManagerHarness

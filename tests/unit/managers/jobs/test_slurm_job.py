@@ -1,4 +1,4 @@
-"""What a node is told of a job that Slurm has ended; tests/e2e/test_slurm.py has a real Slurm."""
+"""What a node is told of a job that Slurm has ended; tests/e2e/jobs/test_slurm.py has a real Slurm."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The bounds, upgrade, costs and exports of learning curves; tests/e2e/test_run_curves.py has real nodes."""
+"""The bounds, upgrade, costs and exports of learning curves; tests/e2e/training/test_run_curves.py has real nodes."""
 
 import asyncio
 import csv

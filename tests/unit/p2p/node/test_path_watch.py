@@ -1,4 +1,4 @@
-"""When PathMtuMonitor probes which address; tests/e2e/test_lossy_path.py has a real path."""
+"""When PathMtuMonitor probes which address; tests/e2e/cluster/test_lossy_path.py has a real path."""
 
 import asyncio
 

@@ -1,0 +1,1 @@
+"""Files travel between nodes on loopback: downloads, replication, broadcasts and lost files."""

@@ -1,0 +1,1 @@
+"""Real job processes: the launcher, Slurm, selfplay, the learning loop and simulated GPUs."""

@@ -1,0 +1,30 @@
+"""A node with default settings keeps its simulated GPU busy; with one job per GPU it idles most of the time."""
+
+import asyncio
+
+import pytest
+
+from tests.cards.node import playing_node
+from tests.cards.simulated_gpu import SimulatedGpu
+from tests.e2e.programs.loop_process import GAME
+from tests.soak.card_node import NAME, busy_share
+from tests.waiting import until
+
+NO_TRAINING = {"training.trigger_threshold_games": 1_000_000}
+SAMPLE_S = 1.0  # simulated
+SAMPLES = 15  # batches grow at first
+
+
+@pytest.mark.parametrize(("cores", "overrides", "full"), [(8, {}, True), (2, {"jobs.gpu_slots_per_device": 1}, False)])
+def test_the_share_of_the_time_in_which_the_gpu_computes(tmp_path, cores, overrides, full):
+    async def run() -> None:
+        async with playing_node(tmp_path, gpu, GAME, {"node.cores": cores, **NO_TRAINING, **overrides}) as pipeline:
+            await until(lambda: any(job.device == gpu.uuid for job in pipeline.node.jobs.running.values()), limit_s=300)
+            shares = [await busy_share(gpu, SAMPLE_S)]
+            while len(shares) < (SAMPLES if full else 3) and shares[-1] < 0.9:
+                shares.append(await busy_share(gpu, SAMPLE_S))
+            assert full or len(gpu.device.contexts) == 1
+            assert (shares[-1] >= 0.9) if full else (0 < shares[-1] < 0.5), shares
+
+    with SimulatedGpu(tmp_path / "gpus", NAME) as gpu:
+        asyncio.run(run())

@@ -1,0 +1,1 @@
+"""One node as a real process: its start, HTTP API, tokens, watchdog, containers, backups and upgrades."""

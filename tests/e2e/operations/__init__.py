@@ -1,0 +1,1 @@
+"""What operators do and see on real nodes: admin commands, settings, conditions, incidents and logs."""

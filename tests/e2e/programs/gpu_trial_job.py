@@ -1,0 +1,48 @@
+"""`python -m tests.e2e.programs.gpu_trial_job net|job SPEC_FILE`: the programs of `doctor --gpu` on simulated GPUs (tests/cards).
+
+RINGRIFT_PLANTED names faults: `fp32`: jobs evaluate small batches in fp32; `no-cuda`: PyTorch finds no GPU; `leak`:
+each net gets a new CUDA stream.
+"""
+
+import os
+import sys
+
+import torch
+
+from p2p.doctor.gpu import bare_net
+from ringrift_core.config.environment import GPU_LEASES
+from ringrift_core.jobs import selfplay, training
+from ringrift_core.jobs.__main__ import main
+from ringrift_core.nn.autotune import inference
+from ringrift_core.nn.autotune.speed_measurement import RunSettings
+from ringrift_core.nn.backends.gpu_net import GpuNet
+from ringrift_core.selfplay import concurrency_limit
+from tests.cards import fake_torch
+from tests.cards.gpu_job import plug_in
+
+PLANTED = os.environ.get("RINGRIFT_PLANTED", "").split()
+
+
+def leak_stream(net: GpuNet, _weights: object) -> None:
+    net._stream = torch.cuda.Stream()
+
+
+if __name__ == "__main__":
+    program = sys.argv.pop(1)
+    fake_torch.LOADING_S = 0.0  # the tuner has tests of its own
+    bare_net.MEASURE_S = 0.2  # these GPUs always have the same speed
+    selfplay.REPORT_EVERY_S = training.REPORT_EVERY_S = 0.5
+    concurrency_limit.GAMES_MIN = (
+        1 << 20
+    )  # batches that still grow after the short wait of a test would look like a leak
+    training.LOG_EVERY = 10
+    if "no-cuda" not in PLANTED:
+        plug_in(program, exact_max=bare_net.COMPARED if program == "net" else 0)  # the doctor compares with the CPU
+    if "fp32" in PLANTED:
+        batch = 1024 if program == "net" else 128
+        setattr(inference, "get_tuned_settings", lambda _net, _device: RunSettings("fp32", batch, 0.0))  # noqa: B010
+    if "leak" in PLANTED:
+        GpuNet.load_weights = leak_stream
+    if program == "job" and os.environ["CUDA_VISIBLE_DEVICES"]:
+        assert GPU_LEASES in os.environ, "selfplay must yield to training, as on a node"
+    sys.exit(bare_net.main() if program == "net" else main())

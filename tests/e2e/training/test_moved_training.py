@@ -1,0 +1,96 @@
+"""A training whose machine is lost continues on another one, in two processes instead of one."""
+
+import json
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import psutil
+import pytest
+
+from managers.machine.node_folder import NodeFolder
+from ringrift_core.training.run_files.archive import read_archive_header
+from tests.mesh_cluster import SETTINGS, ProcessCluster
+
+GAME = "hex8_2p"
+STEPS = 200
+COPIED = 10  # steps before the machine is lost
+COMPUTES = "node.disable_local_tasks=false"
+TRAINS = (
+    f"games=[{GAME}]", "selfplay.bootstrap_games=64", "training.trigger_threshold_games=1000000",
+    f"training.bootstrap_steps={STEPS}", "training.batch_size=16", "training.save_every=1", "training.passes=1000",
+    "training.threads=1", "training.precision=fp32", "jobs.lease_seconds=5", "exchange.interval_seconds=1",
+)  # fmt: skip
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[ProcessCluster]:
+    """Node `a` computes nothing; `b` plays and trains."""
+    made = ProcessCluster(tmp_path, "abc", (*SETTINGS, *TRAINS))
+    try:
+        made.start("a")
+        made.until(lambda found: found[0]["role"] == "leader")
+        made.start("b", "a", COMPUTES)
+        yield made
+    finally:
+        made.end()
+
+
+def lose(cluster: ProcessCluster, name: str) -> None:
+    """The machine of a node is gone, with all that runs there."""
+    cluster.freeze(name)
+    for process in psutil.Process(cluster.processes[name].pid).children(recursive=True):
+        process.kill()
+    cluster.frozen.discard(name)
+    cluster.kill(name)
+
+
+def copied_steps(folder: NodeFolder) -> int:
+    """How far the copy of a training has come that a node keeps."""
+    return max((read_archive_header(path).step for path in folder.run_copies.glob("*.zip")), default=0)
+
+
+def ranks(cluster: ProcessCluster, name: str) -> int:
+    """How many processes of a node train together."""
+    count = 0
+    for process in psutil.Process(cluster.processes[name].pid).children(recursive=True):
+        try:
+            count += "LOCAL_RANK" in process.environ() and "ringrift_core.jobs" in process.cmdline()
+        except psutil.Error:
+            continue
+    return count
+
+
+def journal(run: Path) -> dict[int, dict[str, Any]]:
+    """What a run says of each of its steps, in the order in which they were made."""
+    lines: list[dict[str, Any]] = [json.loads(line) for line in (run / "train.jsonl").read_text().splitlines()]
+    return {line["step"]: line for line in lines if line["kind"] == "train"}
+
+
+@pytest.mark.timeout(600)  # on a busy machine
+def test_a_training_continues_on_another_machine_with_more_processes(cluster: ProcessCluster, tmp_path: Path):
+    stays, lost, next_one = (NodeFolder(tmp_path / name) for name in "abc")
+    cluster.until(lambda _: copied_steps(stays) >= COPIED)
+    lose(cluster, "b")
+    copied = copied_steps(stays)
+    cluster.start("c", "a", COMPUTES, module=("-m", "tests.e2e.programs.two_process_node"))
+    cluster.until(lambda _: ranks(cluster, "c") == 2)
+    cluster.until(lambda found: bool(found[0]["current_net"]))
+
+    (run,) = lost.jobs.glob("training-*/run")
+    moved = next_one.run(run.parent.name)
+    assert (moved / "window.json").read_bytes() == (run / "window.json").read_bytes()
+    resumed = re.search(r"resumed: step (\d+)", (next_one.job_logs / f"{run.parent.name}.log").read_text())
+    assert resumed is not None
+    assert int(resumed[1]) >= copied
+    before, after = journal(run), journal(moved)
+    assert [*after] == [*range(1, STEPS + 1)], "each step is there once"
+    assert [step for step in before if after[step] == before[step]] == [*range(1, int(resumed[1]) + 1)]
+    assert [after[step]["total"] for step in before] == pytest.approx([it["total"] for it in before.values()], rel=0.02)
+    models = cluster.request("a", path=f"/models?game={GAME}")["models"]
+    assert isinstance(models, list)
+    assert len(models) == 1
+    curve = cluster.request("a", path=f"/curves/{GAME}")["runs"][0]["curve"]
+    assert (curve[0]["step"] <= COPIED, curve[-1]["step"]) == (True, STEPS), "it has the steps of both machines"
+    assert all(point["policy"] == after[point["step"]]["policy"] for point in curve)
