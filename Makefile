@@ -70,7 +70,7 @@ learn: $(VENV)/run.stamp  ## how strong hex8_2p gets within 120 core-minutes, th
 soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a node and its clients, the loop killed 50 times, nodes of a cluster that learns 100 times, all voters 20 times, nodes that hang, vanish, are slow or full
 	RINGRIFT_TEST_SCALE=25 $(BIN)/python -m pytest tests/property
 	RINGRIFT_TEST_SCALE=50 $(BIN)/python -m pytest tests/property/test_lying_member.py
-	$(BIN)/python -c 'from tests.property.hostile_bytes import soak; soak(1_000_000, seed=1)'
+	$(BIN)/python -c 'from tests.property.fuzzing.hostile_bytes import soak; soak(1_000_000, seed=1)'
 	$(BIN)/python -m tests.sim.gossip_runs --seeds 1000
 	$(BIN)/python -m tests.sim.large_cluster 1000 16
 	$(BIN)/python -m tests.sim.gossip_runs --seeds 20 --nodes 1000 --scenario killed

@@ -38,9 +38,9 @@ from managers.state.reducers import apply as reducer
 from managers.state.schema import SCHEMA_NEWEST
 from tests import commanded
 from tests.property import SCALE
-from tests.property.cluster_checks import check_log, check_round_trip, check_step
-from tests.property.plain_cluster import GAMES, LEAST, PlainCluster, view_of, view_of_plain
-from tests.property.plain_experiments import send_experiment_commands
+from tests.property.state_model.invariants import check_log, check_round_trip, check_step
+from tests.property.state_model.plain_cluster import GAMES, LEAST, PlainCluster, view_of, view_of_plain
+from tests.property.state_model.plain_experiments import send_experiment_commands
 
 LIMITS = {
     "queued": (jobs, "QUEUED_MAX"),

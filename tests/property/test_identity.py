@@ -20,7 +20,7 @@ from p2p.auth.node_key import NodeKey, decode_base64url, encode_base64url
 from p2p.auth.principals import Principal
 from p2p.transport.server.json_io import is_nested_too_deep
 from tests.property import SCALE
-from tests.property.hostile_bytes import decode_all, depth_of, soak
+from tests.property.fuzzing.hostile_bytes import decode_all, depth_of, soak
 
 KEYS = {name: NodeKey(name.encode().ljust(32)) for name in ("a", "b", "c")}
 NOW = 1_700_000_000.0

@@ -6,7 +6,7 @@ from ringrift_core.game import Board, Game
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.state_vector import cell_codes, rings_at, seat_values
 from tests.property import SCALE
-from tests.property.random_games import KEYS, SMALL, random_game
+from tests.property.programs.random_games import KEYS, SMALL, random_game
 
 
 def counted(game: Game) -> dict[str, list[int]]:

@@ -16,8 +16,8 @@ from managers.state.machine import StateMachine
 from p2p.gossip.events import FrameReceived, FrameRejected, PeerConnected
 from tests.commanded import digest
 from tests.property import SCALE
-from tests.property.deceived_cluster import GAME, InMemoryLeader, deceived
-from tests.property.lies import LyingMember, frames
+from tests.property.fuzzing.in_memory_leader import GAME, InMemoryLeader, deceived
+from tests.property.fuzzing.lying_member import LyingMember, frames
 from tests.unit.gossip.hand import GossipHarness
 
 MESSAGES = 400  # of each seed

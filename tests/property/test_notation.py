@@ -9,7 +9,7 @@ from ringrift_core.game import Game
 from ringrift_core.game.notation import Position, format_ply, iter_legal_plies
 from ringrift_core.game.record_reader import read_records
 from tests.property import SCALE
-from tests.property.random_games import KEYS, random_game
+from tests.property.programs.random_games import KEYS, random_game
 
 PARITY = Path(__file__).parents[1] / "conformance" / "parity"
 FILES = sorted(path for path in PARITY.glob("*.jsonl.gz") if "-raw" not in path.name)

@@ -9,7 +9,7 @@ import pytest
 
 from ringrift_core.selfplay.shard import write_shard
 from tests.played_games import played_games, shard_metadata
-from tests.property.shard_rows import SPOILT, digests
+from tests.property.programs.shard_samples import SPOILT, digests
 from tests.tidy import ROOT
 
 
@@ -17,7 +17,7 @@ from tests.tidy import ROOT
 def test_guarded_kernels_give_the_same_rows(tmp_path, key):
     path = write_shard(tmp_path, played_games(key, 1), shard_metadata(key))
     done = subprocess.run(
-        [sys.executable, "-m", "tests.property.shard_rows", str(path)],
+        [sys.executable, "-m", "tests.property.programs.shard_samples", str(path)],
         env={**os.environ, "NUMBA_DISABLE_JIT": "1"},
         cwd=ROOT,
         capture_output=True,

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from tests.property.elsewhere import run_in_subprocess
-from tests.property.search_results import results
+from tests.property.programs.runner import run_in_subprocess
+from tests.property.programs.search_results import results
 from tests.skips import slow
 
 

@@ -14,7 +14,7 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import as_kernel_arg
 from ringrift_core.game.rules.recovery import line_after_slide
 from tests.property import SCALE
-from tests.property.random_games import KEYS, SMALL, random_batch
+from tests.property.programs.random_games import KEYS, SMALL, random_batch
 
 
 def completes_several_lines(batch: GameBatch, i: int, ids: list[int]) -> bool:

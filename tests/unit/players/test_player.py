@@ -18,7 +18,7 @@ from ringrift_core.players.player import (
     to_positions,
 )
 from ringrift_core.players.search_player import SearchPlayer
-from tests.property.random_games import random_batch
+from tests.property.programs.random_games import random_batch
 
 
 def generator(seed: int = 1) -> np.random.Generator:

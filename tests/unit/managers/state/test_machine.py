@@ -44,7 +44,7 @@ from tests.commanded import (
     training,
     training_outcome,
 )
-from tests.property.plain_experiments import DESIGN, PLAN
+from tests.property.state_model.plain_experiments import DESIGN, PLAN
 from tests.run_history import train_with_curve
 
 MACHINE = StateMachine()

@@ -11,7 +11,7 @@ import numpy as np
 from ringrift_core.errors import StorageError
 from ringrift_core.game.rules import jit
 from ringrift_core.selfplay.shard import Shard, read_shard
-from tests.property.random_games import guard_kernels
+from tests.property.programs.random_games import guard_kernels
 
 SPOILT = 12
 PARTS = ("cells", "globals", "policy", "win", "root_value", "ownership", "score", "states", "row_of")

@@ -1,6 +1,6 @@
 """What strangers may send, given to everything that decodes it; a long soak of the same.
 
-python -c 'from tests.property.hostile_bytes import soak; soak(1_000_000, seed=1)'
+python -c 'from tests.property.fuzzing.hostile_bytes import soak; soak(1_000_000, seed=1)'
 """
 
 import json

@@ -10,8 +10,8 @@ from typing import Any
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState
 from managers.state.records.tasks import CanaryOutcome, CanaryTask, GateOptions, GauntletOutcome, TrainingOutcome
-from tests.property.plain_experiments import PlainExperiments, view_experiments
-from tests.property.plain_refusal import RefusedError, require
+from tests.property.state_model.plain_experiments import PlainExperiments, view_experiments
+from tests.property.state_model.plain_refusal import RefusedError, require
 
 Plain = dict[str, Any]
 GAMES = {"hex8_2p": 2, "square8_3p": 3}  # and their players

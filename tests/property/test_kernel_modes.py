@@ -9,8 +9,8 @@ import numpy as np
 import pytest
 
 from ringrift_core.game import Game, GameBatch
-from tests.property.elsewhere import run_in_subprocess
-from tests.property.random_games import KEYS, fingerprints, random_batch
+from tests.property.programs.random_games import KEYS, fingerprints, random_batch
+from tests.property.programs.runner import run_in_subprocess
 from tests.skips import slow
 
 
@@ -35,7 +35,7 @@ def test_compiled_kernels_stay_within_bounds(compiled):
 
 def test_a_guarded_kernel_notices_a_bad_index():
     code = (
-        "from tests.property.random_games import guard_kernels; guard_kernels()\n"
+        "from tests.property.programs.random_games import guard_kernels; guard_kernels()\n"
         "from ringrift_core.game import Board; from ringrift_core.game.rules import jit, stacks\n"
         "from ringrift_core.game.state_vector import GameVariant, initial_state\n"
         "row = new_row(Board.of('hex8'), Variant(2, 4, True)); stacks.put_marker(jit.for_kernel(row), -80, 1)"

@@ -1,4 +1,4 @@
-"""Random games for property tests, and the same games as a program of its own (see test_modes.py).
+"""Random games for property tests, and the same games as a program of its own (see test_kernel_modes.py).
 
 As a program it prints one JSON object: for each configuration the hash after every so many plies of a few games, in
 whatever mode the environment asks for.

@@ -3,7 +3,7 @@
 from managers.state import commands
 from managers.state.records.experiments import ExperimentPlan
 from managers.state.records.tasks import TrialDesign, TrialOutcome, TrialTask
-from tests.property.plain_refusal import require
+from tests.property.state_model.plain_refusal import require
 
 DESIGN = TrialDesign(game="hex8_2p", players=[{"built_in": "random"}] * 2, trials=2, blocks=3, seed=1)
 PLAN = ExperimentPlan(name="", arms=[{"label": "a"}] * 2, design=DESIGN, share=0.5, budget_s=9, trial_s=1)

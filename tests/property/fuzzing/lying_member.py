@@ -32,7 +32,7 @@ from managers.state.schema import SCHEMA_NEWEST
 from p2p.membership.liveness.event_broadcast import BroadcastEvent
 from tests.commanded import canary_outcome, digest, gauntlet_outcome, rating, selfplay_outcome
 from tests.mesh_nodes import node_key
-from tests.property.deceived_cluster import GAME, SESSION, STEP_S, InMemoryLeader
+from tests.property.fuzzing.in_memory_leader import GAME, SESSION, STEP_S, InMemoryLeader
 
 PROPOSE, HEARTBEAT, EVENT = "/cluster/propose", "/cluster/heartbeat", "/cluster/event"
 WHOLE = (-1, 0, 1, 101, (1 << 31) - 1, 1 << 53, (1 << 62) - 1, 1 << 62, 10**400)
