@@ -17,8 +17,8 @@ from managers.log.log_format import (
 )
 from ringrift_core.errors import StorageError
 from tests.property import SCALE
-from tests.sim.faulty_files import FaultyDisk, FaultyFiles
-from tests.sim.log_runs import dump, load
+from tests.sim.consensus.faulty_files import FaultyDisk, FaultyFiles
+from tests.sim.consensus.log_scenarios import dump, load
 
 SALT = bytes(range(16))
 BODIES = st.lists(

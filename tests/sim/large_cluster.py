@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass
 
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from ringrift_core.config.schema import Settings
-from tests.sim.loop import ClusterSim, SimPlan
+from tests.sim.cluster.simulator import ClusterSim, SimPlan
 
 GAME = "hex8_2p"
 WRITE_S = (0.001, 0.002)  # for one command of a decision; the leader writes 128 at a time

@@ -24,14 +24,14 @@ from ringrift_core.config.sections import TrainingSettings
 from ringrift_core.game.config_key import CONFIG_KEYS
 from tests.clouds.account import RateLimitedAccount
 from tests.clouds.market import HOUR, MODERN, Host, Market, MarketTimings
-from tests.sim.duties import SimulatedDuties
-from tests.sim.fleet import NODES, SimulatedFleet, kill
-from tests.sim.loop import ClusterSim, SimPlan
-from tests.sim.machines import SMALL, GpuMachines
-from tests.sim.night_figures import describe, list_figures
-from tests.sim.resources import DiskSpace, InternetLink
-from tests.sim.sized_strengths import LAWS
-from tests.sim.verification import FAULTS
+from tests.sim.cluster.duties import SimulatedDuties
+from tests.sim.cluster.fleet import NODES, SimulatedFleet, kill
+from tests.sim.cluster.machine_speeds import SMALL, GpuMachines
+from tests.sim.cluster.night_figures import describe, list_figures
+from tests.sim.cluster.resources import DiskSpace, InternetLink
+from tests.sim.cluster.simulator import ClusterSim, SimPlan
+from tests.sim.cluster.sized_strengths import LAWS
+from tests.sim.cluster.verification import FAULTS
 
 DOLLARS_PER_HOUR, CENT_PER_GB = 0.40, TrafficPrice(download=0.01, upload=0.01)
 BUDGET_FACTOR = 1.05  # of the machines' price for the whole night, so the money runs out shortly before its end

@@ -17,8 +17,8 @@ from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.config.schema import Settings
 from tests.clouds.account import Account
 from tests.clouds.market import HOUR, Host, Market, MarketTimings, StartBehavior
-from tests.sim.fleet import NODES, SimulatedFleet, kill
-from tests.sim.loop import ClusterSim, SimPlan
+from tests.sim.cluster.fleet import NODES, SimulatedFleet, kill
+from tests.sim.cluster.simulator import ClusterSim, SimPlan
 
 KILLED = 0.1  # share of orders during which the process is killed
 DRAIN_S = 1800.0  # for a response to a drain request, at most: nodes are slow when all drain

@@ -10,9 +10,9 @@ from dataclasses import asdict, dataclass
 from itertools import pairwise
 
 from ringrift_core.config.schema import Settings
-from tests.sim.loop import ClusterSim, SimPlan
-from tests.sim.machines import CpuMachines, GpuMachines
-from tests.sim.sized_strengths import LAWS
+from tests.sim.cluster.machine_speeds import CpuMachines, GpuMachines
+from tests.sim.cluster.simulator import ClusterSim, SimPlan
+from tests.sim.cluster.sized_strengths import LAWS
 
 GAME = "hex8_2p"
 HOUR_S = 3600.0

@@ -7,8 +7,8 @@ import pytest
 from managers.log import durable_log
 from managers.log.durable_log import DurableLog
 from managers.log.log_files import LogFile
-from tests.sim.faulty_files import FaultyDisk, FaultyFiles
-from tests.sim.log_runs import cut_everywhere, many_lives
+from tests.sim.consensus.faulty_files import FaultyDisk, FaultyFiles
+from tests.sim.consensus.log_scenarios import cut_everywhere, many_lives
 
 SEEDS = 6
 BROKEN = "record is lost|was invented|has come back|sound log was refused|another record|damaged snapshot"

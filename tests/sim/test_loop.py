@@ -9,7 +9,7 @@ import pytest
 from managers.deciders.scheduling.job_resources import CUDA_BYTES, NET_BYTES
 from ringrift_core.config.schema import Settings
 from tests.property import SCALE
-from tests.sim.loop import ClusterSim, FaultRates, SimPlan
+from tests.sim.cluster.simulator import ClusterSim, FaultRates, SimPlan
 
 SEEDS = 24
 FAULTY_S = 900.0

@@ -13,7 +13,7 @@ from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import HaltAll
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError
-from tests.sim.loop import ClusterSim, FaultRates, SimPlan, Told, nobody
+from tests.sim.cluster.simulator import ClusterSim, FaultRates, SimPlan, Told, nobody
 
 GAMES = ("hex8_2p", "square8_3p")
 SETTINGS = Settings.model_validate(

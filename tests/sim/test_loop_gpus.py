@@ -3,8 +3,8 @@
 import pytest
 
 from ringrift_core.config.schema import Settings
-from tests.sim.loop import ClusterSim, FaultRates, SimPlan
-from tests.sim.machines import SMALL, GpuMachines
+from tests.sim.cluster.machine_speeds import SMALL, GpuMachines
+from tests.sim.cluster.simulator import ClusterSim, FaultRates, SimPlan
 
 GAME = "hex8_2p"
 LOOK_S = 20.0

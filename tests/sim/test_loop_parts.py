@@ -8,7 +8,7 @@ from managers.state.cluster_state import TransitionKind
 from managers.state.records.learners import NetStatus
 from managers.state.records.tasks import TrainingTask
 from ringrift_core.config.schema import Settings
-from tests.sim.loop import ClusterSim, FaultRates, SimPlan
+from tests.sim.cluster.simulator import ClusterSim, FaultRates, SimPlan
 
 GAME = "hex8_2p"
 LONG_S = 3600.0

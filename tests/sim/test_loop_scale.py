@@ -9,7 +9,7 @@ from itertools import pairwise
 import pytest
 
 from tests.property import SCALE
-from tests.sim.loop import ClusterSim
+from tests.sim.cluster.simulator import ClusterSim
 from tests.sim.scale import GAME, HOUR_S, LastHourStats, last_hour, plan_of
 
 HOURS = 3 if SCALE == 1 else 24

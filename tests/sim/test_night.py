@@ -9,8 +9,8 @@ from managers.deciders.decision import Decision
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.rental import cluster_view_builder
 from managers.rental.demand import DemandLimit
+from tests.sim.cluster.night_figures import NET_WAIT, OWNER_CORES, REACHED, RENTED, list_figures
 from tests.sim.night import NightResult, Scenario, simulate
-from tests.sim.night_figures import NET_WAIT, OWNER_CORES, REACHED, RENTED, list_figures
 
 SHORT = Scenario(machines=10, hours=3)
 

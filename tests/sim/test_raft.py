@@ -14,9 +14,9 @@ from p2p.consensus.raft.log_store import RaftStore
 from p2p.consensus.raft.node import LAST_RESORT_S, RaftNode
 from p2p.consensus.raft.pysyncobj_adapter import SyncObjAdapter
 from tests.property import SCALE
-from tests.sim.faulty_files import FaultyDisk
-from tests.sim.raft_cluster import RaftSim, SimVoter, grown
-from tests.sim.raft_runs import changing, chaos, cut_everywhere
+from tests.sim.consensus.faulty_files import FaultyDisk
+from tests.sim.consensus.raft_cluster import RaftSim, SimVoter, grown
+from tests.sim.consensus.raft_scenarios import changing, chaos, cut_everywhere
 
 COMPACTION = {"write .tmp-snapshot-", "sync .tmp-snapshot-", "rename snapshot-", "remove snapshot-", "remove log-"}
 APPEND = {"write log-", "sync log-"}

@@ -6,7 +6,7 @@ from math import inf
 import pytest
 
 from benchmarks.scaling_law import RatedNet, ScalingLaw, fit_law
-from tests.sim.sized_strengths import FITTED, REPORT
+from tests.sim.cluster.sized_strengths import FITTED, REPORT
 
 
 def test_a_known_law_is_recovered():

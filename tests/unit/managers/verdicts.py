@@ -17,7 +17,7 @@ from ringrift_core.evaluation.gate.thresholds import GateThresholds, OpponentRol
 from ringrift_core.evaluation.matches.stored_match import BookRef
 from ringrift_core.players.factory import load_agent
 from tests.commanded import GAME, KEY, NODE, START, StateBuilder, add_net_command
-from tests.sim.hidden_strengths import net_agent, told_row
+from tests.sim.cluster.hidden_strengths import net_agent, told_row
 
 STRONG, WEAK = (0, 20, 180), (100, 20, 4)  # blocks with 0, 1, 2 won games
 

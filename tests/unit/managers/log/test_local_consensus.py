@@ -15,7 +15,7 @@ from managers.log.log_files import DiskFolder
 from managers.log.log_format import RECORD_BYTES_MAX
 from managers.state.ports import BusyError, Consensus
 from ringrift_core.errors import RulesError, StorageError
-from tests.sim.faulty_files import DiskFaults, FaultyDisk, FaultyFiles
+from tests.sim.consensus.faulty_files import DiskFaults, FaultyDisk, FaultyFiles
 
 State = tuple[bytes, ...]
 WAIT_S = 20.0  # what cannot come is waited for so long

@@ -25,7 +25,7 @@ from p2p.consensus.raft.messages import (
     encode_message,
 )
 from p2p.consensus.raft.node import CompactionLimits, RaftNode
-from tests.sim.faulty_files import DiskFaults, FaultyDisk, FaultyFiles
+from tests.sim.consensus.faulty_files import DiskFaults, FaultyDisk, FaultyFiles
 
 
 def entry(index: int, term: int, *bodies: bytes) -> LogEntry:

@@ -9,7 +9,7 @@ from p2p.consensus.raft.log_codec import MEMBERSHIP, NO_OP, pack_msgpack
 from p2p.consensus.raft.log_store import LAST, RaftStore
 from p2p.consensus.raft.snapshot import RaftSnapshot
 from ringrift_core.errors import RulesError, StorageError
-from tests.sim.faulty_files import FaultyDisk, FaultyFiles
+from tests.sim.consensus.faulty_files import FaultyDisk, FaultyFiles
 from tests.unit.p2p.consensus.hand import entry
 
 

@@ -11,11 +11,11 @@ from managers.state.records.jobs import Job, JobEndCause, JobStatus, TrainingPac
 from managers.state.records.tasks import TrainingTask
 from ringrift_core.nn.net_size import WEIGHT_BYTES, count_parameters
 from ringrift_core.training.diloco_files import DILOCO_ROUNDS
-from tests.sim.resources import MBIT
-from tests.sim.shards import Shard
+from tests.sim.cluster.resources import MBIT
+from tests.sim.cluster.shards import Shard
 
 if TYPE_CHECKING:
-    from tests.sim.loop_node import FakeNode, JobAttempt
+    from tests.sim.cluster.fake_node import FakeNode, JobAttempt
 
 RUN_FILES = 9  # size of a run's folder at its peak, in nets
 ROUND_S = 10.0  # between two counts of a run's helpers

@@ -22,8 +22,8 @@ from ringrift_core.selfplay.merge_limits import MERGED_SAMPLES_MAX
 from ringrift_core.training.replay_window.shard_selector import ShardSelector
 
 if TYPE_CHECKING:
-    from tests.sim.loop import ClusterSim
-    from tests.sim.loop_node import FakeNode
+    from tests.sim.cluster.fake_node import FakeNode
+    from tests.sim.cluster.simulator import ClusterSim
 
 GAME_BYTES, FILE_BYTES, LISTING_BYTES = 1600, 4000, 400  # measured on hex8_2p
 RETENTION_S = 600.0  # while a disk has space; otherwise it runs with each shard

@@ -12,7 +12,7 @@ from ringrift_core.jobs.runtime.gpu_priority import REST_RATIO
 from ringrift_core.jobs.runtime.selfplay_quota import SPEED_TARGET
 
 if TYPE_CHECKING:
-    from tests.sim.loop_node import FakeNode, JobAttempt
+    from tests.sim.cluster.fake_node import FakeNode, JobAttempt
 
 MATCH_SHARE = 1 / (1 + REST_RATIO) / 2  # of a training GPU: while a match is not resting, both get equal time slices
 SLICE_S = 20.0  # between two updates of a match's speed

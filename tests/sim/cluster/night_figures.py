@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 
 from managers.rental.traffic_costs import GB
 from managers.state.records.learners import DataCount
-from tests.sim.loop import BEGAN_AT, ClusterSim
-from tests.sim.resources import MBIT
-from tests.sim.shards import Shard
+from tests.sim.cluster.resources import MBIT
+from tests.sim.cluster.shards import Shard
+from tests.sim.cluster.simulator import BEGAN_AT, ClusterSim
 
 if TYPE_CHECKING:
     from tests.sim.night import NightResult

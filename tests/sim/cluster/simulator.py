@@ -4,7 +4,7 @@
     sim.run(3600)
 
 Commands travel as bytes, each of a client with running numbers, and are asked again until there is an answer; what was
-decided is carried out while the state goes on. After every command tests/sim/loop_checks.py looks at it. One seed
+decided is carried out while the state goes on. After every command tests/sim/cluster/invariants.py looks at it. One seed
 replays everything.
 
 Its parts run the shipped rules for games (shards.py), nets (nets.py), audits (verification.py) and renting (fleet.py).
@@ -43,14 +43,14 @@ from managers.state.reducers.apply import apply
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.exchange.replication.placement import LiveNodes
 from ringrift_core.config.schema import Settings
-from tests.sim.leader_load import LeaderLoad
-from tests.sim.loop_checks import InvariantChecker
-from tests.sim.loop_node import FakeNode
-from tests.sim.machines import UniformMachines
-from tests.sim.nets import NetPlacement
-from tests.sim.shards import ShardPlacement
-from tests.sim.timeline import Timeline
-from tests.sim.verification import Verification
+from tests.sim.cluster.fake_node import FakeNode
+from tests.sim.cluster.invariants import InvariantChecker
+from tests.sim.cluster.leader_load import LeaderLoad
+from tests.sim.cluster.machine_speeds import UniformMachines
+from tests.sim.cluster.nets import NetPlacement
+from tests.sim.cluster.shards import ShardPlacement
+from tests.sim.cluster.timeline import Timeline
+from tests.sim.cluster.verification import Verification
 
 BEGAN_AT = 1.7e9  # unix seconds at virtual time 0
 LOOK_S = 30.0  # between two looks of a decider that nobody wakes

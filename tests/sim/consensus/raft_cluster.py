@@ -29,8 +29,8 @@ from p2p.consensus.raft.effects import (
 from p2p.consensus.raft.log_store import RaftStore
 from p2p.consensus.raft.node import CompactionLimits, RaftNode
 from ringrift_core.errors import RulesError, StorageError
-from tests.sim.faulty_files import DiskFaults, FaultyDisk, FaultyFiles, PowerCutError
-from tests.sim.log_runs import dump, load
+from tests.sim.consensus.faulty_files import DiskFaults, FaultyDisk, FaultyFiles, PowerCutError
+from tests.sim.consensus.log_scenarios import dump, load
 
 TICK_S = 0.05  # at least, besides the tick at every arrival
 LIMITS = CompactionLimits(compact_entries=12)

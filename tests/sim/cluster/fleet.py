@@ -25,10 +25,10 @@ from p2p.rental.renter import POLL_S, Renter
 from ringrift_core.config.rental_section import MachineRequest
 from tests.clouds.account import Account
 from tests.clouds.market import HOUR, Market, RentedMachine, State
-from tests.sim.loop import ClusterSim, SimProposer
-from tests.sim.loop_node import FakeNode
-from tests.sim.machines import GpuMachines
-from tests.sim.resources import DiskSpace, InternetLink
+from tests.sim.cluster.fake_node import FakeNode
+from tests.sim.cluster.machine_speeds import GpuMachines
+from tests.sim.cluster.resources import DiskSpace, InternetLink
+from tests.sim.cluster.simulator import ClusterSim, SimProposer
 
 CLUSTER = "0123abcd"
 NODES = ("a", "b")  # that have keys

@@ -5,9 +5,9 @@ from contextlib import suppress
 from copy import deepcopy
 
 from ringrift_core.errors import RulesError
-from tests.sim.faulty_files import DiskFaults, FaultyDisk
-from tests.sim.log_runs import CODES
-from tests.sim.raft_cluster import RaftSim, SimVoter, grown
+from tests.sim.consensus.faulty_files import DiskFaults, FaultyDisk
+from tests.sim.consensus.log_scenarios import CODES
+from tests.sim.consensus.raft_cluster import RaftSim, SimVoter, grown
 
 Fault = Callable[[RaftSim, SimVoter], None]
 

@@ -14,11 +14,11 @@ from managers.state.records.tasks import GauntletOutcome, GauntletTask
 from ringrift_core.audit import gauntlet_verification
 from ringrift_core.audit.shard_verdict import AuditCounts, CheatingTest
 from ringrift_core.players.names import NET_SIMS
-from tests.sim.shards import Shard
+from tests.sim.cluster.shards import Shard
 
 if TYPE_CHECKING:
-    from tests.sim.loop import ClusterSim
-    from tests.sim.loop_node import FakeNode
+    from tests.sim.cluster.fake_node import FakeNode
+    from tests.sim.cluster.simulator import ClusterSim
 
 # Measured on hex8_2p at 16 simulations: games per CPU second, if all are replayed and a sixteenth is searched again
 VERIFIED_PER_S = {"nano": 206, "micro": 70, "small": 13.5, "base": 4.4, "large": 1.7, "huge": 0.9}

@@ -15,7 +15,7 @@ from managers.state.cluster_state import SMALL_CLUSTER_MAX, CommandResult, Trans
 from p2p.membership.liveness.heartbeat import BEATS_PER_LEASE
 
 if TYPE_CHECKING:
-    from tests.sim.loop import ClusterSim
+    from tests.sim.cluster.simulator import ClusterSim
 
 BASE_CORES, CORES_PER_NODE = 0.08, 0.00032
 HEARTBEAT_BYTES = (2100, 390)  # received and sent by the leader

@@ -36,15 +36,15 @@ from managers.state.records.tasks import (
 from p2p.exchange.retention.shard_retention import SPARE_GB
 from ringrift_core.selfplay.shard_spool import PACK_S
 from tests.commanded import origin_from_name
-from tests.sim.gpu_sharing import GpuSharing
-from tests.sim.machines import UniformMachines, mean_sims
-from tests.sim.resources import DiskSpace, InternetLink
-from tests.sim.selfplay import SelfplayOutput
-from tests.sim.shards import Shard
-from tests.sim.training_runs import HELPER_BEGIN_S, TrainingPlan, claim_gpus, start_run, train, train_rival
+from tests.sim.cluster.gpu_sharing import GpuSharing
+from tests.sim.cluster.machine_speeds import UniformMachines, mean_sims
+from tests.sim.cluster.resources import DiskSpace, InternetLink
+from tests.sim.cluster.selfplay import SelfplayOutput
+from tests.sim.cluster.shards import Shard
+from tests.sim.cluster.training_runs import HELPER_BEGIN_S, TrainingPlan, claim_gpus, start_run, train, train_rival
 
 if TYPE_CHECKING:
-    from tests.sim.loop import ClusterSim, SimProposer
+    from tests.sim.cluster.simulator import ClusterSim, SimProposer
 
 SHARD_S = 30.0  # between two shards of an own node
 PLENTY = 1000 * GB  # of memory
@@ -191,7 +191,7 @@ class FakeNode:
         self.sim.after(1.0, lambda: self._tick(session))
 
     def _client(self, name: str) -> "SimProposer":
-        from tests.sim.loop import SimProposer
+        from tests.sim.cluster.simulator import SimProposer
 
         session = self.session
         return SimProposer(

@@ -5,8 +5,8 @@ from copy import deepcopy
 import pytest
 
 from p2p.consensus.raft.election import VOTE_HOLD_S, StartupVoteHold
-from tests.sim.raft_cluster import RaftLedger, RaftSim, grown
-from tests.sim.raft_runs import transfer
+from tests.sim.consensus.raft_cluster import RaftLedger, RaftSim, grown
+from tests.sim.consensus.raft_scenarios import transfer
 from tests.sim.test_raft import write
 
 SEEDS = 12

@@ -16,8 +16,8 @@ from ringrift_core.nn.net_size import inference_cost
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.selfplay.concurrency_limit import GAME_S, GAMES_MIN
 from tests.cards import cost_model
-from tests.sim.hidden_strengths import HiddenStrengths
-from tests.sim.sized_strengths import FITTED, SizedStrengths
+from tests.sim.cluster.hidden_strengths import HiddenStrengths
+from tests.sim.cluster.sized_strengths import FITTED, SizedStrengths
 
 JUDGED_PER_SIM = 756 / 16  # positions of a game of hex8, for each simulation of its searches
 BOARD, FULL_BATCH = "hex8", 1024

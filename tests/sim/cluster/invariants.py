@@ -10,7 +10,7 @@ from managers.state.records.jobs import Job
 from managers.state.records.learners import Learner
 from managers.state.records.tasks import GauntletTask, TrainingTask
 from ringrift_core.config.schema import Settings
-from tests.sim.hidden_strengths import HiddenStrengths
+from tests.sim.cluster.hidden_strengths import HiddenStrengths
 
 
 @dataclass(slots=True)

@@ -17,9 +17,9 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.jobs.net_size_contest import MATCH_GAMES_MAX
 from ringrift_core.nn.net_size import WEIGHT_BYTES, count_parameters
 from ringrift_core.players.names import EXPERT_ELOS
-from tests.sim.hidden_strengths import HiddenStrengths
+from tests.sim.cluster.hidden_strengths import HiddenStrengths
 
-REPORT = json.loads((Path(__file__).parents[2] / "docs/learning/hex8_2p-scaling.json").read_text())
+REPORT = json.loads((Path(__file__).parents[3] / "docs/learning/hex8_2p-scaling.json").read_text())
 ZERO_ELO = EXPERT_ELOS[GAME] - next(net["elo"] for net in REPORT["nets"] if net["core_minutes"] is None)
 FITTED = ScalingLaw(**REPORT["law"])
 # With the fitted slope nets hardly grow. A steeper one shows whether a cluster grows them where that pays.

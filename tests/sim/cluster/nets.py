@@ -15,8 +15,8 @@ from p2p.exchange.retention.shard_retention import GB
 from p2p.exchange.transfer.relay_chain import RelayChain
 
 if TYPE_CHECKING:
-    from tests.sim.loop import ClusterSim
-    from tests.sim.loop_node import FakeNode
+    from tests.sim.cluster.fake_node import FakeNode
+    from tests.sim.cluster.simulator import ClusterSim
 
 READ_S = 4.0  # of CPU time, in which the leader validates a net
 RUN_COPY_FILES = 4  # size of a run's saved state, in nets

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from managers.log.durable_log import DurableLog, RecoveredLog
 from ringrift_core.errors import StorageError
-from tests.sim.faulty_files import DiskFaults, FaultyDisk, FaultyFiles, PowerCutError
+from tests.sim.consensus.faulty_files import DiskFaults, FaultyDisk, FaultyFiles, PowerCutError
 
 CODES = (errno.ENOSPC, errno.EIO, errno.EMFILE)
 

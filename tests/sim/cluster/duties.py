@@ -11,7 +11,7 @@ from managers.rental.pending_actions import find_upkeep_error
 from managers.runtime.condition import ConditionRegistry
 from managers.runtime.duty import POLL_GAP_MAX_S, DutyRegistry
 from p2p.rental.rental_service import RENTAL, STEP_S
-from tests.sim.fleet import SimulatedFleet
+from tests.sim.cluster.fleet import SimulatedFleet
 
 
 class SimulatedDuties:
