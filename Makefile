@@ -104,7 +104,7 @@ soak: $(VENV)/dev.stamp  ## property tests with far more games, hostile bytes, a
 	sh tests/get_web_servers.sh $(VENV)/web
 	$(BIN)/python -m tests.soak.proxied_dashboard $(OUT)/dashboard/proxied
 	$(BIN)/python -m tests.soak.dashboard_load $(OUT)/dashboard/load
-	$(BIN)/python -m tests.soak.planted_causes $(OUT)/dashboard/causes
+	$(BIN)/python -m tests.soak.planted_problems $(OUT)/dashboard/causes
 	rm -rf $(OUT)/killed-voters
 	$(BIN)/python -m tests.killer voters $(OUT)/killed-voters --kills 20 --writes 1000
 

@@ -30,7 +30,7 @@ OFFERS_S = 20.0  # for the offers of one entry
 # A response takes a second; at Runpod each machine needs two more calls under the same limit
 ORDER_S = {vast.NAME: vast.PAUSE_S + 1, runpod.NAME: 3 * runpod.PAUSE_S + 1}
 ASSUMED_TRAFFIC = {vast.NAME: TrafficPrice(download=0.01, upload=0.01), runpod.NAME: FREE}
-# Heartbeats and the state, as measured by tests/soak/many_guests.py and rounded up
+# Heartbeats and the state, as measured by tests/soak/measurements/many_guests.py and rounded up
 BASE_CORES, MACHINE_CORES = 0.1, 0.0004
 BASE_BYTES_S, MACHINE_BYTES_S = 100_000, 500  # each way
 NET_READING_CORES = 0.15  # three CPU seconds every net_traffic.LEADER_NET_S

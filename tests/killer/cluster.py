@@ -3,11 +3,11 @@
 Real nodes with tiny settings play, train, judge and promote on cores that are busy all the time. Kills (kill -9 of
 the leader, of the node that works on what the kill is aimed at, or of all) hit selfplay, trainings, gauntlets, the
 moment between a verdict and the promotion, the moment after it, and any time. The schedule is drawn here, and what was
-told and acknowledged is kept here, outside the cluster (tests/soak/cluster_ledger.py).
+told and acknowledged is kept here, outside the cluster (tests/soak/harness/cluster_ledger.py).
 
 With `--hosts` each node runs on a host of its own, one of them behind a router that forwards a port, and a fourth one
 on a laptop that nobody can dial; 5 % of all packets are lost. `--planted BUG` lets all nodes have a bug
-(tests/soak/cluster_node.py) and ends at the first fault.
+(tests/soak/programs/easy_gate_node.py) and ends at the first fault.
 
 Each promotion comes `--promotion-s` seconds later than it would: the moment between a verdict and its promotion is too
 short to be hit otherwise. A kill counts as one between both when the verdict was told before the kill and the net was
@@ -33,10 +33,10 @@ from tests.e2e.programs.loop_process import GAME, TINY
 from tests.killer import Line, say
 from tests.killer.processes import ProcessTags
 from tests.mesh_cluster import SETTINGS, JsonResponse, ProcessCluster, has_active_jobs
-from tests.soak.cluster_ledger import TYPES, ClusterLedger
-from tests.soak.cluster_node import PLANTED, PROMOTION_S
-from tests.soak.cluster_watch import ClusterObserver
-from tests.soak.easy_gate import H0
+from tests.soak.harness.cluster_ledger import TYPES, ClusterLedger
+from tests.soak.harness.cluster_observer import ClusterObserver
+from tests.soak.programs.easy_gate import H0
+from tests.soak.programs.easy_gate_node import PLANTED, PROMOTION_S
 from tests.soak.servers import ServerCluster, hindered, hosts, rented_environment
 from tests.tidy import ROOT
 
@@ -118,7 +118,7 @@ class ClusterKiller:
     def __init__(self, cluster: ProcessCluster, seed: int, environment: Mapping[str, str]) -> None:
         self.cluster = cluster
         cluster.settings = [*learning_settings(), *(LOSSY if isinstance(cluster, ServerCluster) else ())]
-        cluster.module = ("-m", "tests.soak.cluster_node")
+        cluster.module = ("-m", "tests.soak.programs.easy_gate_node")
         self.names = "".join(cluster.ports)
         self.ledger, self.chance = ClusterLedger(), random.Random(seed)
         self.kills: list[Kill] = []

@@ -28,7 +28,7 @@ from ringrift_core.registry.model_files import file_sha256
 from tests.e2e.programs import loop_process
 from tests.killer import Line, say
 from tests.killer.processes import ProcessTags, exit_code, fork, signal_process
-from tests.soak.loop_ledger import LoopLedger, state_on_disk, unsound
+from tests.soak.harness.loop_ledger import LoopLedger, state_on_disk, unsound
 
 UP_S = 120.0  # for a life to begin, what the last one left included
 END_S = 90.0  # for jobs to end by themselves after the loop; importing torch is what takes longest

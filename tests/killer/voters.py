@@ -40,7 +40,7 @@ MORE = 420  # writes at most beyond those asked for: as many as from one dump to
 AT_REST_SHARE = 0.3  # of the kills
 LATER_S = 0.05  # at most, from the last write that is waited for to the kill
 GOES_ON = b"written after the kill"
-LATE_VOTER = (sys.executable, "-m", "tests.soak.late_voter")
+LATE_VOTER = (sys.executable, "-m", "tests.soak.programs.late_flush_voter")
 
 Bodies = dict[bytes, int]  # by digest, how often each was written
 Consensus = RaftConsensus[Bodies, int]

@@ -220,7 +220,7 @@ def three(found: Sequence[JsonResponse]) -> bool:
 
 async def run(folder: Path) -> JsonResponse:
     """The whole visit."""
-    cluster = ProcessCluster(folder, NAMES, learning_settings(), ("-m", "tests.soak.cluster_node"))
+    cluster = ProcessCluster(folder, NAMES, learning_settings(), ("-m", "tests.soak.programs.easy_gate_node"))
     try:
         for name in NAMES:
             start(cluster, name)

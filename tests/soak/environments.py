@@ -24,7 +24,7 @@ from tests.tidy import ROOT
 CONDA_PYTHONS = {"oldest": "python=={}.{}.0".format(*PYTHON_MIN), "newest": "python={}.{}".format(*PYTHON_MAX)}
 NAMES = (*CONDA_PYTHONS, "lowest")
 TESTS = (
-    "tests/soak/demo_steps.py",
+    "tests/soak/harness/demo_steps.py",
     "tests/tidy/test_portability.py::test_this_python_has_the_portable_names",
     "tests/unit/training/test_loader_pool.py::test_any_number_of_loaders_gives_the_batches_of_one_process[2]",
 )

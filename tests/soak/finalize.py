@@ -22,7 +22,7 @@ from managers.machine.node_folder import NodeFolder
 from p2p.node.orchestrator import CONTACTS_S
 from p2p.rollout.rollback_check import read_needed_schema
 from tests.mesh_cluster import SETTINGS as QUIET
-from tests.soak.mixed_cluster import VOTERS, MixedCluster
+from tests.soak.harness.mixed_cluster import VOTERS, MixedCluster
 from tests.soak.upgrade import GAME, released_tree, source_of, voting
 
 RELEASED = "5dec6b3d"
@@ -209,7 +209,9 @@ def race(cluster):
     cluster.settings = (*cluster.settings, "jobs.lease_seconds=30")
     for name in "ab":
         settings = ("node.initial_schema=1",)
-        cluster.start(name, "ab".replace(name, ""), *settings, module=("-m", "tests.soak.unchecked_node"))
+        cluster.start(
+            name, "ab".replace(name, ""), *settings, module=("-m", "tests.soak.programs.unchecked_finalize_node")
+        )
     cluster.wait_for_leader()
     cluster.launch("c", old=True)
     cluster.until(voting)

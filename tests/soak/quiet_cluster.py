@@ -16,7 +16,7 @@ from pathlib import Path
 
 from ringrift_core.config.environment import cache_dir
 from tests.mesh_cluster import ProcessCluster
-from tests.soak.easy_gate import H0
+from tests.soak.programs.easy_gate import H0
 from tests.waiting import wait_until
 from tests.webhook_receiver import running_receiver
 
@@ -91,7 +91,7 @@ def main() -> int:
             (folder / "cache" / path.name).symlink_to(path)
     with running_receiver() as receiver:
         settings = (*SETTINGS, f"exchange.backup_folder={folder / 'backup'}", f"notify.url={receiver.url}")
-        cluster = ProcessCluster(folder, (*NODES, SERVE), settings, ("-m", "tests.soak.cluster_node"))
+        cluster = ProcessCluster(folder, (*NODES, SERVE), settings, ("-m", "tests.soak.programs.easy_gate_node"))
         observer = Observer(cluster)
         for _ in range(2):
             try:

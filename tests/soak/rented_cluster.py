@@ -13,8 +13,8 @@ from pathlib import Path
 
 from managers.rental.cost_report import CostReport
 from tests.clouds.market import CallFault, Host, StartBehavior
-from tests.soak.rented_machines import Owner, RentedMachines, joined
-from tests.soak.rented_places import NamespaceHosts
+from tests.soak.harness.rented_hosts import NamespaceHosts
+from tests.soak.harness.rented_machines import Owner, RentedMachines, joined
 
 SIZE = 12
 DOLLARS = 20.0  # an hour of a machine: so much that the budget ends in minutes

@@ -27,9 +27,9 @@ from p2p.transport.client.local_node import request_json
 from ringrift_core.players.names import NET_FREE_DIGESTS
 from tests.certificates import write_certificate
 from tests.clouds.market import Host, RentedMachine
-from tests.soak import rented_player
-from tests.soak.rented_machines import FIXED, Owner, RentedMachines, process_tree
-from tests.soak.rented_places import HOME, NamespaceHosts
+from tests.soak.harness.rented_hosts import HOME, NamespaceHosts
+from tests.soak.harness.rented_machines import FIXED, Owner, RentedMachines, process_tree
+from tests.soak.programs import game_logging_node
 from tests.soak.servers import HOSTS, hindered, hosts
 from tests.tidy import ROOT
 
@@ -55,7 +55,7 @@ DOWNLOAD = "import sys, urllib.request; sys.stdout.buffer.write(urllib.request.u
 class ComputingMachines(RentedMachines):
     """Machines that run jobs. They download the package of their order, but run this checkout."""
 
-    program = rented_player.MODULE
+    program = game_logging_node.MODULE
     settings = (*(setting for setting in FIXED if "disable_local_tasks" not in setting), "node.cores=1")
 
     def _begin(self, machine: RentedMachine) -> None:

@@ -24,7 +24,7 @@ from managers.machine.node_folder import NodeFolder
 from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.selfplay.shard_folder import list_shard_paths
 from tests.mesh_cluster import JsonResponse, ProcessCluster, is_converged
-from tests.soak.counting_node import COUNTS, JOB, counts_in
+from tests.soak.programs.counting_node import COUNTS, JOB, counts_in
 
 NAMES = "abc"
 GAME = "hex8_2p"
@@ -217,7 +217,7 @@ def rows_of(answer: JsonResponse, name: str) -> list[JsonResponse]:
 
 def run(folder: Path, minutes: float) -> JsonResponse:
     """Play, stop the raft processes, let them go on; what came of it."""
-    cluster = ProcessCluster(folder, NAMES, SETTINGS, ("-m", "tests.soak.counting_node"))
+    cluster = ProcessCluster(folder, NAMES, SETTINGS, ("-m", "tests.soak.programs.counting_node"))
     stopped = StoppedRaftRun(cluster)
     stopped.counts.mkdir()
     try:

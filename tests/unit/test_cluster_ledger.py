@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.soak.cluster_ledger import ClusterLedger
+from tests.soak.harness.cluster_ledger import ClusterLedger
 
 JOB = {"work_id": "training-1", "work_type": "training"}
 A = {"node_id": "a"}

@@ -21,7 +21,7 @@ def cluster(tmp_path: Path) -> Iterator[ServerCluster]:
     require_hosts()
     with servers(tmp_path, {**dict.fromkeys("abc", "public"), "l": "nat"}) as made:
         made.settings = [*learning_settings(), "node.disable_local_tasks=true"]
-        made.module = ("-m", "tests.soak.cluster_node")
+        made.module = ("-m", "tests.soak.programs.easy_gate_node")
         for name in "abc":
             made.start(name)
         made.until(voting)

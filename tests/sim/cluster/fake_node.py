@@ -83,7 +83,7 @@ class FakeNode:
     link: InternetLink = field(default_factory=InternetLink)
     volume: DiskSpace = field(default_factory=DiskSpace)
     session: int = 0
-    fault: str = ""  # of the games that it writes, as in tests/soak/false_player.py
+    fault: str = ""  # of the games that it writes, as in tests/soak/programs/cheating_node.py
     is_audited: bool = False
     up: bool = False
     concatenate: bool = False

@@ -1,7 +1,7 @@
 """What leading a simulated cluster costs its owner, in CPU time and control traffic.
 
 Shipped code is timed where it runs here, and scaled to how often a real node runs it. HTTP is modelled with the figures
-of `tests.soak.many_guests`; those include the deciders of that run, so the sum errs on the high side.
+of `tests.soak.measurements.many_guests`; those include the deciders of that run, so the sum errs on the high side.
 """
 
 from collections import Counter

@@ -42,7 +42,7 @@ class Shard:
     played_s: float  # machine-seconds that went into it
     net: str
     sims: float  # on average
-    fault: str  # as in tests/soak/false_player.py; "": none
+    fault: str  # as in tests/soak/programs/cheating_node.py; "": none
     sha256: str = ""
     size_bytes: int = 0
     files: int = 1

@@ -1,6 +1,6 @@
 """A node as `python -m p2p` whose jobs also leave what they have done in files, of which each life has its own.
 
-`python -m tests.soak.counting_node OPTIONS`, with RINGRIFT_COUNTS as the folder of the files; `--job SPEC_FILE` is one of
+`python -m tests.soak.programs.counting_node OPTIONS`, with RINGRIFT_COUNTS as the folder of the files; `--job SPEC_FILE` is one of
 its jobs. What a node says of its jobs ends with them, and games end in waves: the files hold decisions and stay.
 """
 
@@ -44,6 +44,6 @@ if __name__ == "__main__":
         setattr(job, "JobControl", CountingReporter)  # noqa: B010 - mypy refuses to assign to a type
         sys.exit(job.main())
     defaults = LocalLauncher.__init__.__kwdefaults__ or {}
-    command = (sys.executable, "-m", "tests.soak.counting_node", JOB)
+    command = (sys.executable, "-m", "tests.soak.programs.counting_node", JOB)
     setattr(LocalLauncher.__init__, "__kwdefaults__", {**defaults, "command": command})  # noqa: B010
     node_main()

@@ -1,6 +1,6 @@
 """A node with a simulated GPU (tests/cards/): node, launcher, tuner and jobs are the shipped ones.
 
-`python -m tests.soak.card_node FOLDER --game hexagonal_2p --minutes 10 [--set PATH=VALUE]` plays there with a net of
+`python -m tests.soak.measurements.simulated_gpu_node FOLDER --game hexagonal_2p --minutes 10 [--set PATH=VALUE]` plays there with a net of
 size `small` and prints a JSON line per minute: the memory of the largest job, the judged positions, and how busy the
 GPU was. Its exit code is 1 if a job failed.
 """
@@ -57,7 +57,7 @@ async def watch(folder: Path, gpu: SimulatedGpu, game: str, minutes: float, over
 
 def main() -> int:
     """Run it."""
-    parser = argparse.ArgumentParser(prog="python -m tests.soak.card_node")
+    parser = argparse.ArgumentParser(prog="python -m tests.soak.measurements.simulated_gpu_node")
     parser.add_argument("folder", type=Path)
     parser.add_argument("--game", default="hexagonal_2p")
     parser.add_argument("--minutes", type=float, default=10)

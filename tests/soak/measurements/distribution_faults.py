@@ -1,6 +1,6 @@
 """A champion reaches all nodes while a disk is full, shards exceed the quotas and the leader is killed.
 
-python -m tests.soak.distribution_faults FOLDER
+python -m tests.soak.measurements.distribution_faults FOLDER
 
 As root. Five servers (tests/hosts) with links of 50 Mbit/s. One line for each step; exit code 1 if a file is half
 installed or lost anywhere.

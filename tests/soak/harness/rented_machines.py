@@ -27,7 +27,7 @@ from tests.clouds.market import Host, Market, MarketTimings, RentedMachine
 from tests.clouds.provider_server import KEY
 from tests.clouds.runpod_server import RunpodServer
 from tests.clouds.vast_server import VastServer
-from tests.soak.rented_places import LOOPBACK, MachineHosts
+from tests.soak.harness.rented_hosts import LOOPBACK, MachineHosts
 
 PROGRAM = (sys.executable, "-P", "-m", "p2p")
 WATCH_S = 0.3

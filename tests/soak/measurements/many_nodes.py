@@ -1,6 +1,6 @@
 """What nodes cost at work: many real nodes behind one address, with the shipped limits and jobs that compute nothing.
 
-python -m tests.soak.many_nodes FOLDER NODES [--cores 4] [--seconds 60] [--strangers 200]
+python -m tests.soak.measurements.many_nodes FOLDER NODES [--cores 4] [--seconds 60] [--strangers 200]
 
 Prints a line of JSON with medians by role. Strangers hold idle connections to the leader meanwhile. At the end a net is
 promoted. Linux only; each node takes 110 MB of memory and a port from 26000 on.
@@ -27,7 +27,7 @@ import psutil
 
 from p2p.membership.liveness.heartbeat import UNHEARD
 from tests.exchange_files import GAME
-from tests.soak.pretending_node import GO, SHARD_GAMES, SHARD_S
+from tests.soak.programs.fake_jobs_node import GO, SHARD_GAMES, SHARD_S
 
 PORT = 26000
 SETTINGS = (
@@ -37,7 +37,7 @@ SETTINGS = (
 AT_ONCE = 8  # nodes that start together
 FORMED_S = 45.0  # after the last start; until then voters are added
 SETTLED_S = 30.0  # after the jobs have begun
-ENVIRONMENT = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[2])}
+ENVIRONMENT = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[3])}
 WAIT_S = 600.0
 SAMPLE_S = 5.0
 
@@ -66,7 +66,7 @@ def running(folder: Path, count: int, cores: int) -> Iterator[list[psutil.Popen]
     try:
         for number in range(count):
             peers = ",".join(f"127.0.0.1:{PORT + it}" for it in range(min(number, 3)))
-            words = [sys.executable, "-m", "tests.soak.pretending_node", "--node-id", f"n{number}"]
+            words = [sys.executable, "-m", "tests.soak.programs.fake_jobs_node", "--node-id", f"n{number}"]
             words += ["--port", str(PORT + number), "--data-dir", str(folder / f"n{number}")]
             words += [f"--set={it}" for it in (*SETTINGS, f"node.cores={cores}")] + ["--peers", peers] * bool(peers)
             with (folder / f"n{number}.log").open("wb") as log:

@@ -1,6 +1,6 @@
 """What a broadcast costs the rest of the cluster: writes to the replicated state, and selfplay.
 
-python -m tests.soak.broadcast_load FOLDER [--turns 6] [--seconds 20] [--mbit 100]
+python -m tests.soak.measurements.broadcast_load FOLDER [--turns 6] [--seconds 20] [--mbit 100]
 
 As root. Three voters on hosts of their own with 100 Mbit/s each way (tests/hosts); one of them plays. In every other
 turn new champions of another game, of 39 MiB each, are sent out one after the other. Prints the 99th percentile of a

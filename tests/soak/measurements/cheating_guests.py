@@ -1,7 +1,7 @@
 """How soon a real cluster finds a guest that does not play as it says, and what the checks cost.
 
-`python -m tests.soak.false_guests FOLDER --lie random` starts five nodes: three of one's own that compute nothing, an
-honest guest and one that lies (false_player.py). Both are asked to play with the expert's net. It ends when the liar is
+`python -m tests.soak.measurements.cheating_guests FOLDER --lie random` starts five nodes: three of one's own that compute nothing, an
+honest guest and one that lies (programs/cheating_node.py). Both are asked to play with the expert's net. It ends when the liar is
 named and stopped, and prints how many games it had made, and the CPU time of the checks beside that of the guests'
 jobs. With `--lie none` both are honest. With `--audited` the guests have the rights of rented machines, and
 a second honest one joins, so that they audit each other.
@@ -23,7 +23,7 @@ from p2p.membership.join.guest_tokens import redeem_join_token
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net_path
 from tests.mesh_cluster import SETTINGS, ProcessCluster, is_converged
-from tests.soak.false_player import LIE, OTHER_NET
+from tests.soak.programs.cheating_node import LIE, OTHER_NET
 
 GAME = "hex8_2p"
 OWN = "abc"
@@ -102,7 +102,7 @@ def found_out(folder: Path, lie: str, other_net: Path | None, minutes: float, *,
             cluster.ports[third := invited(cluster)] = cluster.ports["third"]
             cluster.start(third, (), *plays)
         lies = {LIE: lie, OTHER_NET: str(other_net)}
-        cluster.start(liar, (), *plays, module=("-m", "tests.soak.false_player"), environment=lies)
+        cluster.start(liar, (), *plays, module=("-m", "tests.soak.programs.cheating_node"), environment=lies)
         costs, began, named = CpuCosts(), monotonic(), list[str]()
         while not named and monotonic() < began + 60 * minutes:
             sleep(LOOK_S)

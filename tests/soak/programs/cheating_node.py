@@ -1,4 +1,4 @@
-"""A node whose selfplay jobs lie: `python -m tests.soak.false_player OPTIONS`, with RINGRIFT_LIE.
+"""A node whose selfplay jobs lie: `python -m tests.soak.programs.cheating_node OPTIONS`, with RINGRIFT_LIE.
 
 `random`: it plays at random, and reports honest searches. `winners`: it reports another winner. `targets`: another net
 searches than the shard names (RINGRIFT_OTHER_NET).
@@ -19,7 +19,7 @@ from ringrift_core.players.factory import NamedEvaluator, load_evaluator
 from ringrift_core.players.names import NET_FREE_DIGESTS
 from ringrift_core.selfplay.shard import read_shard, write_columns, write_shard
 
-JOB = (sys.executable, "-m", "tests.soak.false_player", "job")
+JOB = (sys.executable, "-m", "tests.soak.programs.cheating_node", "job")
 LIE, OTHER_NET = "RINGRIFT_LIE", "RINGRIFT_OTHER_NET"
 
 

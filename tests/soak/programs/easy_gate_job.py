@@ -1,4 +1,4 @@
-"""`python -m tests.soak.cluster_job SPEC_FILE`: a job of a node of tests/soak/cluster_node.py, with its easy gate.
+"""`python -m tests.soak.programs.easy_gate_job SPEC_FILE`: a job of a node of tests/soak/programs/easy_gate_node.py, with its easy gate.
 
 Selfplay gives way to the other jobs: cores stay busy, and what comes after it comes soon. With the planted bug
 `crashing` every training fails.
@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 from ringrift_core.jobs.__main__ import main
-from tests.soak.easy_gate import ease
+from tests.soak.programs.easy_gate import ease
 
 PLANTED = "RINGRIFT_PLANTED"  # names of planted bugs
 NICER = 9  # than other jobs: about an eighth of their share

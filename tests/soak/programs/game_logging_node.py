@@ -7,7 +7,7 @@ import os
 import sys
 from pathlib import Path
 
-MODULE = (sys.executable, "-m", "tests.soak.rented_player")
+MODULE = (sys.executable, "-m", "tests.soak.programs.game_logging_node")
 
 
 def run_job() -> int:

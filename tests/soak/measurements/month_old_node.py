@@ -1,6 +1,6 @@
 """A real node whose state is that of many machines after a month: its start, `/status`, and its longest pauses.
 
-python -m tests.soak.month_node FOLDER MACHINES
+python -m tests.soak.measurements.month_old_node FOLDER MACHINES
 
 The log after the snapshot is as long as it gets, so the start replays the most. The node then leads. Some jobs
 are cancelled, which makes a snapshot due, while `/health` is asked 100 times a second. `/status` is built at most once

@@ -1,6 +1,6 @@
 """How long a file takes to reach many hosts, beside other ways to bring it there.
 
-python -m tests.soak.spread_hosts FOLDER --receivers 8 --rate 100mbit --mib 48
+python -m tests.soak.measurements.broadcast_speed FOLDER --receivers 8 --rate 100mbit --mib 48
 
 As root. Each node is a host of tests/hosts with the given speed in each direction. All begin at the same moment, and a
 node is ready when it has verified and installed the file. The bound is the time that the link needs for one copy. Ways:

@@ -1,6 +1,6 @@
 """What guests cost a leader that is the only own node and voter: a real node, and all guests in this process.
 
-python -m tests.soak.many_guests FOLDER GUESTS [--seconds 60] [--pause SECONDS]
+python -m tests.soak.measurements.many_guests FOLDER GUESTS [--seconds 60] [--pause SECONDS]
 
 The guests run the shipped heartbeat and follower over signed HTTP on loopback. Each has 16 cores and a GPU, starts its
 jobs, ends each after 40 minutes on average, and counts games. They have no files, gossip or TLS. Prints a line of JSON;

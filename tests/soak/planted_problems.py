@@ -1,6 +1,6 @@
 """Whether the first sentences of a node name what keeps it from learning, without being asked.
 
-    python -m tests.soak.planted_causes FOLDER
+    python -m tests.soak.planted_problems FOLDER
 
 Each time one real node with tiny settings. Planted are a full disk (as `node.disk_floor_gb` sees it), trainings that
 all crash, and too little memory for a training. The headline of `/advice` must name the cause. One line of JSON each;
@@ -20,7 +20,7 @@ from typing import Any
 
 from tests.killer.cluster import learning_settings
 from tests.mesh_cluster import JsonResponse, ProcessCluster
-from tests.soak.cluster_node import PLANTED
+from tests.soak.programs.easy_gate_node import PLANTED
 from tests.tidy import ROOT
 
 NODE = "trainer"
@@ -48,7 +48,9 @@ CAUSES = {
 def named(folder: Path, cause: PlantedProblem) -> JsonResponse:
     """Seconds until a node names a cause, and its first sentences."""
     folder.mkdir(parents=True)
-    cluster = ProcessCluster(folder, (NODE,), (*learning_settings(), *SOON), ("-m", "tests.soak.cluster_node"))
+    cluster = ProcessCluster(
+        folder, (NODE,), (*learning_settings(), *SOON), ("-m", "tests.soak.programs.easy_gate_node")
+    )
     path = os.pathsep.join((str(ROOT), os.environ.get("PYTHONPATH", "")))
     began, told = monotonic(), ""
     try:

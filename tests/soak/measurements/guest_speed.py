@@ -1,6 +1,6 @@
 """Whether a cluster learns as fast with guests as with machines of its own.
 
-`python -m tests.soak.guest_speed FOLDER --pairs 2` lets one node that trains and three that play learn until they have
+`python -m tests.soak.measurements.guest_speed FOLDER --pairs 2` lets one node that trains and three that play learn until they have
 trained a net, alternately with three guests and with three machines of one's own. It prints the time and the CPU time
 that each took, and the ratio of the medians.
 """
@@ -14,7 +14,7 @@ from time import monotonic, sleep
 import psutil
 
 from tests.mesh_cluster import SETTINGS, ProcessCluster
-from tests.soak.false_guests import GAME, PLAYS, invited, rows
+from tests.soak.measurements.cheating_guests import GAME, PLAYS, invited, rows
 
 PLAYERS = 3
 GAMES = 6000

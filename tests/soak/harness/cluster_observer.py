@@ -13,7 +13,7 @@ from time import monotonic
 from typing import Any
 
 from tests.mesh_cluster import ProcessCluster
-from tests.soak.cluster_ledger import TYPES, ClusterLedger
+from tests.soak.harness.cluster_ledger import TYPES, ClusterLedger
 
 PATH = f"/events?since=0&types={','.join(TYPES)}"
 SILENT_S = 20.0  # a stream shows that it lives each 15 s

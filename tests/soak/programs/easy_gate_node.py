@@ -1,8 +1,8 @@
 """A node as `python -m p2p` with an easy gate, and with bugs where they are planted.
 
-`python -m tests.soak.cluster_node OPTIONS`. RINGRIFT_PLANTED names planted bugs: twice (nodes complete each job twice,
+`python -m tests.soak.programs.easy_gate_node OPTIONS`. RINGRIFT_PLANTED names planted bugs: twice (nodes complete each job twice,
 and the state takes a completion of what has ended), acting (whoever is elected acts without having taken office),
-dropped (what a node had when it was lost is forgotten), crashing (cluster_job.py), poor (the machine seems to have too
+dropped (what a node had when it was lost is forgotten), crashing (easy_gate_job.py), poor (the machine seems to have too
 little memory for a training). RINGRIFT_PROMOTION_S are seconds by which each promotion
 comes later: as if its gauntlet were read from a slow disk.
 """
@@ -26,12 +26,12 @@ from managers.state.refusal import CommandRefused, RefusalCode
 from p2p.cli.node import main
 from p2p.node import orchestrator
 from ringrift_core.system.capacity import UsableMemory
-from tests.soak.cluster_job import PLANTED
-from tests.soak.easy_gate import ease
+from tests.soak.programs.easy_gate import ease
+from tests.soak.programs.easy_gate_job import PLANTED
 
 PROMOTION_S = "RINGRIFT_PROMOTION_S"
 LITTLE = UsableMemory(total_bytes=2_000_000_000, free_bytes=400_000_000)  # enough for games by the heuristic
-OWN_JOBS = (sys.executable, "-m", "tests.soak.cluster_job")
+OWN_JOBS = (sys.executable, "-m", "tests.soak.programs.easy_gate_job")
 
 
 def plant(bugs: Collection[str]) -> None:
