@@ -9,7 +9,7 @@ import pytest
 from hypothesis import settings
 
 from ringrift_core.config.environment import disable_openmp_spinning
-from tests.skips import summarize_skips
+from tests.support.system.skips import summarize_skips
 
 TESTS = Path(__file__).parent
 WAITING = ("contract/", "e2e/", "deploy/", "browser/", "conformance/test_documents.py")  # mostly for real processes

@@ -51,8 +51,8 @@ from p2p.api.schemas.responses import (
     WhoAmIResponse,
 )  # fmt: skip
 from ringrift_core.config.rental_section import RentalPlan
-from tests.http_door import FakeFacade
-from tests.run_history import build_example_curves
+from tests.support.builders.run_history import build_example_curves
+from tests.support.nodes.fake_facade import FakeFacade
 
 HOUR_S, DAY_S = 3600.0, 86400.0
 GAMES = ("hex8_2p", "square8_2p", "square19_2p")

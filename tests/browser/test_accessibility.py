@@ -6,7 +6,7 @@ from pathlib import Path
 from tests.browser.chromium import Page
 from tests.browser.server import FakeDashboardApi
 from tests.browser.test_dashboard import ONE_BOARD, browse, go
-from tests.skips import NPM_TOOLS, skip_missing
+from tests.support.system.skips import NPM_TOOLS, skip_missing
 
 AXE = Path(sys.executable).parent / "axe.min.js"  # tests/get_axe.sh puts it there
 FOUND = """axe.run(document, { resultTypes: ['violations'], runOnly: RULES }).then(({ violations }) => violations

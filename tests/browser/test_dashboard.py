@@ -11,7 +11,7 @@ from tests.browser.chromium import Page, chromium, program
 from tests.browser.fake_cluster import FakeCluster
 from tests.browser.game_input import PLY, play_by_keys
 from tests.browser.server import FakeDashboardApi, fake_server
-from tests.skips import skip_missing
+from tests.support.system.skips import skip_missing
 
 WIDTHS = (390, 768, 1280, 1920)
 PLACES = (

@@ -20,10 +20,10 @@ from tests.browser.test_settings import (
     submit,
     wait_for_text,
 )
-from tests.experiment_node import experiment_node
-from tests.skips import slow
-from tests.training_shards import KEY
-from tests.waiting import wait_until
+from tests.support.builders.training_shards import KEY
+from tests.support.nodes.experiment_node import experiment_node
+from tests.support.system.skips import slow
+from tests.support.system.waiting import wait_until
 
 RATE = "training.learning_rate"
 

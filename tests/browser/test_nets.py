@@ -18,10 +18,10 @@ from ringrift_core.errors import RingriftError
 from ringrift_core.registry.model_files import SIZE_MAX, file_sha256
 from tests.browser.test_dashboard import STRANGER, browse, go
 from tests.browser.test_settings import ADMIN_TOKEN, check_layout, open_dialog, post, submit, wait_for_text
-from tests.mesh_cluster import ProcessCluster, is_converged
-from tests.ports import free_ports
-from tests.waiting import wait_until
-from tests.web_servers import HOST, SHORTEST, guide_block, web_server
+from tests.support.nodes.process_cluster import ProcessCluster, is_converged
+from tests.support.system.ports import free_ports
+from tests.support.system.waiting import wait_until
+from tests.support.system.web_servers import HOST, SHORTEST, guide_block, web_server
 
 GAME = "square8_2p"
 TOKENS = {"RINGRIFT_ADMIN_TOKEN": ADMIN_TOKEN, "RINGRIFT_CLUSTER_AUTH_TOKEN": f"cluster-{ADMIN_TOKEN}"}

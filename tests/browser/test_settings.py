@@ -6,7 +6,7 @@ import pytest
 
 from p2p.api.schemas.settings import ClusterConfig, ConfigHistory
 from tests.browser.test_dashboard import STRANGER, TOO_FAINT, WIDTHS, browse, go
-from tests.mesh_cluster import ProcessCluster
+from tests.support.nodes.process_cluster import ProcessCluster
 
 ADMIN_TOKEN = "an-admin-token-that-is-long-enough-0123456789"
 CHANGE_BUTTONS = "document.querySelectorAll('main button[aria-label]').length"

@@ -18,8 +18,8 @@ from tests.cards.driver import FOLDER, Driver
 from tests.cards.fake_cuda import STREAM_POOL
 from tests.cards.nvml import SimulatedNvml
 from tests.cards.simulated_gpu import UUID, SimulatedGpu
+from tests.support.system.waiting import wait_until
 from tests.unit.registry.nets import KEY, random_net
-from tests.waiting import wait_until
 
 NAME = "NVIDIA GeForce RTX 3070"
 CUDA = torch.device("cuda")

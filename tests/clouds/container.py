@@ -17,7 +17,7 @@ import pytest
 
 from managers.rental.provider import MachineOrder
 from tests.clouds.provider_server import own_key
-from tests.skips import NEEDS_ROOT
+from tests.support.system.skips import NEEDS_ROOT
 
 ENTER = """
 set -e

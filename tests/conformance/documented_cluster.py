@@ -23,12 +23,12 @@ from p2p.node.manual_promotion import promote
 from ringrift_core.config.loading import load_settings
 from ringrift_core.game.config_key import ConfigKey
 from tests.conformance.snippets import Snippet, find_snippet
-from tests.mesh_cluster import ProcessCluster, is_converged
-from tests.ports import free_ports
-from tests.skips import skip_missing
+from tests.support.nodes.process_cluster import ProcessCluster, is_converged
+from tests.support.system.ports import free_ports
+from tests.support.system.skips import skip_missing
+from tests.support.system.waiting import wait_until
 from tests.tidy import ROOT
 from tests.unit.registry.nets import saved_net
-from tests.waiting import wait_until
 
 OWNER, PEERS = "owner", ("gpu-node-1", "gpu-node-2")
 NODES = (OWNER, *PEERS)

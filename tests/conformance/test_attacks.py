@@ -10,7 +10,7 @@ import pytest
 from p2p.auth.browser_sessions import TTL_S
 from p2p.auth.envelope import ENVELOPE_HEADER
 from p2p.auth.principals import Principal
-from tests.guarded_node import (
+from tests.support.nodes.guarded_node import (
     ADMIN_TOKEN,
     BODY_BYTES_MAX,
     CLUSTER_TOKEN,

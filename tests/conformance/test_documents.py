@@ -37,11 +37,11 @@ from tests.conformance.documented_cluster import (
 from tests.conformance.offered import MIGRATION_GUIDE
 from tests.conformance.snippets import DOCUMENTS, Snippet, commands, find_snippet, read_snippets
 from tests.deploy.fake_grafana import TOKEN, FakeGrafana
-from tests.skips import slow
 from tests.soak.debian import LOOP, NODE, SERVICES
+from tests.support.builders.training_shards import shard
+from tests.support.system.skips import slow
+from tests.support.system.waiting import until, wait_until
 from tests.tidy import ROOT
-from tests.training_shards import shard
-from tests.waiting import until, wait_until
 
 NOT_RUN = {
     **dict.fromkeys((*LOOP, *SERVICES, NODE), "needs root and systemd; tests/soak/debian.py runs it as printed"),

@@ -1,6 +1,6 @@
 """Forced wins three decisions deep and more: the search finds them, the policy alone does not.
 
-The positions come from the ends of random games, and for the swap from constructed ones; `forced_wins.py` proves each.
+The positions come from the ends of random games, and for the swap from constructed ones; `support/builders/forced_wins.py` proves each.
 """
 
 import json
@@ -15,7 +15,7 @@ from ringrift_core.game.rules import array_layout as at
 from ringrift_core.players.heuristic import HeuristicEvaluator
 from ringrift_core.search.evaluator import Evaluation, Evaluator, Positions
 from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings, RootResults
-from tests.forced_wins import winning_decisions
+from tests.support.builders.forced_wins import winning_decisions
 
 PUZZLES = json.loads((Path(__file__).parent / "puzzles.json").read_text())
 PLAYED = [puzzle for puzzle in PUZZLES if "choices" in puzzle and "unpicked" not in puzzle]

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.conformance.offered import PAGE
-from tests.training_shards import games, shard
+from tests.support.builders.training_shards import games, shard
 from tests.unit.registry.nets import saved_net
 
 EXAMPLES = re.findall(r"(?m)^## ([^\n]+)\n\n((?:(?: {4}[^\n]*)?\n)+)", PAGE.read_text("utf-8"))

@@ -4,7 +4,7 @@ import pytest
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game import Board, Game
-from tests.positions import play, position
+from tests.support.builders.positions import play, position
 
 CELLS = [f"{x},{y}" for y in range(8) for x in range(8)]  # square8, row by row
 

@@ -8,8 +8,8 @@ from functools import partial
 
 from p2p.local_cluster.certificate import make_certificate
 from tests.containers.specs import find_tool, run_tool
-from tests.ports import free_ports
-from tests.waiting import wait_until
+from tests.support.system.ports import free_ports
+from tests.support.system.waiting import wait_until
 
 
 @contextmanager

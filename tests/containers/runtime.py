@@ -19,8 +19,8 @@ import psutil
 from ringrift_core.config.environment import cache_dir
 from tests.containers.network import GATEWAY
 from tests.containers.specs import ADMIN_TOKEN
+from tests.support.system.waiting import wait_until
 from tests.tidy import ROOT
-from tests.waiting import wait_until
 
 PACKAGES = ("config", "managers", "p2p", "ringrift_core")
 SYSTEM = ("/usr", "/bin", "/lib", "/lib64", "/etc/ld.so.cache", "/etc/alternatives", "/etc/ssl/certs", "/sys/devices")

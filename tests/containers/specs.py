@@ -10,7 +10,7 @@ from pathlib import Path
 
 import yaml
 
-from tests.skips import CONDA_TOOLS, skip_missing
+from tests.support.system.skips import CONDA_TOOLS, skip_missing
 from tests.tidy import ROOT
 
 TOOLS = Path(os.environ.get("CONTAINER_TOOLS", Path(sys.prefix) / "containers")) / "bin"

@@ -18,7 +18,7 @@ from tests.contract.observation import MISSING, compare
 from tests.contract.releases import FORMAT, RELEASED, ROOT, format_json
 from tests.contract.runner import Part, run_parts
 from tests.contract.scenario import FRESH_PARTS
-from tests.unpacking import unpack
+from tests.support.system.archives import unpack
 
 
 def check_out(commit, source, target):

@@ -17,8 +17,8 @@ from pathlib import Path
 from tests.contract.processes import ENTRY_POINTS, FORK, kill_tree
 from tests.contract.releases import ROOT
 from tests.contract.user import User
-from tests.ports import free_ports
-from tests.unpacking import unpack
+from tests.support.system.archives import unpack
+from tests.support.system.ports import free_ports
 
 PARALLEL = 4  # parts spend much of their time waiting
 PRELOADED = (*ENTRY_POINTS.values(), "p2p.orchestrator", "p2p.client", "ringrift_core.nn.formats.checkpoint",

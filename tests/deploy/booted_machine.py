@@ -16,7 +16,7 @@ from typing import Self
 import psutil
 import pytest
 
-from tests.skips import NEEDS_ROOT, skip_missing
+from tests.support.system.skips import NEEDS_ROOT, skip_missing
 from tests.tidy import ROOT
 
 BOOT = """

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.skips import NEEDS_ROOT
+from tests.support.system.skips import NEEDS_ROOT
 from tests.tidy import ROOT
 
 ENTER = """

@@ -16,8 +16,8 @@ from urllib.request import urlopen
 import yaml
 
 from p2p.api.request_metrics import METRICS_TYPE
-from tests.fetched_programs import require_program
-from tests.ports import free_port
+from tests.support.system.ports import free_port
+from tests.support.system.prometheus_programs import require_program
 
 JOB = "ringrift"
 WAIT_S = 60.0

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from ringrift_core.registry.alert_rules import create_rollback_alert_rules
-from tests.fetched_programs import require_program
+from tests.support.system.prometheus_programs import require_program
 from tests.tidy import ROOT
 
 ALERTS = ROOT / "deploy" / "grafana" / "ringrift-alerts.yaml"

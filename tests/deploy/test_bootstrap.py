@@ -25,8 +25,8 @@ from tests.clouds.market import Host, Market, MarketTimings
 from tests.clouds.provider_server import KEY, ProviderServer, own_key
 from tests.clouds.runpod_server import RunpodServer
 from tests.clouds.vast_server import VastServer
+from tests.support.system.waiting import wait_until
 from tests.tidy import ROOT
-from tests.waiting import wait_until
 
 SERVERS: dict[str, type[ProviderServer]] = {"vast": VastServer, "runpod": RunpodServer}
 PATH = f"/workspace:{sys.base_prefix}/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # of an image without RingRift

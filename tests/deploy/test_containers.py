@@ -13,7 +13,7 @@ from typer.main import get_command
 from p2p.cli import main, node
 from tests.containers import specs
 from tests.containers.api_server import run_api_server
-from tests.fetched_programs import require_program
+from tests.support.system.prometheus_programs import require_program
 from tests.tidy import ROOT
 
 GUIDE = (ROOT / "docs/guide/containers.md").read_text()

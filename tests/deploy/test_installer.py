@@ -15,7 +15,7 @@ import pytest
 import yaml
 
 from tests.deploy.fake_grafana import PASSWORD, TOKEN, VIEWER, FakeGrafana
-from tests.recorded_node import RecordedNode
+from tests.support.nodes.recorded_node import RecordedNode
 from tests.tidy import ROOT
 
 SCRIPT = ROOT / "deploy" / "install-grafana-dashboard.sh"

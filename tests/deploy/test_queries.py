@@ -20,7 +20,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from managers.runtime.condition import Condition, ConditionType, Severity
 from p2p.api.node_metrics import render_metrics
 from tests.deploy.prometheus_server import JOB, Prometheus, prometheus, recorded_targets, rules_of
-from tests.rented_fleet import MeteredFleet
+from tests.support.builders.rented_fleet import MeteredFleet
 from tests.tidy import ROOT
 from tests.unit.p2p.api.test_metrics import DOCUMENTED
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from ringrift_core.config.environment import VARIABLES
 from tests.deploy.copy_of_system import run_in_copy
-from tests.driver_files import write_driver, write_files
-from tests.skips import skip_missing, slow
+from tests.support.system.gpu_driver_files import write_driver, write_files
+from tests.support.system.skips import skip_missing, slow
 from tests.tidy import ROOT
 
 UNITS = sorted((ROOT / "deploy/systemd").glob("*.service"))

@@ -32,12 +32,12 @@ from ringrift_core.registry.model_files import file_sha256
 from tests.e2e.programs.loop_process import GAME, TINY
 from tests.killer import Line, say
 from tests.killer.processes import ProcessTags
-from tests.mesh_cluster import SETTINGS, JsonResponse, ProcessCluster, has_active_jobs
 from tests.soak.harness.cluster_ledger import TYPES, ClusterLedger
 from tests.soak.harness.cluster_observer import ClusterObserver
 from tests.soak.programs.easy_gate import H0
 from tests.soak.programs.easy_gate_node import PLANTED, PROMOTION_S
 from tests.soak.servers import ServerCluster, hindered, hosts, rented_environment
+from tests.support.nodes.process_cluster import SETTINGS, JsonResponse, ProcessCluster, has_active_jobs
 from tests.tidy import ROOT
 
 NAMES = "abc"

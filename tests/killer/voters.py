@@ -27,9 +27,9 @@ from time import monotonic
 from p2p.consensus.process import child_process
 from p2p.consensus.raft_consensus import RaftConsensus, VoterConfig
 from ringrift_core.errors import StorageError
-from tests.accepting import StandaloneVoter
 from tests.killer import Line, say
-from tests.raft_group import CLUSTER, RaftGroup
+from tests.support.nodes.raft_group import CLUSTER, RaftGroup
+from tests.support.nodes.standalone_voter import StandaloneVoter
 
 NODES = "abc"
 BODY_BYTES = (16 << 10, 64 << 10)  # so that 1,000 writes are more than two dumps' worth

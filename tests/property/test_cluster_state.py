@@ -36,11 +36,11 @@ from managers.state.records.tasks import (
 )
 from managers.state.reducers import apply as reducer
 from managers.state.schema import SCHEMA_NEWEST
-from tests import commanded
 from tests.property import SCALE
 from tests.property.state_model.invariants import check_log, check_round_trip, check_step
 from tests.property.state_model.plain_cluster import GAMES, LEAST, PlainCluster, view_of, view_of_plain
 from tests.property.state_model.plain_experiments import send_experiment_commands
+from tests.support.builders import cluster_state
 
 LIMITS = {
     "queued": (jobs, "QUEUED_MAX"),
@@ -68,7 +68,7 @@ HUNT = settings(CHOSEN, max_examples=500, derandomize=True, phases=[Phase.genera
 
 NODES = ("n1", "n2", "n3")
 CLIENTS = "abcdef"
-NETS = [commanded.digest(number) for number in range(1, 10)]
+NETS = [cluster_state.digest(number) for number in range(1, 10)]
 VERDICTS = ("passed", "passed", "failed", "undecided")
 KEYS = ("", "A" * 43, "B" * 42 + "A")
 CLUSTERS = ("0" * 32, "1" * 32)
@@ -150,7 +150,7 @@ class Commands(RuleBasedStateMachine):
         for game in GAMES:
             for net in NETS[: dice.one((0, 1, 2, 3))]:
                 self.learn_from(game, net, "passed", STEMS[0])
-                self.ask(commanded.promotion(net, expected=self.state.learner(game).champion, game=game))
+                self.ask(cluster_state.promotion(net, expected=self.state.learner(game).champion, game=game))
         self.storm(seed, 15)
         if dice.one((True, False)):
             self.finalize()
@@ -252,12 +252,12 @@ class Commands(RuleBasedStateMachine):
         return self.dice.one(found) if found else None
 
     def outcome(self, job: Job, net: str, verdict: str, result: str) -> Any:
-        ratings = self.dice.one(((), (commanded.rating(net),)))
+        ratings = self.dice.one(((), (cluster_state.rating(net),)))
         made: dict[str, SelfplayOutcome | TrainingOutcome | GauntletOutcome | CanaryOutcome] = {
-            "selfplay": commanded.selfplay_outcome(),
-            "training": commanded.training_outcome(net),
-            "gauntlet": commanded.gauntlet_outcome(verdict, result, ratings, job.game),
-            "canary": commanded.canary_outcome(ratings=ratings),
+            "selfplay": cluster_state.selfplay_outcome(),
+            "training": cluster_state.training_outcome(net),
+            "gauntlet": cluster_state.gauntlet_outcome(verdict, result, ratings, job.game),
+            "canary": cluster_state.canary_outcome(ratings=ratings),
         }
         return made.get(job.kind, RivalOutcome(steps=1))
 
@@ -266,11 +266,11 @@ class Commands(RuleBasedStateMachine):
         dice = self.roll(seed)
         game, kind = dice.one(list(GAMES)), dice.one(("selfplay", "selfplay", "training", "canary", "gauntlet"))
         learner = self.state.learner(game)
-        task: Any = commanded.selfplay(game)
+        task: Any = cluster_state.selfplay(game)
         if kind == "training":
-            task = commanded.training(game, gate=GateOptions() if dice.often() else None)
+            task = cluster_state.training(game, gate=GateOptions() if dice.often() else None)
         if kind == "canary":
-            task = commanded.canary(learner.champion if learner.champion and dice.often() else dice.one(NETS), game)
+            task = cluster_state.canary(learner.champion if learner.champion and dice.often() else dice.one(NETS), game)
         if kind == "gauntlet":
             task = next((it.task for it in self.state.jobs.for_game(game, kind)), task)
         self.ask(asked.Enqueue(task=task, priority=5, attempts_max=dice.one((1, 1, 2))))
@@ -285,7 +285,7 @@ class Commands(RuleBasedStateMachine):
     def orders(self, job: Job, fence: int) -> Sequence[asked.CommandPayload]:
         """What nodes and people say of a job that is assigned, now and then with an outcome of another kind."""
         outcome = self.outcome(job, self.dice.one(NETS), self.dice.one(VERDICTS), self.dice.one(STEMS))
-        wrong = commanded.canary_outcome() if job.kind == "selfplay" else commanded.selfplay_outcome()
+        wrong = cluster_state.canary_outcome() if job.kind == "selfplay" else cluster_state.selfplay_outcome()
         wait_s = self.dice.one((None, 5.0, 0.0))
         available = DataCount(games=1, rows=2) if self.state.schema_version >= 2 and fence % 2 else None
         return (
@@ -334,7 +334,7 @@ class Commands(RuleBasedStateMachine):
         dice = self.roll(seed)
         if self.state.schema_version < HelperTask.SINCE:
             return
-        task = commanded.training(dice.one(list(GAMES))).model_copy(update={"size": "nano"})
+        task = cluster_state.training(dice.one(list(GAMES))).model_copy(update={"size": "nano"})
         self.ask(
             asked.Enqueue(
                 task=task.model_copy(update={"rival_size": dice.one((None, "micro"))}), priority=5, pinned_node=NODES[0]
@@ -369,7 +369,7 @@ class Commands(RuleBasedStateMachine):
 
     def learn_from(self, game: str, net: str, verdict: str, result: str) -> None:
         """A training and its gauntlet, from the queue to the verdict, as far as the state allows."""
-        self.ask(asked.Enqueue(task=commanded.training(game, gate=GateOptions(anchors_max=2)), priority=5))
+        self.ask(asked.Enqueue(task=cluster_state.training(game, gate=GateOptions(anchors_max=2)), priority=5))
         job: str | None = next((it.id for it in self.state.jobs.for_game(game, "training")), None)
         for _ in range(2):
             found = self.state.jobs.active.get(job or "")
@@ -411,12 +411,12 @@ class Commands(RuleBasedStateMachine):
         fence = self.state.jobs.active[job.id].fence
         blocked = net in learner.blocked
         if old is not None and not blocked and dice.one((True, False)):
-            self.ask(commanded.promotion(net, expected=old, how="manual", game=learner.game))
-            self.ask(commanded.rollback(expected=net, to=old, game=learner.game))
+            self.ask(cluster_state.promotion(net, expected=old, how="manual", game=learner.game))
+            self.ask(cluster_state.rollback(expected=net, to=old, game=learner.game))
         self.ask(asked.QualifyCandidate(job=job.id, fence=fence, games=64, wins=40))
         outcome = self.outcome(job, net, "passed" if blocked else dice.one(VERDICTS), STEMS[0])
         self.ask(asked.Complete(job=job.id, fence=fence, outcome=outcome))
-        self.ask(commanded.promotion(net, expected=old, evidence=STEMS[0], game=learner.game))
+        self.ask(cluster_state.promotion(net, expected=old, evidence=STEMS[0], game=learner.game))
 
     @rule(seed=seeds)
     def crown(self, seed: int) -> None:
@@ -427,7 +427,9 @@ class Commands(RuleBasedStateMachine):
         if passed:
             net = dice.one(passed)
             evidence = net.gauntlet if dice.often() else "a" * 16
-            self.ask(commanded.promotion(net.sha256, expected=learner.champion, evidence=evidence, game=learner.game))
+            self.ask(
+                cluster_state.promotion(net.sha256, expected=learner.champion, evidence=evidence, game=learner.game)
+            )
 
     @rule(seed=seeds)
     def promote(self, seed: int) -> None:
@@ -436,7 +438,7 @@ class Commands(RuleBasedStateMachine):
         net = dice.one([*learner.nets, NETS[-1]])
         expected = dice.one((learner.champion, dice.one([None, *NETS])))
         how = dice.one(("gate", "manual", "manual"))
-        self.ask(commanded.promotion(net, expected=expected, how=how, game=learner.game))
+        self.ask(cluster_state.promotion(net, expected=expected, how=how, game=learner.game))
 
     @rule(seed=seeds)
     def roll_back(self, seed: int) -> None:
@@ -444,7 +446,7 @@ class Commands(RuleBasedStateMachine):
         learner = max((self.state.learner(game) for game in GAMES), key=lambda it: len(it.reigns) - dice.one((0, 9)))
         former = [*(reign.sha256 for reign in learner.reigns if reign.sha256 != learner.champion), dice.one(NETS)]
         expected = learner.champion if learner.champion and dice.often() else dice.one(NETS)
-        self.ask(commanded.rollback(expected=expected, to=dice.one(former), game=learner.game))
+        self.ask(cluster_state.rollback(expected=expected, to=dice.one(former), game=learner.game))
 
     @rule(seed=seeds)
     def watch(self, seed: int) -> None:
@@ -453,7 +455,7 @@ class Commands(RuleBasedStateMachine):
         learner = self.state.learner(dice.one(list(GAMES)))
         if learner.champion is None:
             return
-        self.ask(asked.Enqueue(task=commanded.canary(learner.champion, learner.game), priority=5, attempts_max=2))
+        self.ask(asked.Enqueue(task=cluster_state.canary(learner.champion, learner.game), priority=5, attempts_max=2))
         found = next((it for it in self.state.jobs.for_game(learner.game, "canary") if it.status not in ASSIGNED), None)
         if found is None:
             return
@@ -461,7 +463,9 @@ class Commands(RuleBasedStateMachine):
         self.ask(asked.Assign(job=found.id, node=node, session=self.session(node)))
         fence = self.state.jobs.active[found.id].fence
         if not dice.often():
-            self.ask(commanded.promotion(dice.one(NETS), expected=learner.champion, how="manual", game=learner.game))
+            self.ask(
+                cluster_state.promotion(dice.one(NETS), expected=learner.champion, how="manual", game=learner.game)
+            )
         self.ask(dice.one(self.orders(found, fence)))
 
     @rule(seed=seeds)

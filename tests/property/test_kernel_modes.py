@@ -11,7 +11,7 @@ import pytest
 from ringrift_core.game import Game, GameBatch
 from tests.property.programs.random_games import KEYS, fingerprints, random_batch
 from tests.property.programs.runner import run_in_subprocess
-from tests.skips import slow
+from tests.support.system.skips import slow
 
 
 @pytest.fixture(scope="module")

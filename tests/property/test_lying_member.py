@@ -14,10 +14,10 @@ from managers.state import bounds
 from managers.state.commands import AddNet, Promote
 from managers.state.machine import StateMachine
 from p2p.gossip.events import FrameReceived, FrameRejected, PeerConnected
-from tests.commanded import digest
 from tests.property import SCALE
 from tests.property.fuzzing.in_memory_leader import GAME, InMemoryLeader, deceived
 from tests.property.fuzzing.lying_member import LyingMember, frames
+from tests.support.builders.cluster_state import digest
 from tests.unit.gossip.hand import GossipHarness
 
 MESSAGES = 400  # of each seed

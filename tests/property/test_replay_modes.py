@@ -8,8 +8,8 @@ import sys
 import pytest
 
 from ringrift_core.selfplay.shard import write_shard
-from tests.played_games import played_games, shard_metadata
 from tests.property.programs.shard_samples import SPOILT, digests
+from tests.support.builders.played_games import played_games, shard_metadata
 from tests.tidy import ROOT
 
 

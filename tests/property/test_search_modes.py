@@ -6,7 +6,7 @@ import pytest
 
 from tests.property.programs.runner import run_in_subprocess
 from tests.property.programs.search_results import results
-from tests.skips import slow
+from tests.support.system.skips import slow
 
 
 @pytest.fixture(scope="module")

@@ -10,7 +10,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.shard_index import ShardIndex
 from ringrift_core.selfplay.shard_manifest import QUARANTINE
-from tests.manifests import manifest, write_manifest
+from tests.support.builders.manifests import manifest, write_manifest
 
 KEY = ConfigKey.parse("hex8_2p")
 SHARDS = 2

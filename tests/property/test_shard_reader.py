@@ -16,8 +16,8 @@ from ringrift_core.errors import StorageError
 from ringrift_core.selfplay.shard import Shard, read_shard, write_shard
 from ringrift_core.selfplay.shard_columns import ShardColumns
 from ringrift_core.selfplay.shard_manifest import ShardManifest
-from tests.played_games import played_games, shard_metadata
 from tests.property import SCALE
+from tests.support.builders.played_games import played_games, shard_metadata
 
 NAMES = [column.name for column in fields(ShardColumns)]
 

@@ -32,8 +32,8 @@ from p2p.consensus.process.secure_channel import (
     encode_hello,
 )
 from p2p.consensus.raft.effects import PayloadsCommitted, ProposalFailed, RaftRole, VoterStatus
-from tests.channels import A, B, accepting_channel, connect_channels, dialing_channel
 from tests.property import SCALE
+from tests.support.nodes.voter_channels import A, B, accepting_channel, connect_channels, dialing_channel
 
 INTS = st.integers(0, (1 << 63) - 1)
 NAMES = st.text(max_size=30)

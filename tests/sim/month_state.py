@@ -23,8 +23,8 @@ from managers.state.records.learners import NETS_MAX, DataCount, Learner, NetRec
 from managers.state.records.members import Member
 from managers.state.reducers.apply import CLIENTS_MAX
 from managers.state.schema import SCHEMA_NEWEST
-from tests.commanded import GAME, digest, selfplay
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, digest, selfplay
+from tests.support.builders.settings import build_settings
 
 NOW = 1.79e9
 CORES = 16

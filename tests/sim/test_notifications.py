@@ -18,8 +18,8 @@ from p2p.notify.notifier import NotificationSender, Notifier, build_notify_servi
 from p2p.notify.schemas import Delivery, NotificationLogs
 from p2p.notify.webhook import Webhook
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
-from tests.prepared_status import NOW, champion_status, game_status
-from tests.virtual_time import run_virtual
+from tests.support.builders.statuses import NOW, champion_status, game_status
+from tests.support.system.virtual_time import run_virtual
 
 URLS = {"notify.url": "http://127.0.0.1/first"}
 BACKUP = Condition(type=ConditionType.BACKUP_STALLED, message="The backup is overdue.", remedy="Check the disk.")

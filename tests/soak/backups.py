@@ -22,9 +22,9 @@ from p2p.exchange.retention import shard_retention
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX
 from tests.e2e.programs.exchange_cluster import ExchangeCluster, run
-from tests.exchange_files import GAME
-from tests.played_games import played_games
-from tests.training_shards import shard
+from tests.support.builders.played_games import played_games
+from tests.support.builders.training_shards import shard
+from tests.support.nodes.file_holder import GAME
 
 NEW_SHARDS = PARTS_MAX + 1  # before each backup: enough for a merge
 WINDOW_ROWS = 600  # retention keeps twice as many, about 60 games

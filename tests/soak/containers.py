@@ -19,8 +19,8 @@ from ringrift_core.players.names import expert_net_path
 from tests.containers import specs
 from tests.containers.network import PodNetwork
 from tests.containers.runtime import Container
-from tests.fetched_programs import require_program
-from tests.waiting import wait_until
+from tests.support.system.prometheus_programs import require_program
+from tests.support.system.waiting import wait_until
 
 VOTERS = ("ringrift-0", "ringrift-1", "ringrift-2")
 SERVE = "ringrift-serve-a"

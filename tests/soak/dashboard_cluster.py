@@ -23,7 +23,7 @@ from managers.machine.node_folder import NodeFolder
 from tests.browser.chromium import Page, chromium
 from tests.e2e.programs.loop_process import GAME
 from tests.killer.cluster import learning_settings
-from tests.mesh_cluster import JsonResponse, ProcessCluster, is_converged
+from tests.support.nodes.process_cluster import JsonResponse, ProcessCluster, is_converged
 from tests.tidy import ROOT
 from tests.unit.registry.nets import saved_net
 

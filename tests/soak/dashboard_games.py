@@ -18,7 +18,7 @@ from managers.machine.node_folder import NodeFolder
 from ringrift_core.game.config_key import ConfigKey
 from tests.browser.chromium import Page, chromium
 from tests.browser.game_input import PLY, play_by_keys, play_by_mouse
-from tests.mesh_cluster import SETTINGS, JsonResponse, ProcessCluster
+from tests.support.nodes.process_cluster import SETTINGS, JsonResponse, ProcessCluster
 from tests.unit.registry.nets import saved_net
 
 GAMES = (("hex8_2p", "mouse"), ("square8_2p", "mouse"), ("hex8_2p", "keys"), ("hexagonal_3p", "mouse"))

@@ -26,8 +26,8 @@ import psutil
 from benchmarks.node_http import HEALTH, HEALTH_EVERY_S, Latencies, ask_regularly
 from benchmarks.node_process import HERE, Connection, cpu_s
 from tests.browser.chromium import Page, chromium
-from tests.mesh_cluster import ProcessCluster
 from tests.soak.measurements.broadcast_load import Turn, lines, played_per_s
+from tests.support.nodes.process_cluster import ProcessCluster
 
 NODE = "a"
 SETTINGS = ("node.disable_local_tasks=false", "selfplay.bootstrap_games=10000000", "selfplay.minutes_per_job=60")

@@ -19,11 +19,11 @@ import psutil
 from ringrift_core.commands.net import create_net_file
 from ringrift_core.jobs.ddp.protocol import ENDPOINT_FILE
 from ringrift_core.training.run_files.folder import WINDOW_FILE
-from tests import ddp_runs
 from tests.soak.ddp_nodes import LIMIT_S, main
 from tests.soak.servers import HOSTS, hosts
-from tests.training_shards import KEY, games, shard, spec
-from tests.waiting import wait_until
+from tests.support.builders.training_shards import KEY, games, shard, spec
+from tests.support.system import ddp_checks
+from tests.support.system.waiting import wait_until
 
 
 class DdpGroup:
@@ -36,7 +36,7 @@ class DdpGroup:
     def start(self, name, processes=1, **changes):
         home = self.folder / name
         home.mkdir(exist_ok=True)
-        group = {"network": ddp_runs.TRUSTED, "folder": home, "machines": self.machines}
+        group = {"network": ddp_checks.TRUSTED, "folder": home, "machines": self.machines}
         changes = {"steps": 50_000, "passes": 1000, "save_every": 1, **changes}
         own = {"group": group, "rounds": home / "rounds"} if name == "a" else {"group": {**group, "helper": name}}
         self.specs[name] = spec(self.folder / "data", home / "run", **changes, **own)
@@ -87,13 +87,13 @@ def running_group(folder, names, kind="public"):
     hosts(group.net, "up", *(f"{name}/{kind}" for name in names))
     try:
         for name in names:
-            ddp_runs.add_untrusted_interface(group.net, name)
+            ddp_checks.add_untrusted_interface(group.net, name)
         yield group
         for job in group.jobs.values():
             job.terminate()
         codes = [job.wait(LIMIT_S) for job in group.jobs.values()]
         assert not any(codes), codes
-        assert not ddp_runs.training_processes(folder)
+        assert not ddp_checks.training_processes(folder)
     finally:
         hosts(group.net, "down")
 
@@ -103,12 +103,12 @@ def cut(folder):
         group.start("a")
         group.join(b=1, c=2)
         for number, name in enumerate("abc", 11):
-            assert ddp_runs.listening_addresses(group.net, name) == {f"198.51.100.{number}"}
+            assert ddp_checks.listening_addresses(group.net, name) == {f"198.51.100.{number}"}
         hosts(group.net, "cut", "b")
         recovery_s = group.expect_training(2)
-        later = ddp_runs.record_steps(group.specs["a"].out, folder / "copy")
-        assert len(ddp_runs.training_processes(folder / "b")) == 1, "the cut helper has ended its ranks"
-    return {"recovery_s": recovery_s, **ddp_runs.compare_with_one_process(group.specs["a"], folder / "copy", later)}
+        later = ddp_checks.record_steps(group.specs["a"].out, folder / "copy")
+        assert len(ddp_checks.training_processes(folder / "b")) == 1, "the cut helper has ended its ranks"
+    return {"recovery_s": recovery_s, **ddp_checks.compare_with_one_process(group.specs["a"], folder / "copy", later)}
 
 
 def ranks(folder):

@@ -15,13 +15,13 @@ from pathlib import Path
 
 from ringrift_core.jobs.spec import read_spec
 from ringrift_core.training.run_files.folder import read_saved_step
-from tests import ddp_runs
 from tests.e2e.training.test_moved_training import COMPUTES, journal, lose
-from tests.mesh_cluster import SETTINGS
-from tests.ports import free_ports
-from tests.slurm import SlurmCluster
 from tests.soak.servers import servers
-from tests.waiting import wait_until
+from tests.support.nodes.process_cluster import SETTINGS
+from tests.support.system import ddp_checks
+from tests.support.system.ports import free_ports
+from tests.support.system.slurm import SlurmCluster
+from tests.support.system.waiting import wait_until
 
 SPEEDUP_MIN = 1.6
 LIMIT_S = 600
@@ -38,10 +38,10 @@ MICRO = ("training.size=micro", "training.batch_size=256")
 def trusted_cluster(folder, settings, names="abc"):
     """Starts `a`, which gets the run; `b` is left to the caller, and `c` only votes."""
     with servers(folder, dict.fromkeys(names, "public")) as cluster:
-        cluster.settings = (*cluster.settings, *RUN, f"training.trusted_network={ddp_runs.TRUSTED}", *settings)
+        cluster.settings = (*cluster.settings, *RUN, f"training.trusted_network={ddp_checks.TRUSTED}", *settings)
         for name in names:
-            ddp_runs.add_untrusted_interface(cluster.net, name)
-            ddp_runs.restore_segmentation_offload(cluster.net, name)
+            ddp_checks.add_untrusted_interface(cluster.net, name)
+            ddp_checks.restore_segmentation_offload(cluster.net, name)
         addresses, cluster.addresses = cluster.addresses, []
         cluster.start("a", "", COMPUTES, f"node.advertise={addresses[0]}")
         cluster.until(lambda statuses: statuses[0]["role"] == "leader")
@@ -71,7 +71,7 @@ def join_helper(cluster):
     cluster.start("b", "", COMPUTES)
     await_group(cluster.folder)
     for name in "ab":
-        addresses = ddp_runs.listening_addresses(cluster.net, name, except_pid=cluster.processes[name].pid)
+        addresses = ddp_checks.listening_addresses(cluster.net, name, except_pid=cluster.processes[name].pid)
         assert addresses == {cluster.outside[name]}, addresses
     return run
 
@@ -83,14 +83,14 @@ def await_success(cluster, run, survivor):
     wait_until(lambda: job().get("status") == "succeeded", job, limit_s=LIMIT_S, poll_s=1)
     assert job()["attempts"] == 0, job()
     folders = [path for kind in ("training", "helper") for path in cluster.folder.glob(f"*/data/jobs/{kind}-*")]
-    wait_until(lambda: not any(map(ddp_runs.training_processes, folders)), "the end of all ranks")
+    wait_until(lambda: not any(map(ddp_checks.training_processes, folders)), "the end of all ranks")
 
 
 def samples_per_s(run, saves):
     """By the clock, over the next saved states."""
-    ddp_runs.await_saves(run)
+    ddp_checks.await_saves(run)
     first = read_saved_step(run)
-    ddp_runs.await_saves(run, saves)
+    ddp_checks.await_saves(run, saves)
     last, lines = read_saved_step(run), journal(run)
     return (last - first) * read_spec(run.parent / "spec.json").batch / (lines[last]["at"] - lines[first]["at"])
 
@@ -112,13 +112,13 @@ def host(folder):
     with trusted_cluster(folder, (*MICRO, "training.bootstrap_steps=180", "training.save_every=1")) as cluster:
         run = join_helper(cluster)
         cluster.until(lambda statuses: all(len(status["voters"]) == 3 for status in statuses))
-        ddp_runs.await_saves(run, 5)
-        later = ddp_runs.record_steps(run, folder / "copy")
+        ddp_checks.await_saves(run, 5)
+        later = ddp_checks.record_steps(run, folder / "copy")
         lose(cluster, "a")
         await_success(cluster, run, "b")
     before, after = journal(run), journal(folder / "b" / run.relative_to(folder / "a"))
     resumed_at = max(step for step in before if before[step] == after.get(step))
-    weights = ddp_runs.compare_with_one_process(read_spec(run.parent / "spec.json"), folder / "copy", later)
+    weights = ddp_checks.compare_with_one_process(read_spec(run.parent / "spec.json"), folder / "copy", later)
     return {"lost_at": max(before), "resumed_at": resumed_at, **weights}
 
 

@@ -12,8 +12,8 @@ from p2p.client.nets import NetClient
 from p2p.client.node_http import NodeHttp
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net_path
-from tests.mesh_cluster import ProcessCluster
-from tests.waiting import wait_until
+from tests.support.nodes.process_cluster import ProcessCluster
+from tests.support.system.waiting import wait_until
 
 GAME = "hex8_2p"
 OWNER = (

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import psutil
 
-from tests.mesh_cluster import SETTINGS, ProcessCluster, is_converged
-from tests.waiting import wait_until
+from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster, is_converged
+from tests.support.system.waiting import wait_until
 
 GAME, NODES, SHARE = "hex8_2p", "abc", 0.3
 LEARNING = (

@@ -21,9 +21,9 @@ import psutil
 from managers.machine.node_folder import NodeFolder
 from p2p.node.orchestrator import CONTACTS_S
 from p2p.rollout.rollback_check import read_needed_schema
-from tests.mesh_cluster import SETTINGS as QUIET
 from tests.soak.harness.mixed_cluster import VOTERS, MixedCluster
 from tests.soak.upgrade import GAME, released_tree, source_of, voting
+from tests.support.nodes.process_cluster import SETTINGS as QUIET
 
 RELEASED = "5dec6b3d"
 SETTINGS = (

@@ -27,7 +27,7 @@ import aiohttp
 from p2p.local_cluster.plan import plan_nodes
 from ringrift_core.config.node_section import NodeSettings
 from tests.browser.chromium import Page, chromium
-from tests.ports import free_port
+from tests.support.system.ports import free_port
 
 BIN = Path(sys.executable).parent
 NODES = 3

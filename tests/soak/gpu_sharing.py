@@ -33,9 +33,9 @@ from ringrift_core.selfplay.shard import write_shard
 from tests.cards.node import add_net, playing_node
 from tests.cards.simulated_gpu import SimulatedGpu
 from tests.e2e.faults.test_loop_faults import jobs
-from tests.played_games import played_games, shard_metadata
 from tests.soak.gpu_ledger import Ledgers, stored_seeds
 from tests.soak.upgrade import ROOT, released_tree
+from tests.support.builders.played_games import played_games, shard_metadata
 
 GAME = "hex8_2p"
 MACHINES = {

@@ -11,8 +11,8 @@ import sys
 from pathlib import Path
 from time import monotonic
 
-from tests.mesh_cluster import is_converged
 from tests.soak.servers import promote, servers
+from tests.support.nodes.process_cluster import is_converged
 from tests.unit.registry.nets import saved_net
 
 MTU = 1300

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from p2p import client
 from tests.e2e.operations.test_manager_methods import GAME, calling, manual_cluster
-from tests.waiting import wait_until
+from tests.support.system.waiting import wait_until
 
 SHORT_JOBS = (
     "training.bootstrap_steps=4", "training.batch_size=16", "training.precision=fp32", "evaluation.games=2",

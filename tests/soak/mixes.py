@@ -16,7 +16,6 @@ from collections.abc import Mapping
 from pathlib import Path
 from time import monotonic, sleep
 
-from tests.mesh_cluster import JsonResponse
 from tests.soak.servers import (
     HEALTHY_S,
     PORT,
@@ -27,6 +26,7 @@ from tests.soak.servers import (
     rented_environment,
     servers,
 )
+from tests.support.nodes.process_cluster import JsonResponse
 
 OUTER = 33526  # of the first container's port; the next one has the next
 KINDS = ("public", "mapped", "nat", "spot")

@@ -16,7 +16,7 @@ from itertools import permutations
 from pathlib import Path
 from time import monotonic, sleep
 
-from tests.mesh_cluster import JsonResponse, ProcessCluster
+from tests.support.nodes.process_cluster import JsonResponse, ProcessCluster
 
 LISTS: Mapping[str, Mapping[str, str]] = {
     "disjoint": {"a": "b", "b": "a", "c": "d", "d": "c"},

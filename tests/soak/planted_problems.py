@@ -19,8 +19,8 @@ from time import monotonic, sleep
 from typing import Any
 
 from tests.killer.cluster import learning_settings
-from tests.mesh_cluster import JsonResponse, ProcessCluster
 from tests.soak.programs.easy_gate_node import PLANTED
+from tests.support.nodes.process_cluster import JsonResponse, ProcessCluster
 from tests.tidy import ROOT
 
 NODE = "trainer"

@@ -18,12 +18,12 @@ from managers.machine.node_folder import NodeFolder
 from tests.browser import chromium as browser
 from tests.browser.chromium import Page, chromium
 from tests.browser.game_input import NEXT, OVER, PLY
-from tests.mesh_cluster import ProcessCluster, is_converged
-from tests.ports import free_ports
 from tests.soak.dashboard_cluster import BUTTON, REFUSED
 from tests.soak.servers import TOKENS
+from tests.support.nodes.process_cluster import ProcessCluster, is_converged
+from tests.support.system.ports import free_ports
+from tests.support.system.web_servers import HOST, LANGUAGES, find_program, guide_block, web_server
 from tests.unit.registry.nets import saved_net
-from tests.web_servers import HOST, LANGUAGES, find_program, guide_block, web_server
 
 NAMES = "abc"
 FRONT = "c"  # the node behind the web server

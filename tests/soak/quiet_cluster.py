@@ -15,10 +15,10 @@ import time
 from pathlib import Path
 
 from ringrift_core.config.environment import cache_dir
-from tests.mesh_cluster import ProcessCluster
 from tests.soak.programs.easy_gate import H0
-from tests.waiting import wait_until
-from tests.webhook_receiver import running_receiver
+from tests.support.nodes.process_cluster import ProcessCluster
+from tests.support.system.waiting import wait_until
+from tests.support.system.webhook_receiver import running_receiver
 
 NODES, SERVE = ("a", "b", "c"), "serve"
 POLL_S = 2.0

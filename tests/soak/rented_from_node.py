@@ -18,9 +18,9 @@ from p2p.rental.source_package import build_source_package
 from ringrift_core.config.environment import process_environment
 from tests.clouds.container import Container
 from tests.clouds.market import Host
-from tests.ports import free_ports
 from tests.soak.harness import rented_machines
 from tests.soak.harness.rented_machines import FIXED, Owner, RentedMachines, joined
+from tests.support.system.ports import free_ports
 
 INSTALL_S = 1500.0
 IMAGE_PATH = f"{sys.base_prefix}/bin:/usr/sbin:/usr/bin:/sbin:/bin"

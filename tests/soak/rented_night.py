@@ -25,12 +25,12 @@ import psutil
 
 from p2p.transport.client.local_node import request_json
 from ringrift_core.players.names import NET_FREE_DIGESTS
-from tests.certificates import write_certificate
 from tests.clouds.market import Host, RentedMachine
 from tests.soak.harness.rented_hosts import HOME, NamespaceHosts
 from tests.soak.harness.rented_machines import FIXED, Owner, RentedMachines, process_tree
 from tests.soak.programs import game_logging_node
 from tests.soak.servers import HOSTS, hindered, hosts
+from tests.support.system.certificates import write_certificate
 from tests.tidy import ROOT
 
 MACHINES = 3

@@ -26,8 +26,8 @@ import pytest
 from managers.machine.node_folder import NodeFolder
 from p2p.transport.unix_socket import read_socket_record
 from ringrift_core.registry.model_files import file_sha256
-from tests.mesh_cluster import SETTINGS, JsonResponse, ProcessCluster, is_converged
-from tests.skips import NEEDS_ROOT, skip_missing
+from tests.support.nodes.process_cluster import SETTINGS, JsonResponse, ProcessCluster, is_converged
+from tests.support.system.skips import NEEDS_ROOT, skip_missing
 from tests.unit.registry.nets import saved_net
 
 HOSTS = Path(__file__).parents[1] / "hosts"

@@ -11,8 +11,8 @@ from pathlib import Path
 from time import monotonic
 
 from ringrift_core.config.cluster_patch import flatten_cluster_values
-from tests.mesh_cluster import ProcessCluster, is_converged
-from tests.waiting import wait_until
+from tests.support.nodes.process_cluster import ProcessCluster, is_converged
+from tests.support.system.waiting import wait_until
 
 LOCAL = {
     "a": ("profile=demo", "promotion.auto_promote=false"),

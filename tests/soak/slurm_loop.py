@@ -13,7 +13,7 @@ from pathlib import Path
 from time import monotonic, sleep
 
 from tests.killer.loop import LoopKiller
-from tests.slurm import SlurmCluster, run_command
+from tests.support.system.slurm import SlurmCluster, run_command
 
 STEP_S = 900.0  # for the next step after a fault, on a busy machine
 DOWN_S = 15.0

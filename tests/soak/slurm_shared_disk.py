@@ -3,7 +3,7 @@
 python -m tests.soak.slurm_shared_disk FOLDER [--minutes 60]
 
 The node and the controller are on the host `login`, jobs run on `n1` and `n2` in turn, one at a time (tests/hosts).
-Each host has its own stale view of the folder (tests/stale_folder.py). One job is suspended for longer than a job may
+Each host has its own stale view of the folder (tests/support/system/fake_nfs_mount.py). One job is suspended for longer than a job may
 be silent. Prints a line of JSON; exit code 1 if a job was lost, failed or done twice. Needs root.
 """
 
@@ -20,8 +20,8 @@ from time import monotonic, sleep
 
 from managers.jobs.local.launcher import LauncherSettings
 from tests.killer.loop import LoopKiller, LoopProcess
-from tests.slurm import CONFIGURATION, START_S, run_command
 from tests.soak.servers import hosts
+from tests.support.system.slurm import CONFIGURATION, START_S, run_command
 
 NET = "slurm"
 MACHINES = ("n1", "n2")

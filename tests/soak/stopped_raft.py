@@ -23,8 +23,8 @@ import psutil
 from managers.machine.node_folder import NodeFolder
 from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.selfplay.shard_folder import list_shard_paths
-from tests.mesh_cluster import JsonResponse, ProcessCluster, is_converged
 from tests.soak.programs.counting_node import COUNTS, JOB, counts_in
+from tests.support.nodes.process_cluster import JsonResponse, ProcessCluster, is_converged
 
 NAMES = "abc"
 GAME = "hex8_2p"

@@ -25,8 +25,8 @@ from p2p.transport.server.acceptor import ConnectionAcceptor, create_limited_run
 from p2p.transport.server.connection_slots import ConnectionLimits
 from p2p.transport.server.refusal_log import RefusalLog
 from p2p.transport.tls.contexts import create_server_context
-from tests.certificates import write_certificate
-from tests.slow_reader import read_slowly
+from tests.support.system.certificates import write_certificate
+from tests.support.system.slow_reader import read_slowly
 
 BYTES_MAX = 8 << 20
 RECORD_BYTES = 1 << 14  # of TLS, at most

@@ -28,12 +28,12 @@ from typing import Any
 
 from managers.machine.node_folder import NodeFolder
 from ringrift_core.registry.model_files import file_sha256
-from tests.mesh_cluster import SETTINGS as QUIET
-from tests.mesh_cluster import JsonResponse, ProcessCluster, has_active_jobs, is_converged
 from tests.soak.servers import ServerCluster, hindered
+from tests.support.nodes.process_cluster import SETTINGS as QUIET
+from tests.support.nodes.process_cluster import JsonResponse, ProcessCluster, has_active_jobs, is_converged
+from tests.support.system.archives import unpack
 from tests.tidy import ROOT
 from tests.unit.registry.nets import saved_net
-from tests.unpacking import unpack
 
 RELEASED = "4229e15"
 NAMES = "abc"

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from tests.containers.specs import run_tool
-from tests.skips import NPM_TOOLS, skip_missing
+from tests.support.system.skips import NPM_TOOLS, skip_missing
 from tests.tidy import ROOT, javascript
 
 
@@ -42,7 +42,7 @@ def test_system_packages_are_installed_only_in_ci_or_on_request(target, ci, inst
 def test_a_run_lists_its_skipped_tests_with_the_enabling_command(tmp_path):
     (tmp_path / "conftest.py").write_text("from tests.conftest import pytest_terminal_summary\n")
     (tmp_path / "test_a.py").write_text(
-        "from tests.skips import skip_missing, slow\n"
+        "from tests.support.system.skips import skip_missing, slow\n"
         "def test_a(): skip_missing('jq')\n"
         "def test_b(): skip_missing('jq')\n"
         "@slow('an hour')\n"

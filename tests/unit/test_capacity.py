@@ -10,7 +10,7 @@ import pytest
 
 from ringrift_core.commands.train import default_threads
 from ringrift_core.system.capacity import CpuMeter, UsableMemory, oom_kill_count, usable_cores, usable_memory
-from tests.cgroup_files import GB, write_cgroups
+from tests.support.system.cgroup_files import GB, write_cgroups
 
 Machine = namedtuple("Machine", "total available")
 Times = namedtuple("Times", "user system idle iowait")

@@ -35,11 +35,11 @@ from ringrift_core.selfplay.unfinished_files import SUFFIX
 from ringrift_core.selfplay.unfinished_games import claim_unfinished
 from ringrift_core.storage import UnreadableError
 from ringrift_core.training.run_files.folder import read_window_digests
-from tests.commanded import training
 from tests.e2e.programs.exchange_cluster import run
-from tests.exchange_files import GAME, advancing_clock, build_catalogue, write_fake_shard
-from tests.io_errors import unreadable
-from tests.typed import run_cli
+from tests.support.builders.cluster_state import training
+from tests.support.nodes.file_holder import GAME, advancing_clock, build_catalogue, write_fake_shard
+from tests.support.system.cli_runner import run_cli
+from tests.support.system.io_errors import unreadable
 
 KEY = ConfigKey.parse(GAME)
 

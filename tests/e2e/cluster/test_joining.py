@@ -25,10 +25,10 @@ from p2p.membership.join.stored_membership import load_own_addresses
 from p2p.node.cluster_link import wall_clock
 from p2p.node.joining import JoinContext, join_or_found_cluster
 from ringrift_core.config.node_section import NodeSettings
-from tests.admitting import build_admission
-from tests.commanded import StateBuilder
-from tests.mesh_nodes import node_key
-from tests.ports import free_port
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.admission import build_admission
+from tests.support.nodes.in_process_mesh import node_key
+from tests.support.system.ports import free_port
 
 TOKEN = "cluster-token-of-a-test"
 SOON_S = 30.0

@@ -8,7 +8,7 @@ import pytest
 
 from p2p.membership.join.guest_tokens import redeem_join_token
 from tests.e2e.faults.test_faulty_nodes import COMPUTES, ODD, processes_of
-from tests.mesh_cluster import SETTINGS, WAIT_S, JsonResponse, ProcessCluster, is_converged
+from tests.support.nodes.process_cluster import SETTINGS, WAIT_S, JsonResponse, ProcessCluster, is_converged
 
 JOBS = {"ODD_JOB": "tests.e2e.programs.idle_job"}
 

@@ -14,7 +14,7 @@ from managers.machine.node_folder import NodeFolder
 from managers.report.status_records import NodeStatus
 from p2p.client.node_http import NodeHttp
 from ringrift_core.registry.model_files import file_sha256
-from tests.mesh_cluster import JsonResponse, ProcessCluster, is_converged
+from tests.support.nodes.process_cluster import JsonResponse, ProcessCluster, is_converged
 from tests.unit.registry.nets import saved_net
 
 COMPUTES = "node.disable_local_tasks=false"

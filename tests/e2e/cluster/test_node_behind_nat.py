@@ -8,9 +8,9 @@ import pytest
 from managers.machine.node_folder import NodeFolder
 from ringrift_core.registry.model_files import file_sha256
 from tests.killer.cluster import learning_settings
-from tests.mesh_cluster import JsonResponse
-from tests.skips import slow
 from tests.soak.servers import GAME, ServerCluster, crown, require_hosts, servers, voting
+from tests.support.nodes.process_cluster import JsonResponse
+from tests.support.system.skips import slow
 
 COMPUTES = ("node.disable_local_tasks=false", "node.cores=1")
 

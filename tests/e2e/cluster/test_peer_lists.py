@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.mesh_cluster import ProcessCluster, is_converged
 from tests.soak.peer_lists import LISTS, LeaderHistory, start
+from tests.support.nodes.process_cluster import ProcessCluster, is_converged
 
 DOCTOR_S = 60.0
 

@@ -14,8 +14,8 @@ from p2p.consensus.process import child_process
 from p2p.consensus.raft.effects import RaftRole, VoterStatus
 from ringrift_core.errors import RulesError, StorageError
 from tests.e2e.programs.blocking_calls import watched_calls
-from tests.ports import free_ports
-from tests.raft_group import WAIT_S, Consensus, RaftGroup, await_same_state, running_voters, until
+from tests.support.nodes.raft_group import WAIT_S, Consensus, RaftGroup, await_same_state, running_voters, until
+from tests.support.system.ports import free_ports
 
 SECRET = b"promote the champion 0123456789"
 PICKLES = (b"\x80\x04\x95", b"\x80\x05\x95", b"cbuiltins", b"csyncobj", b"cpysyncobj")  # what they hold

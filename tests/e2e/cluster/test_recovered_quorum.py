@@ -13,8 +13,8 @@ from managers.state.commands import AddNet, Command, CommandPayload, FoundCluste
 from p2p.node.data_folder import open_stopped_state
 from ringrift_core.config.schema import Settings
 from ringrift_core.registry import ModelRegistry
-from tests.commanded import GAME
-from tests.mesh_cluster import JsonResponse, ProcessCluster, is_converged
+from tests.support.builders.cluster_state import GAME
+from tests.support.nodes.process_cluster import JsonResponse, ProcessCluster, is_converged
 from tests.unit.registry.nets import NOW, saved_net
 
 OLD = "0" * 32

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from managers.deciders.voter_policy import REPLACE_AFTER_S
-from tests.mesh_cluster import WAIT_S, ProcessCluster, is_converged
-from tests.skips import slow
+from tests.support.nodes.process_cluster import WAIT_S, ProcessCluster, is_converged
+from tests.support.system.skips import slow
 
 pytestmark = slow("it waits until a voter's place is given away")
 

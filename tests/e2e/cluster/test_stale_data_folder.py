@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.mesh_cluster import JsonResponse, ProcessCluster, is_converged
+from tests.support.nodes.process_cluster import JsonResponse, ProcessCluster, is_converged
 
 NAMES = "abc"
 FORGOT = "its data folder was restored from an old backup"

@@ -11,8 +11,8 @@ from time import monotonic, sleep
 
 import pytest
 
-from tests.mesh_cluster import JsonResponse, ProcessCluster, is_converged
-from tests.typed import run_cli
+from tests.support.nodes.process_cluster import JsonResponse, ProcessCluster, is_converged
+from tests.support.system.cli_runner import run_cli
 
 NAMED_S = 15.0
 

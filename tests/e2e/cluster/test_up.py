@@ -16,8 +16,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.ports import free_port
-from tests.waiting import wait_until
+from tests.support.system.ports import free_port
+from tests.support.system.waiting import wait_until
 
 COMMAND = [sys.executable, "-P", "-m", "p2p", "up"]
 SETTINGS = (

@@ -14,9 +14,9 @@ from p2p.consensus.process import voter_connections as module
 from p2p.consensus.process.pipe_messages import RaftPeer
 from p2p.consensus.process.secure_channel import LocalIdentity
 from p2p.consensus.process.voter_connections import ConnectionTiming, VoterConnections
-from tests import waiting
-from tests.accepting import accept_connections
-from tests.guarded_node import CLUSTER, node_key
+from tests.support.nodes.guarded_node import CLUSTER, node_key
+from tests.support.nodes.standalone_voter import accept_connections
+from tests.support.system import waiting
 
 A, B = "voter-a", "voter-b"
 WAIT_S = 60.0

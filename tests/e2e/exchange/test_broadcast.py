@@ -18,8 +18,15 @@ from p2p.exchange.transfer.parallel_download import FetchError
 from p2p.transport.client.signed_calls import SignedClient
 from p2p.transport.server.error_responses import Handler
 from ringrift_core.blob_digest import CHUNK_BYTES
-from tests.exchange_files import GAME, SHORT_LIMITS, FileHolder, corrupt_byte, fake_net_admitter, random_content
-from tests.mesh_nodes import InProcessMesh
+from tests.support.nodes.file_holder import (
+    GAME,
+    SHORT_LIMITS,
+    FileHolder,
+    corrupt_byte,
+    fake_net_admitter,
+    random_content,
+)
+from tests.support.nodes.in_process_mesh import InProcessMesh
 
 NET = random_content(12.4)
 SHA256 = hashlib.sha256(NET).hexdigest()

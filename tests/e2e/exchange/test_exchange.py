@@ -26,10 +26,10 @@ from ringrift_core.storage import make_folder
 from ringrift_core.training.replay_window import shard_selector, window_size
 from ringrift_core.training.replay_window.shard_selector import SamplingSettings, ShardSelector
 from ringrift_core.training.replay_window.window import ShardReader, build_replay_window
-from tests.commanded import digest, selfplay, training
 from tests.e2e.programs.exchange_cluster import NAMES, ExchangeCluster, ExchangeNode, run
-from tests.exchange_files import GAME, NOON, random_content
-from tests.training_shards import count_samples, games, shard
+from tests.support.builders.cluster_state import digest, selfplay, training
+from tests.support.builders.training_shards import count_samples, games, shard
+from tests.support.nodes.file_holder import GAME, NOON, random_content
 from tests.unit.managers.verdicts import played
 
 

@@ -15,7 +15,7 @@ from p2p.exchange.transfer.fetcher import SMALL_S, FileFetcher
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.blob_digest import CHUNK_BYTES
 from ringrift_core.errors import StorageError
-from tests.exchange_files import (
+from tests.support.nodes.file_holder import (
     GAME,
     FileHolder,
     RangeFault,
@@ -27,7 +27,7 @@ from tests.exchange_files import (
     stall_after,
     write_fake_shard,
 )
-from tests.mesh_nodes import InProcessMesh
+from tests.support.nodes.in_process_mesh import InProcessMesh
 
 Test = Callable[[FileFetcher, dict[str, FileHolder]], Awaitable[None]]
 BIG = random_content(5.3)

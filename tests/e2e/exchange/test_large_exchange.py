@@ -9,11 +9,11 @@ from managers.state import cluster_state
 from managers.state.commands import AddNet, Promote, TakeRole
 from managers.state.records.members import LEADER
 from p2p.exchange import peer_manifests
-from tests.commanded import training
 from tests.e2e.guests.test_false_file_claims import GUEST, counted, real, unsearched  # noqa: F401 - a fixture
 from tests.e2e.programs.exchange_cluster import ExchangeCluster, run
-from tests.exchange_files import GAME, random_content
-from tests.training_shards import games, shard
+from tests.support.builders.cluster_state import training
+from tests.support.builders.training_shards import games, shard
+from tests.support.nodes.file_holder import GAME, random_content
 
 NAMES = tuple(f"n{number}" for number in range(1, 11))
 

@@ -12,9 +12,9 @@ from managers.state.commands import Fail
 from managers.state.ports import LaunchError
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import SelfplaySettings, TrainingSettings
-from tests.commanded import A, StateBuilder
 from tests.e2e.programs.exchange_cluster import ExchangeCluster, run
-from tests.exchange_files import GAME
+from tests.support.builders.cluster_state import A, StateBuilder
+from tests.support.nodes.file_holder import GAME
 
 SETTINGS = Settings(
     games=(GAME,),

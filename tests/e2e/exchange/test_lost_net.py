@@ -11,7 +11,7 @@ from p2p.exchange.replication import model_replicator
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.config.sections import ExchangeSettings
 from tests.e2e.exchange.test_exchange import ExchangeCluster
-from tests.exchange_files import GAME, random_content
+from tests.support.nodes.file_holder import GAME, random_content
 
 
 @pytest.fixture

@@ -9,9 +9,9 @@ from managers.state.records.tasks import GauntletPartOutcome, GauntletPartTask, 
 from ringrift_core.evaluation.gate.part_offer import OfferedPart, read_offer
 from ringrift_core.evaluation.matches.stored_match import write_match
 from ringrift_core.storage import make_folder
-from tests.commanded import digest
 from tests.e2e.exchange.test_exchange import ExchangeCluster, run
-from tests.exchange_files import GAME
+from tests.support.builders.cluster_state import digest
+from tests.support.nodes.file_holder import GAME
 from tests.unit.evaluation.results import stored_match
 
 

@@ -17,8 +17,8 @@ from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.selfplay.shard_folder import list_shard_paths
 from ringrift_core.selfplay.shard_manifest import ShardManifest
 from ringrift_core.selfplay.unfinished_files import list_unfinished
-from tests.mesh_cluster import SETTINGS, ProcessCluster
 from tests.soak.servers import promote
+from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster
 from tests.unit.registry.nets import saved_net
 
 GAME = "hex8_2p"

@@ -16,9 +16,9 @@ from p2p.exchange import node_files
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import ExchangeSettings
 from ringrift_core.jobs.selfplay import REPORT_EVERY_S
-from tests.commanded import StateBuilder
 from tests.e2e.programs.exchange_cluster import ExchangeCluster, run
-from tests.exchange_files import GAME, random_content
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.file_holder import GAME, random_content
 
 NET = random_content(1.5)
 RECEIVERS = ("n2", "n3", "n4")

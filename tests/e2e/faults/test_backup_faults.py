@@ -12,9 +12,9 @@ import pytest
 from p2p.backup.restore import build_new_cluster_state
 from p2p.backup.verify import read_verified_contents, verify_backup
 from ringrift_core.errors import StorageError
-from tests.container import _unshare_command, require_mount_namespace
-from tests.exchange_files import write_fake_shard
 from tests.soak.backups import check_backups
+from tests.support.nodes.file_holder import write_fake_shard
+from tests.support.system.fake_container import _unshare_command, require_mount_namespace
 from tests.unit.p2p.backup.test_backup import NEW_ID, OLD_ID, Source
 
 

@@ -22,9 +22,9 @@ from managers.log.log_files import DiskFolder
 from managers.machine.node_folder import NodeFolder
 from p2p.consensus.raft.log_store import RaftStore
 from tests.e2e.programs.full_disk_raft import FULL_DISK, HUNG_DISK
-from tests.exchange_files import GAME, random_content, write_fake_shard
-from tests.mesh_cluster import SETTINGS, JsonResponse, ProcessCluster, is_converged
-from tests.skips import slow
+from tests.support.nodes.file_holder import GAME, random_content, write_fake_shard
+from tests.support.nodes.process_cluster import SETTINGS, JsonResponse, ProcessCluster, is_converged
+from tests.support.system.skips import slow
 
 pytestmark = slow("clusters of real nodes, one after the other")
 

@@ -35,10 +35,10 @@ from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.selfplay.shard import write_shard
 from ringrift_core.storage import TEMP_PREFIX
 from tests.e2e.programs.loop_process import GAME, tiny
-from tests.lone_node import lone_pipeline
-from tests.played_games import played_games, shard_metadata
+from tests.support.builders.played_games import played_games, shard_metadata
+from tests.support.nodes.lone_node import lone_pipeline
+from tests.support.system.waiting import until
 from tests.unit.registry.nets import saved_net
-from tests.waiting import until
 
 DEADLINE_S = 120.0
 OTHER = "square8_2p"

@@ -21,9 +21,9 @@ from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 from ringrift_core.selfplay.reader import handle_request
 from ringrift_core.selfplay.shard import write_columns
 from ringrift_core.selfplay.shard_manifest import ShardPart, ShardPlayer
-from tests.commanded import add_net_command, training
 from tests.e2e.programs.exchange_cluster import ExchangeCluster, run
-from tests.exchange_files import GAME, NOON
+from tests.support.builders.cluster_state import add_net_command, training
+from tests.support.nodes.file_holder import GAME, NOON
 from tests.unit.selfplay.test_second_search import CheatingPlayer, played
 from tests.unit.selfplay.test_takeovers import NET_DIGEST
 

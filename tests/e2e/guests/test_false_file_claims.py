@@ -14,10 +14,10 @@ from p2p.exchange.replication.placement import Holders
 from p2p.exchange.replication.shard_replicator import REFUSED_PASSES
 from ringrift_core.selfplay.shard import read_shard, write_columns
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX, ShardPart
-from tests.commanded import training
 from tests.e2e.programs.exchange_cluster import ExchangeCluster, ExchangeNode, only_replay, run
-from tests.exchange_files import GAME, write_fake_shard
-from tests.training_shards import games, shard
+from tests.support.builders.cluster_state import training
+from tests.support.builders.training_shards import games, shard
+from tests.support.nodes.file_holder import GAME, write_fake_shard
 
 GUEST = "guest.0023abcd"
 OTHER = "guest.00abcdef"

@@ -42,10 +42,10 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import Agent, load_agent
 from ringrift_core.players.player import HeuristicPlayer, RandomPlayer
 from ringrift_core.registry.net_admission import admit_net
-from tests.commanded import StateBuilder
-from tests.exchange_files import FileHolder
-from tests.mesh_cluster import SETTINGS, ProcessCluster
-from tests.training_shards import shard
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.builders.training_shards import shard
+from tests.support.nodes.file_holder import FileHolder
+from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster
 from tests.unit.managers.verdicts import told
 from tests.unit.registry.nets import NOW, saved_net
 

@@ -17,7 +17,14 @@ from managers.state.bounds import COUNT_MAX
 from managers.state.commands import Assign, Command, CommandPayload, Complete, Enqueue, Join, ReportDataCount, encode
 from managers.state.records.learners import DataCount
 from managers.state.records.tasks import GateOptions
-from tests.commanded import GAME, GAME_OF_THREE, digest, gauntlet_outcome, training, training_outcome
+from tests.support.builders.cluster_state import (
+    GAME,
+    GAME_OF_THREE,
+    digest,
+    gauntlet_outcome,
+    training,
+    training_outcome,
+)
 
 BIN = Path(sys.executable).parent
 SETTINGS = (

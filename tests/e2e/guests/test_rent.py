@@ -8,9 +8,9 @@ from http.client import HTTPConnection
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from tests.certificates import write_certificate
 from tests.clouds.market import CallFault, Host
 from tests.soak.harness.rented_machines import PROGRAM, Owner, RentedMachines, joined
+from tests.support.system.certificates import write_certificate
 
 
 def test_one_command_rents_a_cluster_with_tls_and_another_one_ends_it(tmp_path: Path):

@@ -7,11 +7,11 @@ from managers.promotion.model_installer import ModelInstaller
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Promote, TakeRole
 from p2p.exchange.transfer.chain_planner import ChainParentRequest
-from tests.commanded import GAME, selfplay
 from tests.e2e.programs.exchange_cluster import ExchangeCluster, run
-from tests.exchange_files import random_content
-from tests.large_nets import RENTED, train_huge
-from tests.training_shards import games, shard, spec, train
+from tests.support.builders.cluster_state import GAME, selfplay
+from tests.support.builders.large_nets import RENTED, train_huge
+from tests.support.builders.training_shards import games, shard, spec, train
+from tests.support.nodes.file_holder import random_content
 
 NAMES = OWNER, MAKER, PLAYER, LATE = ("owner", *RENTED[:3])
 

@@ -25,10 +25,10 @@ from ringrift_core.registry import ModelRegistry
 from ringrift_core.selfplay.shard import write_shard
 from tests.e2e.faults.test_loop_faults import LoopFaults, node
 from tests.e2e.programs.loop_process import GAME, tiny
-from tests.played_games import played_games, shard_metadata
+from tests.support.builders.played_games import played_games, shard_metadata
+from tests.support.system.waiting import until
 from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
 from tests.unit.registry.nets import saved_net
-from tests.waiting import until
 
 A, B = "GPU-aaaaaaaa-0000-0000-0000-000000000000", "GPU-bbbbbbbb-0000-0000-0000-000000000000"
 NOW = datetime(2026, 1, 31, tzinfo=UTC)

@@ -8,7 +8,7 @@ from tests.cards.node import playing_node
 from tests.cards.simulated_gpu import SimulatedGpu
 from tests.e2e.programs.loop_process import GAME
 from tests.soak.measurements.simulated_gpu_node import NAME, busy_share
-from tests.waiting import until
+from tests.support.system.waiting import until
 
 NO_TRAINING = {"training.trigger_threshold_games": 1_000_000}
 SAMPLE_S = 1.0  # simulated

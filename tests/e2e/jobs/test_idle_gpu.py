@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.jobs.test_gpu_jobs import node_with_net, two_gpus
-from tests.waiting import until
+from tests.support.system.waiting import until
 
 __all__ = ["two_gpus"]  # a fixture: their driver says that they never compute
 

@@ -22,8 +22,8 @@ from managers.jobs.local.process_group import OomKillDetector
 from managers.state.ports import ExitCause, JobExit, JobMessage, JobProcess, Launcher, LaunchError, LaunchRequest
 from ringrift_core.errors import InvariantError, RulesError, StorageError
 from tests.killer import killed
+from tests.support.system.waiting import wait_until
 from tests.tidy import ROOT
-from tests.waiting import wait_until
 
 PYTHON = (sys.executable, "-I", "-S", "-c")
 DATED = len("2026-01-31 12:00:00 ")

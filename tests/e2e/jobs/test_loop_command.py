@@ -12,9 +12,9 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.ports import free_port
-from tests.typed import run_cli
-from tests.waiting import wait_until
+from tests.support.system.cli_runner import run_cli
+from tests.support.system.ports import free_port
+from tests.support.system.waiting import wait_until
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
 WAIT_S = 180.0

@@ -25,7 +25,7 @@ from ringrift_core.selfplay.shard import Shard, read_shard
 from ringrift_core.selfplay.shard_check import check_folder
 from ringrift_core.selfplay.shard_folder import list_shard_paths
 from ringrift_core.selfplay.unfinished_games import claim_unfinished
-from tests.slurm import SlurmCluster
+from tests.support.system.slurm import SlurmCluster
 
 GAME = "hex8_2p"
 NETS = 3

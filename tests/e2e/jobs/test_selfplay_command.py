@@ -15,8 +15,8 @@ import pytest
 
 from ringrift_core.selfplay.shard_check import check_folder
 from ringrift_core.selfplay.shard_folder import list_shard_paths
-from tests.typed import run_cli
-from tests.waiting import wait_until
+from tests.support.system.cli_runner import run_cli
+from tests.support.system.waiting import wait_until
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
 KILLS = 4

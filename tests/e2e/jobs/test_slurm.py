@@ -12,7 +12,7 @@ import psutil
 
 from managers.jobs.slurm_job import slurm_unavailable_reason
 from ringrift_core.selfplay.shard import read_shard
-from tests.slurm import SlurmCluster, run_command
+from tests.support.system.slurm import SlurmCluster, run_command
 from tests.tidy import ROOT
 
 COMMAND = [sys.executable, "-P", "-m", "managers.jobs.slurm_job"]

@@ -24,9 +24,9 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import ExchangeSettings, JobSettings
 from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.selfplay.shard_manifest import ARRAYS_SUFFIX
-from tests.training_shards import shard
-from tests.typed import run_cli
-from tests.unpacking import unpack
+from tests.support.builders.training_shards import shard
+from tests.support.system.archives import unpack
+from tests.support.system.cli_runner import run_cli
 
 PACK = Path(__file__).parents[2] / "released" / "folders.tar.gz"
 GAME = "square8_2p"

@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from tests.container import KINDS, MEMORY_BYTES, USED_BYTES, require_mount_namespace
-from tests.mesh_cluster import ProcessCluster
+from tests.support.nodes.process_cluster import ProcessCluster
+from tests.support.system.fake_container import KINDS, MEMORY_BYTES, USED_BYTES, require_mount_namespace
 
 SETTINGS = ("node.disk_floor_gb=0", "node.metrics_port=0", "node.health_port=0", "jobs.stop_seconds=1")
 
@@ -21,7 +21,7 @@ def test_a_node_in_a_container_starts_as_many_jobs_as_it_has_cores(tmp_path: Pat
     cluster = ProcessCluster(tmp_path, "abc", SETTINGS)
     try:
         for name, kind in names.items():
-            cluster.start(name, module=("-m", "tests.container", kind, "-P", "-m", "p2p"))
+            cluster.start(name, module=("-m", "tests.support.system.fake_container", kind, "-P", "-m", "p2p"))
         found: Sequence[Mapping[str, Any]] = cluster.until(playing)
     finally:
         cluster.end()

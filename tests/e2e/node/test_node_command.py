@@ -13,8 +13,8 @@ import psutil
 import pytest
 
 from p2p.cli.node import main
-from tests.ports import free_port
-from tests.typed import run_cli
+from tests.support.system.cli_runner import run_cli
+from tests.support.system.ports import free_port
 
 NODE = Path(sys.executable).parent / "ringrift-p2p"
 WAIT_S = 180.0

@@ -19,8 +19,8 @@ from p2p.api.routes import ROUTES
 from p2p.auth.principals import Principal
 from p2p.client import AutoSyncDaemon, SyncFacade, SyncStrategy
 from ringrift_core.errors import RulesError
-from tests.ports import free_ports
-from tests.waiting import wait_until
+from tests.support.system.ports import free_ports
+from tests.support.system.waiting import wait_until
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
 WAIT_S = 90.0

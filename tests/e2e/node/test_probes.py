@@ -10,9 +10,9 @@ import psutil
 import pytest
 
 from tests.containers.specs import read_image
-from tests.mesh_cluster import ProcessCluster, is_converged
-from tests.ports import free_ports
-from tests.waiting import wait_until
+from tests.support.nodes.process_cluster import ProcessCluster, is_converged
+from tests.support.system.ports import free_ports
+from tests.support.system.waiting import wait_until
 
 
 def get_status(port, path, host="localhost"):

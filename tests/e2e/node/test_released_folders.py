@@ -17,10 +17,10 @@ from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.training.run_files.train_state import read_train_state
 from tests.e2e.programs.tutorial import run_tutorial
-from tests.ports import free_port
-from tests.training_shards import train
-from tests.typed import run_cli
-from tests.unpacking import unpack
+from tests.support.builders.training_shards import train
+from tests.support.system.archives import unpack
+from tests.support.system.cli_runner import run_cli
+from tests.support.system.ports import free_port
 
 PACK = Path(__file__).parents[2] / "released" / "folders.tar.gz"
 BIN = Path(sys.executable).parent

@@ -5,7 +5,7 @@ import json
 from contextlib import closing, suppress
 from pathlib import Path
 
-from tests.mesh_cluster import WAIT_S, ProcessCluster, is_converged
+from tests.support.nodes.process_cluster import WAIT_S, ProcessCluster, is_converged
 
 CLUSTER = {"RINGRIFT_CLUSTER_AUTH_TOKEN": "cluster-token-of-a-test"}
 ADMIN = "admin-token-of-a-test"

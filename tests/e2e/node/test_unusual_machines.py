@@ -17,8 +17,8 @@ from p2p.transport.unix_socket import make_socket_path
 from ringrift_core.config.environment import ensure_temporary_folder
 from ringrift_core.config.readers.hosts_file import SshHost
 from ringrift_core.errors import StorageError
-from tests.mesh_cluster import WAIT_S, ProcessCluster, is_converged
-from tests.ports import free_ports
+from tests.support.nodes.process_cluster import WAIT_S, ProcessCluster, is_converged
+from tests.support.system.ports import free_ports
 from tests.tidy import ROOT
 
 

@@ -9,7 +9,7 @@ from typer.testing import CliRunner
 from p2p.cli.node import app
 from p2p.doctor.node_probe import probe_running_node
 from p2p.rollout import rollback_check
-from tests.mesh_cluster import SETTINGS, ProcessCluster, is_converged
+from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster, is_converged
 
 FINALIZE = "/admin/upgrade/finalize"
 # This release, but its requests name schema 1. It is also what this release is to a cluster with a later schema.

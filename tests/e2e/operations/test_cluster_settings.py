@@ -5,9 +5,9 @@ import time
 from p2p.doctor.node_checks import check_settings_conflicts
 from p2p.doctor.node_probe import probe_running_node
 from p2p.doctor.peer_probe import probe_peers
-from tests.mesh_cluster import ProcessCluster
 from tests.soak.settings_elections import await_leader, change_at_follower, found_cluster, read_effective, start
-from tests.waiting import wait_until
+from tests.support.nodes.process_cluster import ProcessCluster
+from tests.support.system.waiting import wait_until
 
 CONFLICT = "games is [hex8_3p] (cluster: [square8_2p])"
 

@@ -4,7 +4,7 @@ import json
 import socket
 from contextlib import closing
 
-from tests.mesh_cluster import REQUEST_S, SETTINGS, ProcessCluster
+from tests.support.nodes.process_cluster import REQUEST_S, SETTINGS, ProcessCluster
 
 TYPE = "PortUnavailable"
 

@@ -41,11 +41,11 @@ from ringrift_core.selfplay.shard_manifest import PARTS_MAX
 from tests.e2e.guests.test_audited_guests import OWNER, A, B, begin, count, play
 from tests.e2e.programs.exchange_cluster import ExchangeCluster
 from tests.e2e.programs.loop_process import GAME, short_gate, tiny
-from tests.ports import free_ports
-from tests.training_shards import games, shard
+from tests.support.builders.training_shards import games, shard
+from tests.support.system.ports import free_ports
+from tests.support.system.waiting import until
+from tests.support.system.webhook_receiver import running_receiver
 from tests.unit.p2p.serve.test_follower import FakeWorkers
-from tests.waiting import until
-from tests.webhook_receiver import running_receiver
 
 ROOT = Path(__file__).parents[3]
 STEP_S, STEPS, WAIT_S = 0.1, 10, 240.0

@@ -7,9 +7,9 @@ import pytest
 
 from managers.events.catalog import INCIDENT_TYPES
 from managers.machine.node_folder import NodeFolder
-from tests.mesh_cluster import SETTINGS, ProcessCluster, is_converged
-from tests.waiting import wait_until
-from tests.webhook_receiver import SECRET, running_receiver
+from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster, is_converged
+from tests.support.system.waiting import wait_until
+from tests.support.system.webhook_receiver import SECRET, running_receiver
 
 NAMES = ("node-a", "node-b", "node-c")
 

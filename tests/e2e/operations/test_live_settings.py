@@ -16,7 +16,7 @@ from ringrift_core.config.cluster_scope import cluster_keys
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.section_base import SettingsSection
-from tests.waiting import until
+from tests.support.system.waiting import until
 
 
 async def change(node, values):

@@ -6,9 +6,9 @@ import pytest
 
 import ringrift
 from managers.machine.node_folder import NodeFolder
-from tests.mesh_cluster import ProcessCluster
+from tests.support.builders.training_shards import KEY, count_samples, shard
+from tests.support.nodes.process_cluster import ProcessCluster
 from tests.tidy import ROOT
-from tests.training_shards import KEY, count_samples, shard
 
 
 @pytest.mark.timeout(600)  # on a busy machine

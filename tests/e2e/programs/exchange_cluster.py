@@ -25,7 +25,7 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import ExchangeSettings
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.storage import make_folder
-from tests.exchange_files import (
+from tests.support.nodes.file_holder import (
     GAME,
     NOON,
     advancing_clock,
@@ -34,7 +34,7 @@ from tests.exchange_files import (
     random_content,
     write_fake_shard,
 )
-from tests.mesh_nodes import InProcessMesh
+from tests.support.nodes.in_process_mesh import InProcessMesh
 
 NAMES = ("n1", "n2", "n3")
 Test = Callable[["ExchangeCluster"], Awaitable[None]]

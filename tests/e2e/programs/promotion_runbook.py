@@ -19,7 +19,7 @@ from time import sleep
 
 from managers.machine.node_folder import NodeFolder
 from p2p.transport.unix_socket import read_socket_record
-from tests.mesh_cluster import ProcessCluster, is_converged
+from tests.support.nodes.process_cluster import ProcessCluster, is_converged
 from tests.unit.registry.nets import saved_net
 
 TOKENS = {"RINGRIFT_ADMIN_TOKEN": "admin-token-of-a-test", "RINGRIFT_CLUSTER_AUTH_TOKEN": "cluster-token-of-a-test"}

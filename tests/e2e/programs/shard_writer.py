@@ -18,7 +18,7 @@ import numpy as np
 from ringrift_core.selfplay import shard
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard import write_shard
-from tests.played_games import played_games, shard_metadata
+from tests.support.builders.played_games import played_games, shard_metadata
 
 LIFE_S_MAX = 0.1  # a writer is killed after a random part of this, from its start; a write takes some milliseconds
 GAP_S = 0.03  # of the planted bug, so long that most kills fall into it

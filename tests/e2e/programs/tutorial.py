@@ -13,8 +13,8 @@ from pathlib import Path
 from unittest.mock import patch
 
 from benchmarks.serve_process import ServeProcess
+from tests.support.system.cli_runner import run_cli
 from tests.tidy import ROOT
-from tests.typed import run_cli
 
 PAGE = ROOT / "docs/tutorial.md"
 SUBSTITUTED = ("make demo", ". .venv/bin/activate", "pip install -e '.[export]'")

@@ -28,7 +28,7 @@ from ringrift_core.serving import schemas
 from tests.browser.chromium import chromium, program
 from tests.deploy.test_services import HARDENED, complaints
 from tests.property import SCALE
-from tests.skips import NPM_TOOLS, skip_missing
+from tests.support.system.skips import NPM_TOOLS, skip_missing
 from tests.tidy import ROOT
 
 GUIDE = (ROOT / "docs/guide/serve.md").read_text()

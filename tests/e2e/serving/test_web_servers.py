@@ -10,9 +10,9 @@ import pytest
 from p2p.api.listener_security import load_listener_security
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings
-from tests.guarded_node import ADMIN_TOKEN, bearer_header, build_credentials, guarded_node
-from tests.ports import free_ports
-from tests.web_servers import HOST, SHORTEST, guide_block, web_server
+from tests.support.nodes.guarded_node import ADMIN_TOKEN, bearer_header, build_credentials, guarded_node
+from tests.support.system.ports import free_ports
+from tests.support.system.web_servers import HOST, SHORTEST, guide_block, web_server
 
 PUBLIC = f"https://{HOST}/ringrift/"
 SIGN_IN = json.dumps({"token": ADMIN_TOKEN}).encode()

@@ -3,9 +3,9 @@
 import pytest
 
 from ringrift_core.jobs.spec import read_spec
-from tests.ddp_runs import compare_with_one_process, record_steps
 from tests.soak.ddp_nodes import SMALL, await_success, join_helper, trusted_cluster
 from tests.soak.servers import require_hosts
+from tests.support.system.ddp_checks import compare_with_one_process, record_steps
 
 
 @pytest.mark.timeout(900)  # on a busy machine

@@ -11,7 +11,7 @@ import pytest
 
 from managers.machine.node_folder import NodeFolder
 from ringrift_core.training.run_files.archive import read_archive_header
-from tests.mesh_cluster import SETTINGS, ProcessCluster
+from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster
 
 GAME = "hex8_2p"
 STEPS = 200

@@ -16,10 +16,10 @@ from ringrift_core.blob_digest import BlobRef
 from ringrift_core.storage import make_folder
 from ringrift_core.training.run_files.archive import RunArchiveHeader, pack_run, read_archive_header
 from ringrift_core.training.run_files.folder import read_saved_step
-from tests.commanded import training
 from tests.e2e.exchange.test_exchange import GAME, NAMES, ExchangeCluster, ExchangeNode, run
 from tests.e2e.programs import exchange_cluster
-from tests.training_shards import count_samples, games, shard, train
+from tests.support.builders.cluster_state import training
+from tests.support.builders.training_shards import count_samples, games, shard, train
 
 OTHERS = ("n2", "n3")
 

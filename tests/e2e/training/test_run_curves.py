@@ -12,8 +12,8 @@ from managers.rental.spending_history import SpendingHistory, write_spending
 from p2p.cli.main import app
 from p2p.cli.node import app as node_app
 from tests.e2e.training.test_moved_training import COMPUTES, GAME, TRAINS, journal, lose
-from tests.mesh_cluster import SETTINGS, ProcessCluster, is_converged
-from tests.skips import slow
+from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster, is_converged
+from tests.support.system.skips import slow
 
 
 def run(application, *words):

@@ -22,9 +22,9 @@ from p2p.training import helper_team
 from p2p.training.weight_transfer import WeightsRef
 from p2p.transport.client.signed_calls import CallRefusedError
 from ringrift_core.training.diloco_files import CLOSED_FILE, DELTA_FILE, START_FILE, ClosedRound, RoundHeader
-from tests.commanded import training
-from tests.exchange_files import advancing_clock, fake_net_admitter
-from tests.mesh_nodes import InProcessMesh
+from tests.support.builders.cluster_state import training
+from tests.support.nodes.file_holder import advancing_clock, fake_net_admitter
+from tests.support.nodes.in_process_mesh import InProcessMesh
 from tests.unit.managers.jobs.test_job_manager import JobManagerHarness
 
 OTHERS = ("n2", "n3", "n4")

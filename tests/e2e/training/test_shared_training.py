@@ -8,7 +8,7 @@ import pytest
 
 from managers.machine.node_folder import NodeFolder
 from tests.e2e.training.test_moved_training import COMPUTES, TRAINS, journal, lose
-from tests.mesh_cluster import SETTINGS, ProcessCluster
+from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster
 
 STEPS = 1500
 SHARED = (

@@ -21,10 +21,10 @@ from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net import Net
 from ringrift_core.training.run_files.train_state import read_train_state
 from ringrift_core.training.trainer import parameter_groups
-from tests.training_shards import KEY, games, shard, spec, train
-from tests.typed import run_cli
+from tests.support.builders.training_shards import KEY, games, shard, spec, train
+from tests.support.system.cli_runner import run_cli
+from tests.support.system.waiting import wait_until
 from tests.unit.nn.positions import encoded, random_positions
-from tests.waiting import wait_until
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
 STEPS = 100

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.experiment_node import experiment_node
-from tests.waiting import wait_until
+from tests.support.nodes.experiment_node import experiment_node
+from tests.support.system.waiting import wait_until
 
 GUIDE = Path(__file__).parents[3] / "docs/guide/training.md"
 TINY = " --seeds 3 --steps 2 --games 2 --sims 0 --share 100%"

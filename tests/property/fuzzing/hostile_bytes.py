@@ -20,7 +20,7 @@ from p2p.transport.peer_address import is_loopback, rate_limit_key
 from p2p.transport.server.browser_origin import HOST, PageOrigin, classify_page_origin, parse_host_header
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import DEPTH_MAX, check_json, is_nested_too_deep
-from tests.guarded_node import CLUSTER, NODE, WALL, WORKER, FakeMembers, node_key
+from tests.support.nodes.guarded_node import CLUSTER, NODE, WALL, WORKER, FakeMembers, node_key
 
 CALL = SignedRequestParts.of("GET", "/status", b"")
 PIECES = (

@@ -52,8 +52,8 @@ from p2p.transport.server.error_responses import RequestError
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError, StorageError
-from tests.lone_node import StubNode
-from tests.mesh_nodes import CLUSTER, node_key
+from tests.support.nodes.in_process_mesh import CLUSTER, node_key
+from tests.support.nodes.lone_node import StubNode
 
 GAME = "hex8_2p"
 BEGAN_AT = 1.7e9

@@ -30,9 +30,9 @@ from managers.state.records.members import RENTER, NodeOrigin
 from managers.state.records.tasks import GauntletPartOutcome, JobOutcome, TrainingOutcome
 from managers.state.schema import SCHEMA_NEWEST
 from p2p.membership.liveness.event_broadcast import BroadcastEvent
-from tests.commanded import canary_outcome, digest, gauntlet_outcome, rating, selfplay_outcome
-from tests.mesh_nodes import node_key
 from tests.property.fuzzing.in_memory_leader import GAME, SESSION, STEP_S, InMemoryLeader
+from tests.support.builders.cluster_state import canary_outcome, digest, gauntlet_outcome, rating, selfplay_outcome
+from tests.support.nodes.in_process_mesh import node_key
 
 PROPOSE, HEARTBEAT, EVENT = "/cluster/propose", "/cluster/heartbeat", "/cluster/event"
 WHOLE = (-1, 0, 1, 101, (1 << 31) - 1, 1 << 53, (1 << 62) - 1, 1 << 62, 10**400)

@@ -35,13 +35,13 @@ from managers.state.records.tasks import (
 )
 from p2p.exchange.retention.shard_retention import SPARE_GB
 from ringrift_core.selfplay.shard_spool import PACK_S
-from tests.commanded import origin_from_name
 from tests.sim.cluster.gpu_sharing import GpuSharing
 from tests.sim.cluster.machine_speeds import UniformMachines, mean_sims
 from tests.sim.cluster.resources import DiskSpace, InternetLink
 from tests.sim.cluster.selfplay import SelfplayOutput
 from tests.sim.cluster.shards import Shard
 from tests.sim.cluster.training_runs import HELPER_BEGIN_S, TrainingPlan, claim_gpus, start_run, train, train_rival
+from tests.support.builders.cluster_state import origin_from_name
 
 if TYPE_CHECKING:
     from tests.sim.cluster.simulator import ClusterSim, SimProposer

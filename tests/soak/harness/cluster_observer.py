@@ -12,8 +12,8 @@ from contextlib import closing
 from time import monotonic
 from typing import Any
 
-from tests.mesh_cluster import ProcessCluster
 from tests.soak.harness.cluster_ledger import TYPES, ClusterLedger
+from tests.support.nodes.process_cluster import ProcessCluster
 
 PATH = f"/events?since=0&types={','.join(TYPES)}"
 SILENT_S = 20.0  # a stream shows that it lives each 15 s

@@ -19,7 +19,7 @@ from typer.testing import CliRunner
 from benchmarks.serve_process import ServeProcess
 from p2p.cli.main import app
 from p2p.cli.node import app as node_app
-from tests.ports import free_port
+from tests.support.system.ports import free_port
 from tests.tidy import PACKAGES, imports_of, module_name, sources
 
 BIN = Path(sys.executable).parent

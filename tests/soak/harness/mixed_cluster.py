@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from itertools import cycle
 from time import monotonic
 
-from tests.mesh_cluster import ProcessCluster
+from tests.support.nodes.process_cluster import ProcessCluster
 from tests.tidy import ROOT
 
 VOTERS = "abc"

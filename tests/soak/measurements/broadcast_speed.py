@@ -37,9 +37,9 @@ from p2p.exchange.transfer.bandwidth import UploadSpeedMeter
 from p2p.exchange.transfer.chain_planner import RelayChainPlanner
 from p2p.exchange.transfer.fetcher import FileFetcher
 from p2p.exchange.transfer.parallel_download import DownloadTimeouts
-from tests.exchange_files import GAME, FileHolder, fake_net_admitter
-from tests.mesh_nodes import InProcessMesh
 from tests.soak.servers import HOSTS, PORT, hosts
+from tests.support.nodes.file_holder import GAME, FileHolder, fake_net_admitter
+from tests.support.nodes.in_process_mesh import InProcessMesh
 
 FIRST_ADDRESS = 11  # of tests/hosts: 198.51.100.11 and so on
 SOURCE = "source"

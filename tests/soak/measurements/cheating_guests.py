@@ -22,8 +22,8 @@ from managers.machine.node_folder import NodeFolder
 from p2p.membership.join.guest_tokens import redeem_join_token
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net_path
-from tests.mesh_cluster import SETTINGS, ProcessCluster, is_converged
 from tests.soak.programs.cheating_node import LIE, OTHER_NET
+from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster, is_converged
 
 GAME = "hex8_2p"
 OWN = "abc"

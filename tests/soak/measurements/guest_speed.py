@@ -13,8 +13,8 @@ from time import monotonic, sleep
 
 import psutil
 
-from tests.mesh_cluster import SETTINGS, ProcessCluster
 from tests.soak.measurements.cheating_guests import GAME, PLAYS, invited, rows
+from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster
 
 PLAYERS = 3
 GAMES = 6000

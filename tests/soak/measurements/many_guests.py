@@ -45,7 +45,7 @@ from p2p.membership.liveness.heartbeat import BEATS_PER_LEASE, Clocks, Heartbeat
 from p2p.node.cluster_link import wall_clock
 from p2p.transport.client.http_client import HEADERS
 from p2p.transport.client.signed_calls import CallError
-from tests.commanded import GAME, A, selfplay_outcome
+from tests.support.builders.cluster_state import GAME, A, selfplay_outcome
 
 SETTINGS = {
     "node.node_id": "owner", "games": f"[{GAME}]", "node.disable_local_tasks": "true", "jobs.trained_by": "invited",

@@ -26,8 +26,8 @@ from typing import Any
 import psutil
 
 from p2p.membership.liveness.heartbeat import UNHEARD
-from tests.exchange_files import GAME
 from tests.soak.programs.fake_jobs_node import GO, SHARD_GAMES, SHARD_S
+from tests.support.nodes.file_holder import GAME
 
 PORT = 26000
 SETTINGS = (

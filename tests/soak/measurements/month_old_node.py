@@ -24,8 +24,8 @@ from managers.state.commands import Command, ReportDataCount, encode
 from managers.state.machine import StateMachine
 from managers.state.records.learners import DataCount
 from p2p.transport.client.local_node import request_json
-from tests.commanded import GAME
 from tests.sim.month_state import month_state
+from tests.support.builders.cluster_state import GAME
 
 SETTINGS = {"games": f"[{GAME}]", "node.disable_local_tasks": "true", "jobs.lease_seconds": "3600"}
 SNAPSHOTS = "snapshot-*"

@@ -8,7 +8,7 @@ from pathlib import Path
 from time import sleep
 
 from tests.e2e.training.test_moved_training import COMPUTES, journal
-from tests.mesh_cluster import SETTINGS, ProcessCluster
+from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster
 
 RUN = (
     COMPUTES, "node.cores=1", "games=[hex8_2p]", "selfplay.bootstrap_games=3000", "training.bootstrap_steps=8000",

@@ -18,7 +18,7 @@ from ringrift_core.config.loading import parse_override
 from ringrift_core.config.readers.yaml_file import Plain
 from tests.cards.node import playing_node
 from tests.cards.simulated_gpu import SimulatedGpu
-from tests.waiting import until
+from tests.support.system.waiting import until
 
 NAME = "NVIDIA H100 PCIe"
 BAD = {JobStatus.FAILED, JobStatus.LOST}

@@ -17,7 +17,7 @@ from typing import Self
 from managers.state.ports import ExitCause, JobExit, JobMessage, JobUsage, LaunchRequest, LeftoverJob
 from p2p.cli.node import main
 from p2p.node import orchestrator
-from tests.exchange_files import NOON, write_fake_shard
+from tests.support.nodes.file_holder import NOON, write_fake_shard
 
 GO = "go"
 SHARD_S = 8  # four such jobs write as many files as a machine with a GPU

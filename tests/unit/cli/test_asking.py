@@ -10,8 +10,8 @@ from p2p.transport.client.errors import NO_PATH, NodeUnreachable
 from p2p.transport.unix_socket import socket_file_name, write_socket_record
 from ringrift_core.config.environment import DEFAULT_URL, ConfigError
 from ringrift_core.errors import RingriftError
-from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client
-from tests.recorded_node import RecordedNode
+from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
+from tests.support.nodes.recorded_node import RecordedNode
 
 REFUSED = {"error": {"code": "forbidden", "message": "not yours", "details": ["ask the admin"]}}
 

@@ -14,7 +14,7 @@ from p2p.node.running import running_node
 from p2p.transport.client.local_node import fetch_blocking
 from ringrift_core.config.loading import load_settings
 from ringrift_core.errors import RingriftError
-from tests.typed import run_cli
+from tests.support.system.cli_runner import run_cli
 
 
 class Session:

@@ -7,7 +7,7 @@ from typer.testing import CliRunner
 
 from p2p.cli.node import app
 from p2p.cli.node_commands import jobs as module
-from tests.recorded_node import RecordedNode
+from tests.support.nodes.recorded_node import RecordedNode
 
 JOB = {"id": "training-1", "why": "it succeeded"}
 LOG = "GET /jobs/training-1/log"

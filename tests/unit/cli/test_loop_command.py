@@ -13,7 +13,7 @@ from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
-from tests.commanded import NODE
+from tests.support.builders.cluster_state import NODE
 
 
 @pytest.mark.parametrize(

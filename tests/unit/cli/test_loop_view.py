@@ -18,7 +18,7 @@ from p2p.cli.views.displays import WAITING_MAX, BackgroundWriter, JsonLinesDispl
 from p2p.cli.views.status import LOOP_RENDERER, render_status
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
-from tests.commanded import GAME, StateBuilder, digest, single_node
+from tests.support.builders.cluster_state import GAME, StateBuilder, digest, single_node
 
 SETTINGS = Settings(node=NodeSettings(node_id="here"))
 

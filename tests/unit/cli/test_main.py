@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.typed import run_cli
+from tests.support.system.cli_runner import run_cli
 
 RINGRIFT = Path(sys.executable).parent / "ringrift"
 PARITY = Path(__file__).parents[2] / "conformance" / "parity"

@@ -34,8 +34,8 @@ from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
-from tests.commanded import GAME, single_node
-from tests.recorded_node import RecordedNode
+from tests.support.builders.cluster_state import GAME, single_node
+from tests.support.nodes.recorded_node import RecordedNode
 
 SETTINGS = Settings(node=NodeSettings(node_id="here"))
 STATUS = encode_status(build_node_status(StatusInputs(single_node().state, SETTINGS, 1.0, (GAME,))))

@@ -9,7 +9,7 @@ from typer.testing import CliRunner
 from p2p.cli.node import app
 from p2p.cli.node_commands import nodes
 from p2p.cli.options import parse_duration
-from tests.recorded_node import RecordedNode
+from tests.support.nodes.recorded_node import RecordedNode
 
 ORDER = "/admin/nodes/gpu-1"
 

@@ -45,8 +45,8 @@ from ringrift_core.jobs import gauntlet as gauntlet_job
 from ringrift_core.jobs.spec import GauntletSpec
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry.model_files import file_sha256
-from tests.commanded import GAME, KEY, NETS, START
-from tests.lone_node import build_facade, lone_pipeline
+from tests.support.builders.cluster_state import GAME, KEY, NETS, START
+from tests.support.nodes.lone_node import build_facade, lone_pipeline
 from tests.unit.managers.verdicts import GauntletState, played, told
 from tests.unit.registry.nets import SavedNet, family, saved_net
 

@@ -8,8 +8,8 @@ from p2p.cli.node import app
 from p2p.cli.node_commands.tokens import create, use
 from p2p.membership.join.guest_tokens import create_join_token
 from ringrift_core.errors import RingriftError
-from tests.commanded import StateBuilder
-from tests.recorded_node import RecordedNode
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.recorded_node import RecordedNode
 
 ROW = {"node": "guest.0123abcd", "until": 1_700_000_000.0, "token": ""}
 

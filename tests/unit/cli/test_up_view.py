@@ -19,7 +19,7 @@ from p2p.local_cluster.cluster_view import LocalClusterView, NodeView, OutcomeDe
 from p2p.local_cluster.plan import plan_nodes
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
-from tests.commanded import GAME, digest, single_node
+from tests.support.builders.cluster_state import GAME, digest, single_node
 
 PLANS = plan_nodes(NodeSettings(data_dir=Path("/data/c")), 3, 4, many_hosts=True)
 CHAMPION = digest(1)

@@ -12,7 +12,7 @@ from ringrift_core.commands.shards import check_shards, list_shards, show_shard
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
 from ringrift_core.selfplay.shard import write_shard
-from tests.played_games import edit_manifest, played_games, shard_metadata
+from tests.support.builders.played_games import edit_manifest, played_games, shard_metadata
 
 
 @pytest.fixture

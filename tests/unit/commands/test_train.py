@@ -17,7 +17,7 @@ from ringrift_core.commands.train import default_threads, format_progress, forma
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.nn.autotune.speed_measurement import RunSettings
 from ringrift_core.nn.instructions import detect_cpu_instruction_sets
-from tests.training_shards import KEY, games, shard, spec
+from tests.support.builders.training_shards import KEY, games, shard, spec
 
 
 class FakeWorkers:

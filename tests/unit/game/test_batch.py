@@ -6,7 +6,7 @@ import pytest
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game import Game, GameBatch, batch
-from tests.positions import position
+from tests.support.builders.positions import position
 
 
 @pytest.fixture

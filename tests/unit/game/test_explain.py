@@ -5,7 +5,7 @@ import pytest
 from ringrift_core.errors import RulesError
 from ringrift_core.game import Game
 from ringrift_core.game.illegal_ply_reasons import PLY_MEANINGS, PLY_PATTERNS
-from tests.positions import play, position
+from tests.support.builders.positions import play, position
 
 
 def middle() -> Game:

@@ -6,7 +6,7 @@ import pytest
 
 from ringrift_core.errors import RulesError
 from ringrift_core.game import Game
-from tests.positions import play, position
+from tests.support.builders.positions import play, position
 
 
 def slide_position() -> Game:

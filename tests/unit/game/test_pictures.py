@@ -9,7 +9,7 @@ import pytest
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.svg_board import SEAT_COLOURS
-from tests.positions import play, position
+from tests.support.builders.positions import play, position
 
 SVG = "{http://www.w3.org/2000/svg}"
 

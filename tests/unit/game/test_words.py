@@ -8,7 +8,7 @@ import pytest
 from ringrift_core.game import Game
 from ringrift_core.game.illegal_ply_reasons import PLY_MEANINGS
 from ringrift_core.game.ply_descriptions import describe_gains, describe_ply, turn_prompt
-from tests.positions import position
+from tests.support.builders.positions import position
 
 
 def test_every_legal_ply_of_random_games_is_described_and_every_phase_asks_something():

@@ -13,7 +13,7 @@ from ringrift_core.jobs.runtime.gpu_priority import GpuPriorityLease
 from ringrift_core.jobs.runtime.job_control import JobStopped
 from ringrift_core.jobs.spec import RivalSpec, TrainingSpec
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
-from tests.training_shards import games, shard, spec, train
+from tests.support.builders.training_shards import games, shard, spec, train
 
 
 @pytest.fixture(scope="module")

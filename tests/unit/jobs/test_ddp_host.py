@@ -8,7 +8,7 @@ import pytest
 from ringrift_core.jobs.ddp import host, membership
 from ringrift_core.jobs.ddp.protocol import HelperHeartbeat
 from ringrift_core.jobs.runtime.job_control import JobControl
-from tests.training_shards import spec
+from tests.support.builders.training_shards import spec
 
 STEPS = 200
 STARTUP_S = 10

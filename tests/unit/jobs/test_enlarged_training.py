@@ -6,7 +6,7 @@ import torch
 
 from ringrift_core.jobs.selfplay import run_selfplay
 from ringrift_core.jobs.spec import SelfplaySpec
-from tests.training_shards import KEY, spec, train
+from tests.support.builders.training_shards import KEY, spec, train
 
 NOISE = 0.01  # of a loss, from seed to seed
 

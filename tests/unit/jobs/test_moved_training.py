@@ -11,7 +11,7 @@ from ringrift_core.jobs.moved_training import restore_run_archive
 from ringrift_core.jobs.spec import TrainingSpec
 from ringrift_core.training.run_files.archive import RunArchiveHeader, pack_run
 from ringrift_core.training.run_files.folder import read_saved_step
-from tests.training_shards import games, shard, spec, train
+from tests.support.builders.training_shards import games, shard, spec, train
 from tests.unit.jobs.test_training_job import events, same_weights
 
 

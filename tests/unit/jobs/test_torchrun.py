@@ -11,7 +11,7 @@ import pytest
 from ringrift_core.jobs import torchrun
 from ringrift_core.jobs.spec import SelfplaySpec
 from ringrift_core.jobs.torchrun import build_torchrun_command, choose_process_count, rank_environment
-from tests.training_shards import spec
+from tests.support.builders.training_shards import spec
 
 VOTER = """
 import sys

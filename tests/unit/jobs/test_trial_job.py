@@ -6,7 +6,7 @@ from ringrift_core.errors import TrainingError
 from ringrift_core.jobs.experiment_trial import choose_openings, run_trial
 from ringrift_core.jobs.spec import TrialSpec
 from ringrift_core.training.trainer import Trainer
-from tests.training_shards import KEY, games, shard, spec
+from tests.support.builders.training_shards import KEY, games, shard, spec
 
 DIVERGING = 1.0
 

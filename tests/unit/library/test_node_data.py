@@ -11,8 +11,8 @@ from managers.machine.node_folder import NodeFolder
 from ringrift_core.commands.shard_snapshot import SNAPSHOT, snapshot_shards
 from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.training.run_files.folder import WINDOW_FILE
-from tests.training_shards import build_window, count_samples, games, shard
-from tests.typed import run_cli
+from tests.support.builders.training_shards import build_window, count_samples, games, shard
+from tests.support.system.cli_runner import run_cli
 
 GAME = "square8_2p"  # not the commands' default
 

@@ -4,7 +4,7 @@ from managers.cluster.machine_reports import PROTOCOL
 from managers.deciders.scheduling.gauntlet_parts import PendingChunk
 from managers.state.commands import Enqueue, Join
 from managers.state.records.tasks import GauntletPartOutcome, GauntletPartTask, GauntletTask
-from tests.commanded import A, StateBuilder, origin_from_name
+from tests.support.builders.cluster_state import A, StateBuilder, origin_from_name
 
 PLAYED = GauntletPartOutcome(sha256="d" * 64, games=64)
 

@@ -15,8 +15,8 @@ from managers.state.commands import Assign, Cancel, Command, Complete, Fail, enc
 from managers.state.machine import StateMachine
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import SelfplayOutcome
-from tests.commanded import GAME, OTHER_GAME, A, StateBuilder, selfplay, training
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, StateBuilder, selfplay, training
+from tests.support.builders.settings import build_settings
 
 NET, RULES = selfplay(model=A), selfplay()
 PLENTY = 64 * GB

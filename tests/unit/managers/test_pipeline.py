@@ -14,11 +14,11 @@ from managers.machine.resource_monitor import ResourceSnapshot
 from managers.pipeline import Pipeline
 from managers.promotion.model_installer import file_condition
 from managers.state.machine import StateMachine
-from tests.commanded import GAME, StateBuilder
-from tests.game_settings import build_settings
-from tests.lone_node import lone_pipeline
+from tests.support.builders.cluster_state import GAME, StateBuilder
+from tests.support.builders.settings import build_settings
+from tests.support.nodes.lone_node import lone_pipeline
+from tests.support.system.virtual_time import run_virtual
 from tests.unit.managers.jobs.test_job_manager import FakeLauncher
-from tests.virtual_time import run_virtual
 
 FULL = ResourceSnapshot(0, 1, 1, 1, 0.0, 1, 0, unfit="disk: 0.0 GB free")
 

@@ -8,7 +8,7 @@ from managers.state.records.jobs import TrainingPace
 from managers.state.records.learners import DataCount
 from managers.state.records.tasks import GateOptions
 from managers.state.schema import SCHEMA_NEWEST
-from tests.commanded import (
+from tests.support.builders.cluster_state import (
     GAME,
     StateBuilder,
     canary,

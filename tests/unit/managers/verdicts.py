@@ -16,8 +16,8 @@ from ringrift_core.evaluation.gate.sprt import Sprt
 from ringrift_core.evaluation.gate.thresholds import GateThresholds, OpponentRole, candidate_alpha, matchup_rules
 from ringrift_core.evaluation.matches.stored_match import BookRef
 from ringrift_core.players.factory import load_agent
-from tests.commanded import GAME, KEY, NODE, START, StateBuilder, add_net_command
 from tests.sim.cluster.hidden_strengths import net_agent, told_row
+from tests.support.builders.cluster_state import GAME, KEY, NODE, START, StateBuilder, add_net_command
 
 STRONG, WEAK = (0, 20, 180), (100, 20, 4)  # blocks with 0, 1, 2 won games
 

@@ -9,7 +9,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.nn.position_encoder import PositionEncoder
 from ringrift_core.search.evaluator import Positions
-from tests.positions import play, position
+from tests.support.builders.positions import play, position
 
 
 def positions_of(batch: GameBatch) -> Positions:

@@ -15,7 +15,7 @@ from ringrift_core.nn import input_features
 from ringrift_core.nn.formats.checkpoint_metadata import ENCODER_DIGESTS
 from ringrift_core.nn.net import Stem
 from ringrift_core.search.evaluator import Positions
-from tests.positions import position
+from tests.support.builders.positions import position
 from tests.unit.nn.positions import encoded, games_as_positions, line_games, random_net, random_positions
 
 KEYS = [str(key) for key in CONFIG_KEYS]

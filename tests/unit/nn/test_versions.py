@@ -19,7 +19,7 @@ from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.nn.weight_transfer import grow_net, upgrade_net_version
 from ringrift_core.players.names import EXPERT_V1, expert_net_path
 from ringrift_core.registry.net_admission import admit_net
-from tests.commanded import StateBuilder
+from tests.support.builders.cluster_state import StateBuilder
 from tests.unit.nn.positions import encoded, random_net, random_positions
 
 GAME = "hex8_2p"

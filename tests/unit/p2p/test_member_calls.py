@@ -23,9 +23,9 @@ from p2p.node.cluster_link import wall_clock
 from p2p.node.node_server import NodeServer
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
-from tests.commanded import StateBuilder
-from tests.http_door import Client
-from tests.node_parts import unstarted_node
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.fake_facade import Client
+from tests.support.nodes.unstarted_node import unstarted_node
 from tests.unit.p2p.node.test_node import FakeDisplay
 
 CLUSTER = "c" * 32

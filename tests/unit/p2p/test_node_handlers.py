@@ -22,9 +22,9 @@ from p2p.node.node_server import NodeServer
 from p2p.node.running import infer_setting_sources
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
-from tests.commanded import selfplay
-from tests.lone_node import lone_pipeline
-from tests.node_parts import unstarted_node
+from tests.support.builders.cluster_state import selfplay
+from tests.support.nodes.lone_node import lone_pipeline
+from tests.support.nodes.unstarted_node import unstarted_node
 from tests.unit.p2p.node.test_node import FakeDisplay
 
 

@@ -15,7 +15,7 @@ from ringrift_core.play.games_query import GamesQuery
 from ringrift_core.selfplay import shard_merge
 from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard import read_shard, write_shard
-from tests.played_games import played_games, shard_metadata
+from tests.support.builders.played_games import played_games, shard_metadata
 
 STEM = "0123456789abcdef"
 

@@ -20,8 +20,8 @@ from ringrift_core.players.kernels.features import CUT_NEXT, WON
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 from ringrift_core.players.player import to_positions
 from ringrift_core.search.evaluator import Positions
-from tests.positions import position
 from tests.property.programs.random_games import random_batch
+from tests.support.builders.positions import position
 
 KEYS = [str(key) for key in CONFIG_KEYS]
 

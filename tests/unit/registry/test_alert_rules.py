@@ -9,7 +9,7 @@ import pytest
 
 from ringrift_core.registry.alert_rules import create_rollback_alert_rules
 from ringrift_core.registry.rollback_policy import ROLLBACKS_MAX, RollbackThresholds
-from tests.fetched_programs import require_program
+from tests.support.system.prometheus_programs import require_program
 from tests.tidy import ROOT
 
 

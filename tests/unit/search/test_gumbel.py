@@ -17,7 +17,7 @@ from ringrift_core.search import gumbel
 from ringrift_core.search.evaluator import Evaluation, Evaluator, Positions, UniformEvaluator
 from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings, RootResults
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
-from tests.positions import play, position
+from tests.support.builders.positions import play, position
 from tests.unit.search.judges import HashEvaluator, late_states, middle_states, random_judgement
 
 HEX8 = Board.of("hex8")

@@ -15,8 +15,8 @@ from ringrift_core.search.kernels import graph as gr
 from ringrift_core.search.puct import PuctSearch
 from ringrift_core.search.settings import PuctSettings, default_settings
 from ringrift_core.search.turn_solver import can_win_this_turn
-from tests.forced_wins import expand, winners
 from tests.property.test_turn_solver import sample_positions
+from tests.support.builders.forced_wins import expand, winners
 from tests.unit.search.judges import HashEvaluator, choices_of, late_states, middle_states
 from tests.unit.search.test_gumbel import one
 

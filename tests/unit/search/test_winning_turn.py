@@ -11,7 +11,7 @@ from ringrift_core.search.evaluator import UniformEvaluator
 from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings
 from ringrift_core.search.turn_solver import override_with_wins, winning_decisions
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
-from tests.forced_wins import winners
+from tests.support.builders.forced_wins import winners
 from tests.unit.search.judges import late_states
 
 

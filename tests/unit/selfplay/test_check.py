@@ -18,7 +18,13 @@ from ringrift_core.selfplay.shard_check import check_folder, check_shard, quaran
 from ringrift_core.selfplay.shard_errors import ShardFault
 from ringrift_core.selfplay.shard_folder import LEFTOVER_AGE_S, list_abandoned_files
 from ringrift_core.storage import TEMP_PREFIX
-from tests.played_games import edit_manifest, played_games, replace_shard_content, shard_metadata, tamper_shard
+from tests.support.builders.played_games import (
+    edit_manifest,
+    played_games,
+    replace_shard_content,
+    shard_metadata,
+    tamper_shard,
+)
 
 FLIPS = 200
 

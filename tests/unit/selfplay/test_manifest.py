@@ -9,7 +9,7 @@ from ringrift_core.blob_digest import BlobRef
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
 from ringrift_core.selfplay.shard_manifest import ShardCounts, ShardManifest
-from tests.played_games import shard_metadata
+from tests.support.builders.played_games import shard_metadata
 
 PART = {"stem": "a" * 16, "games": 1, "samples": 2, "evaluations": 0}
 

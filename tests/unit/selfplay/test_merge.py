@@ -16,8 +16,8 @@ from ringrift_core.selfplay.shard_index import ShardIndex
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX, ShardPlayer
 from ringrift_core.selfplay.shard_merge import group_for_merging, merge_folder
 from ringrift_core.training.replay_window.window import ShardReader, build_replay_window
-from tests.manifests import NOON, manifest
-from tests.training_shards import games, shard
+from tests.support.builders.manifests import NOON, manifest
+from tests.support.builders.training_shards import games, shard
 
 KEY = ConfigKey.parse("hex8_2p")
 NETS = [ShardPlayer(f"net {number}", f"{number}" * 64) for number in range(1, 4)]

@@ -10,7 +10,7 @@ from ringrift_core.game import Game, GameBatch
 from ringrift_core.selfplay.played_game import FULL, PlayedGame
 from ringrift_core.selfplay.shard import read_shard, write_shard
 from ringrift_core.selfplay.shard_columns import dequantize_policy, quantize_policy
-from tests.played_games import played_games, shard_metadata
+from tests.support.builders.played_games import played_games, shard_metadata
 
 
 def slow_rows(key: str, game: PlayedGame) -> list[dict[str, Any]]:

@@ -14,8 +14,8 @@ from ringrift_core.selfplay.shard import read_shard, write_shard
 from ringrift_core.selfplay.shard_check import check_folder
 from ringrift_core.selfplay.shard_columns import dequantize_policy, quantize_policy
 from ringrift_core.selfplay.shard_folder import list_shard_paths
-from tests.full_disk import full_disk_at
-from tests.played_games import played_games, random_target, shard_metadata
+from tests.support.builders.played_games import played_games, random_target, shard_metadata
+from tests.support.system.full_disk import full_disk_at
 
 
 @pytest.mark.parametrize("key", ["hex8_2p", "square8_3p", "hex8_4p"])

@@ -14,8 +14,8 @@ from ringrift_core.selfplay.shard_check import quarantine_shard
 from ringrift_core.selfplay.shard_index import ShardIndex, ShardTotals
 from ringrift_core.selfplay.shard_manifest import ShardPlayer
 from ringrift_core.storage import read_bounded
-from tests.manifests import NOON, manifest, write_manifest
-from tests.training_shards import games, shard
+from tests.support.builders.manifests import NOON, manifest, write_manifest
+from tests.support.builders.training_shards import games, shard
 
 HEX = ConfigKey.parse("hex8_2p")
 THREE = ConfigKey.parse("hex8_3p")

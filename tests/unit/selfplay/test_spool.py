@@ -11,7 +11,7 @@ from ringrift_core.selfplay.shard import read_manifest
 from ringrift_core.selfplay.shard_check import check_folder
 from ringrift_core.selfplay.shard_folder import list_shard_paths
 from ringrift_core.selfplay.shard_spool import PACK_S, pack_spool
-from tests.training_shards import NOON, games, shard
+from tests.support.builders.training_shards import NOON, games, shard
 
 
 def fill(folder, numbers):

@@ -13,7 +13,7 @@ from ringrift_core.nn.position_encoder import PositionEncoder
 from ringrift_core.search.evaluator import Positions
 from ringrift_core.training.loading.batch_builder import BatchBuilder
 from ringrift_core.training.loading.sample_stream import TrainingSamples
-from tests.training_shards import all_samples, games, shard
+from tests.support.builders.training_shards import all_samples, games, shard
 
 CPU = torch.device("cpu")
 CONFIGS = ["hex8_2p", "square8_3p", "hex8_4p"]

@@ -15,7 +15,7 @@ from ringrift_core.training.loading.batch_builder import BatchBuilder
 from ringrift_core.training.loading.sample_stream import TrainingSamples
 from ringrift_core.training.losses import Losses
 from ringrift_core.training.trainer import Trainer, TrainerSettings
-from tests.training_shards import KEY, all_samples
+from tests.support.builders.training_shards import KEY, all_samples
 
 STEPS, BATCH = 60, 32
 

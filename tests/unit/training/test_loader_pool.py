@@ -27,7 +27,7 @@ from ringrift_core.training.loading.batch_builder import Batch, BatchBuilder
 from ringrift_core.training.loading.batch_feed import LoaderPool, choose_loader_count, open_batch_feed
 from ringrift_core.training.loading.sample_stream import SampleStream, StreamCursor
 from ringrift_core.training.process_rank import Rank
-from tests.training_shards import KEY, build_stream, games, shard
+from tests.support.builders.training_shards import KEY, build_stream, games, shard
 
 STEP = 7  # of the first batch
 ALONE = Rank()
@@ -45,7 +45,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.training.loading.batch_builder import BatchBuilder
 from ringrift_core.training.loading.batch_feed import LoaderPool
 from ringrift_core.training.process_rank import Rank
-from tests.training_shards import KEY, build_stream
+from tests.support.builders.training_shards import KEY, build_stream
 
 builder = BatchBuilder(ConfigKey.parse(KEY), torch.device("cpu"))
 with LoaderPool(stream_of(Path(sys.argv[1])), builder, Rank(), 0, 2) as pool:

@@ -12,7 +12,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs
 from ringrift_core.training.loading.batch_builder import BatchBuilder, TrainingTargets
 from ringrift_core.training.losses import compute_losses, policy_loss
-from tests.training_shards import KEY, all_samples, games, shard
+from tests.support.builders.training_shards import KEY, all_samples, games, shard
 
 COUNTS = torch.tensor([3, 2, 7, 1, 40, 2])
 Batch = tuple[NetInputs, TrainingTargets]

@@ -11,7 +11,7 @@ from ringrift_core.training.loading.batch_builder import BatchBuilder
 from ringrift_core.training.loading.sample_stream import StreamCursor
 from ringrift_core.training.run_files.train_state import TrainState, read_train_state, write_train_state
 from ringrift_core.training.trainer import Trainer, TrainerSettings
-from tests.training_shards import KEY, all_samples, games, shard
+from tests.support.builders.training_shards import KEY, all_samples, games, shard
 
 CPU = torch.device("cpu")
 

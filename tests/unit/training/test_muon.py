@@ -8,8 +8,8 @@ import pytest
 import torch
 
 from ringrift_core.training.muon_optimiser import Muon
+from tests.support.builders.training_shards import shard
 from tests.tidy import ROOT
-from tests.training_shards import shard
 
 
 @pytest.mark.parametrize("shape", [(16, 8, 3, 3), (40, 12)])
@@ -52,7 +52,7 @@ def test_training_does_not_import_the_compiler(tmp_path):
     shard(tmp_path)
     code = f"""
 import sys
-from tests.training_shards import Path, spec, train
+from tests.support.builders.training_shards import Path, spec, train
 for stop_at in (1, None):
     train(spec(Path({str(tmp_path)!r}), Path({str(tmp_path / "run")!r}), steps=2), stop_at)
 assert "torch._dynamo" not in sys.modules

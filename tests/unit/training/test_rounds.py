@@ -18,7 +18,7 @@ from ringrift_core.storage import write_atomic
 from ringrift_core.training.diloco_deltas import DeltaMerger, WeightDelta, read_weights, write_weights
 from ringrift_core.training.diloco_files import CLOSED_FILE, DELTA_FILE, START_FILE, ClosedRound, RoundHeader
 from ringrift_core.training.trainer import warmup_cosine_factor
-from tests.training_shards import KEY, games, shard, spec, train
+from tests.support.builders.training_shards import KEY, games, shard, spec, train
 
 COUNT = count_parameters(KEY, "nano")
 HEAD = RoundHeader(step=5, steps=3, seconds=600, learning_rate=1e-3)

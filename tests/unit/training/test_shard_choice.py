@@ -15,7 +15,7 @@ from ringrift_core.training.replay_window import shard_scanner
 from ringrift_core.training.replay_window.shard_scanner import ShardScanner
 from ringrift_core.training.replay_window.shard_selector import SAMPLES_READ_MIN, ShardSelector, newest_first_key
 from ringrift_core.training.replay_window.window_size import replay_window_size
-from tests.manifests import NOON, manifest, write_manifest
+from tests.support.builders.manifests import NOON, manifest, write_manifest
 
 KEY = ConfigKey.parse("hex8_2p")
 ROWS = 10_000

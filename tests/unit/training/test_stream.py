@@ -22,7 +22,7 @@ from ringrift_core.training.loading.sample_stream import (
     value_targets,
 )
 from ringrift_core.training.replay_window.window import ShardReader
-from tests.training_shards import all_samples, build_stream, games, shard
+from tests.support.builders.training_shards import all_samples, build_stream, games, shard
 
 FIELDS = ("states", "policy", "value", "ownership", "score", "surprise", "position")
 

@@ -11,7 +11,7 @@ import torch
 from ringrift_core.errors import StorageError
 from ringrift_core.training.loading.sample_stream import StreamCursor
 from ringrift_core.training.run_files.train_state import FORMAT, TrainState, read_train_state, write_train_state
-from tests.full_disk import full_disk_at
+from tests.support.system.full_disk import full_disk_at
 
 RUN = "ab" * 32
 FLIPS = 300

@@ -25,7 +25,7 @@ from ringrift_core.training.trainer import (
     split_micro_batches,
     warmup_cosine_factor,
 )
-from tests.training_shards import KEY, all_samples, games, shard
+from tests.support.builders.training_shards import KEY, all_samples, games, shard
 
 CPU = torch.device("cpu")
 Batch = tuple[NetInputs, TrainingTargets]
@@ -107,7 +107,7 @@ import torch.distributed as dist
 from pathlib import Path
 from ringrift_core.training.trainer import Trainer, TrainerSettings
 from ringrift_core.training.loading.batch_builder import BatchBuilder
-from tests.training_shards import *
+from tests.support.builders.training_shards import *
 from tests.unit.training.test_trainer import CPU, FullNet, new_net
 
 number, folder = int(sys.argv[1]), Path(sys.argv[2])

@@ -15,7 +15,7 @@ from ringrift_core.training.autotune import (
     tune_training_settings,
 )
 from ringrift_core.training.loading.batch_builder import BatchBuilder
-from tests.training_shards import KEY, all_samples, shard
+from tests.support.builders.training_shards import KEY, all_samples, shard
 
 CPU = torch.device("cpu")
 NEW = {"fp32": 100.0, "bf16": 190.0}  # samples/s on one thread of a processor with bf16 instructions

@@ -26,8 +26,16 @@ from ringrift_core.training.replay_window.window import (
     read_window,
 )
 from ringrift_core.training.replay_window.window_size import replay_window_size
-from tests.played_games import edit_manifest, replace_shard_content, tamper_shard
-from tests.training_shards import KEY, NOON, build_window, count_samples, games, shard, strip_policy_targets
+from tests.support.builders.played_games import edit_manifest, replace_shard_content, tamper_shard
+from tests.support.builders.training_shards import (
+    KEY,
+    NOON,
+    build_window,
+    count_samples,
+    games,
+    shard,
+    strip_policy_targets,
+)
 
 NET, OTHER = ShardPlayer("net", "cd" * 32), ShardPlayer("old net", "ef" * 32)
 

@@ -6,7 +6,7 @@ import pytest
 
 from managers.state.commands import Leave
 from p2p.auth.cluster_tokens import make_view_token
-from tests.rented_fleet import MeteredFleet
+from tests.support.builders.rented_fleet import MeteredFleet
 
 
 def assert_waste(fleet: MeteredFleet, minutes: float, cause: str, share: float) -> None:

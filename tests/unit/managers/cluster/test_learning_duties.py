@@ -10,7 +10,7 @@ from managers.runtime.duty import DutyRegistry
 from managers.state.commands import Complete, Fail, HaltAll
 from managers.state.records.learners import DataCount
 from ringrift_core.config.schema import Settings
-from tests.commanded import GAME, A, StateBuilder, selfplay, training_outcome
+from tests.support.builders.cluster_state import GAME, A, StateBuilder, selfplay, training_outcome
 
 LATE_S = JOB_DEADLINE_S + 30
 

@@ -12,7 +12,7 @@ from managers.jobs.job_progress import JobProgress, build_job_progress
 from managers.state.commands import ExpireLeases, Join, TakeRole
 from managers.state.records.members import LEADER
 from p2p.membership.liveness.heartbeat import RESPONSE_BYTES_MAX, HeartbeatResponse
-from tests.commanded import GAME, StateBuilder, digest, selfplay
+from tests.support.builders.cluster_state import GAME, StateBuilder, digest, selfplay
 from tests.unit.managers.cluster.test_silence import FakeGossip
 from tests.unit.managers.test_pipeline import FakeLeadership, pipeline_of
 

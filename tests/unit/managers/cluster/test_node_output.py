@@ -2,7 +2,7 @@
 
 from managers.cluster.game_rates import IDLE_S, NodeThroughput, ThroughputMeter
 from managers.state.commands import Join
-from tests.commanded import NODE, single_node
+from tests.support.builders.cluster_state import NODE, single_node
 
 
 def test_each_node_has_the_rate_of_its_own_games_and_an_idle_one_has_none():

@@ -6,7 +6,7 @@ import pytest
 
 from managers.cluster.last_contact import GossipObservation
 from managers.cluster.reachability import Reachability
-from tests.commanded import StateBuilder
+from tests.support.builders.cluster_state import StateBuilder
 
 ALIVE, SUSPECT = GossipObservation(2, is_alive=True), GossipObservation(2, is_alive=False)
 

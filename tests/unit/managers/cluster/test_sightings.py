@@ -7,7 +7,7 @@ from managers.cluster.machine_reports import OWN_VERSIONS, GpuReport, NodeGpus, 
 from managers.deciders.scheduling.capacity import ReportedCapacity
 from managers.report.status_sections import build_node_rows
 from managers.state.commands import Invite, Join
-from tests.commanded import StateBuilder
+from tests.support.builders.cluster_state import StateBuilder
 from tests.unit.managers.splitting import SplitGauntletState, ahead
 
 NOW = 100.0

@@ -4,7 +4,7 @@ import pytest
 
 from managers.cluster.last_contact import ContactTracker, GossipObservation, NoGossip
 from p2p.auth.cluster_tokens import make_view_token
-from tests.commanded import StateBuilder
+from tests.support.builders.cluster_state import StateBuilder
 
 
 class FakeGossip:

@@ -9,7 +9,7 @@ from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import HaltAll
 from managers.state.records.jobs import JobStatus
 from ringrift_core.config.schema import Settings
-from tests.commanded import A, StateBuilder, selfplay, training
+from tests.support.builders.cluster_state import A, StateBuilder, selfplay, training
 
 GUEST = "guest.aa000001"
 FROZEN = JobProgress(progress="step 1 of 100", silent_s=0.0)

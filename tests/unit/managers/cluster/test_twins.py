@@ -2,7 +2,7 @@
 
 from managers.cluster.heartbeats import FORGET_S, LATE_S, DuplicateNodeDetector
 from managers.state.commands import Join
-from tests.commanded import StateBuilder
+from tests.support.builders.cluster_state import StateBuilder
 
 
 def test_a_node_runs_twice_when_an_earlier_session_goes_on():

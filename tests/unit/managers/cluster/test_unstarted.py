@@ -5,7 +5,7 @@ from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Assign, HaltAll, Release, ResumeAll, Start
 from managers.state.records.jobs import JobStatus
 from ringrift_core.config.schema import Settings
-from tests.commanded import StateBuilder, training
+from tests.support.builders.cluster_state import StateBuilder, training
 
 
 def given(cluster: StateBuilder, name: str, node: str = "b") -> int:

@@ -6,7 +6,7 @@ import pytest
 from managers.deciders.audit.schedule import INTERVAL_S, OVERDUE_S, OWN_DUTY, AuditResult, AuditSchedule
 from managers.state.records.members import CLOCK_SESSION_MIN
 from ringrift_core.audit.shard_verdict import AuditCounts
-from tests.commanded import StateBuilder, selfplay
+from tests.support.builders.cluster_state import StateBuilder, selfplay
 
 HONEST = AuditResult(compared=AuditCounts(choices=(32, 30), rows=192))
 FAULTY = AuditResult(compared=AuditCounts(choices=(70, 400), rows=768))

@@ -21,8 +21,8 @@ from managers.state.commands import (
 )
 from managers.state.records.jobs import TrainingPace
 from managers.state.schema import NotFinalizedError
-from tests.commanded import GAME, OTHER_GAME, A, StateBuilder, selfplay, training, training_outcome
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, StateBuilder, selfplay, training, training_outcome
+from tests.support.builders.settings import build_settings
 from tests.unit.p2p.net.test_command_rights import refused
 
 

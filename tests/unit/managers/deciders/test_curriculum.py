@@ -3,8 +3,8 @@
 import pytest
 
 from managers.deciders.scheduling.selfplay_scheduler import curriculum_weights
-from tests.commanded import GAME, OTHER_GAME, A, B, C, StateBuilder
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, B, C, StateBuilder
+from tests.support.builders.settings import build_settings
 
 FORM = {"weight_max": 1.5, "weight_min": 0.7, "ema_alpha": 0.3, "rebalance_seconds": 3600}
 

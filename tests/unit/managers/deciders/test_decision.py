@@ -5,7 +5,7 @@ import pytest
 from managers.deciders.decision import Decision, FailureStreak, build_wait, failure_backoff, failure_streak
 from managers.state.commands import Cancel, Fail, HaltAll
 from managers.state.records.jobs import LOSSES_MAX
-from tests.commanded import GAME, OTHER_GAME, A, StateBuilder, selfplay, training
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, StateBuilder, selfplay, training
 
 
 @pytest.fixture

@@ -8,8 +8,8 @@ from managers.deciders.scheduling.dispatcher import Dispatcher, aged_priority
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Assign, Cancel, Drain, Enqueue, Fail, HaltAll
 from managers.state.records.tasks import CanaryTask
-from tests.commanded import GAME, OTHER_GAME, A, B, StateBuilder, selfplay, training
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, B, StateBuilder, selfplay, training
+from tests.support.builders.settings import build_settings
 from tests.unit.managers.splitting import SplitGauntletState
 
 GAMES = (GAME, OTHER_GAME, "hex8_3p")

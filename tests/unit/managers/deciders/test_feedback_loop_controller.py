@@ -5,8 +5,8 @@ import pytest
 from managers.deciders.learning.feedback_loop_controller import FeedbackLoopController, newest_candidate
 from managers.state.commands import AddNet, Cancel, Complete, HoldRollbacks, Promote, QueueGauntlet
 from managers.state.records.learners import NetStatus
-from tests.commanded import GAME, A, B, C, StateBuilder, gauntlet_outcome
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, A, B, C, StateBuilder, gauntlet_outcome
+from tests.support.builders.settings import build_settings
 
 D = "d" * 64
 

@@ -11,8 +11,8 @@ from managers.deciders.scheduling.training_machines import RUN_S
 from managers.state.commands import Cancel, Leave
 from managers.state.records.members import CLOCK_SESSION_MIN
 from ringrift_core.game.config_key import CONFIG_KEYS
-from tests.commanded import GAME, OTHER_GAME, StateBuilder, selfplay, training
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, StateBuilder, selfplay, training
+from tests.support.builders.settings import build_settings
 
 SETTINGS = build_settings(*map(str, CONFIG_KEYS))
 

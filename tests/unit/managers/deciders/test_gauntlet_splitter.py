@@ -13,8 +13,8 @@ from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Cancel, Complete, Drain, Enqueue, ExpireLeases, Fail, HaltAll, Release
 from managers.state.records.jobs import JobStatus
 from managers.state.records.tasks import GauntletPartTask
-from tests.commanded import GAME, gauntlet_outcome, training
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, gauntlet_outcome, training
+from tests.support.builders.settings import build_settings
 from tests.unit.managers.splitting import PLAYED, SplitGauntletState, ahead
 
 

@@ -17,7 +17,7 @@ from managers.deciders.scheduling.job_resources import (
 from managers.jobs.local.exit_cause import StderrTail, classify_exit, memory_limit_message
 from managers.state.ports import ExitCause
 from ringrift_core.jobs.__main__ import NO_MEMORY
-from tests.commanded import A, StateBuilder, selfplay, training
+from tests.support.builders.cluster_state import A, StateBuilder, selfplay, training
 from tests.unit.managers.jobs.test_job_manager import JobManagerHarness, run, until
 from tests.unit.managers.test_pipeline import pipeline_of
 

@@ -2,7 +2,7 @@
 
 from managers.deciders.scheduling.job_reaper import expire_silent_leases
 from managers.state.commands import ExpireLeases
-from tests.commanded import StateBuilder, selfplay
+from tests.support.builders.cluster_state import StateBuilder, selfplay
 
 
 def test_silent_nodes_with_jobs_lose_them_once_and_the_jobs_wait_again():

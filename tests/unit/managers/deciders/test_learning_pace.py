@@ -7,8 +7,8 @@ from managers.state.commands import Complete
 from managers.state.records.members import CLOCK_SESSION_MIN
 from managers.state.records.tasks import SelfplayTask, TrainingOutcome, TrainingTask
 from ringrift_core.nn.net_size import WEIGHT_BYTES, count_parameters
-from tests.commanded import GAME, INVITED_PREFIX, OTHER_GAME, A, StateBuilder
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, INVITED_PREFIX, OTHER_GAME, A, StateBuilder
+from tests.support.builders.settings import build_settings
 
 
 class LearningState(StateBuilder):

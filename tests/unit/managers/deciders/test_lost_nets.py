@@ -3,8 +3,8 @@
 from managers.deciders.learning.fallback_nets import lost_net_conditions, replace_lost_nets
 from managers.deciders.learning.training_coordinator import TrainingCoordinator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
-from tests.commanded import GAME, A, B, C, StateBuilder
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, A, B, C, StateBuilder
+from tests.support.builders.settings import build_settings
 
 
 def test_selfplay_and_training_go_on_from_the_last_net_that_exists():

@@ -5,8 +5,8 @@ import pytest
 from managers.deciders.member_expiry import HOUR_S, MemberExpiryPolicy, SilenceAccumulator
 from managers.runtime.live_settings import LiveSettings
 from managers.state.commands import Join, Leave, SetVoters
-from tests.commanded import StateBuilder
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.builders.settings import build_settings
 
 SETTINGS = build_settings(node={"forget_after_hours": 10, "forget_spot_after_hours": 2}, jobs={"lease_seconds": 30})
 

@@ -12,8 +12,8 @@ from managers.state.commands import Complete, Fail
 from managers.state.records.learners import Learner, NetRecord, Reign
 from managers.state.records.tasks import TrainingOutcome
 from ringrift_core.errors import RulesError
-from tests.commanded import GAME, OTHER_GAME, A, StateBuilder, training
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, StateBuilder, training
+from tests.support.builders.settings import build_settings
 
 
 def net(size: str, waits: float = 0.0, number: int = 1) -> NetRecord:

@@ -9,8 +9,8 @@ from managers.deciders.learning.transfer_budgets import (
     run_copy_interval_s,
     transfer_bytes,
 )
-from tests.commanded import GAME, A, single_node
-from tests.large_nets import GAMES, HUGE_BYTES, RENTED, rented_cluster, train_huge
+from tests.support.builders.cluster_state import GAME, A, single_node
+from tests.support.builders.large_nets import GAMES, HUGE_BYTES, RENTED, rented_cluster, train_huge
 
 
 @pytest.mark.parametrize(("machines", "games"), [(10, (GAME,)), (100, (GAME,)), (24, GAMES)])

@@ -7,7 +7,17 @@ from managers.state.commands import Complete, Drain, Fail, ReportDataCount
 from managers.state.records.jobs import Job
 from managers.state.records.learners import DataCount
 from managers.state.records.tasks import JobOutcome, SelfplayOutcome, TrainingOutcome
-from tests.commanded import GAME, OTHER_GAME, A, B, StateBuilder, gauntlet_outcome, selfplay, training, training_outcome
+from tests.support.builders.cluster_state import (
+    GAME,
+    OTHER_GAME,
+    A,
+    B,
+    StateBuilder,
+    gauntlet_outcome,
+    selfplay,
+    training,
+    training_outcome,
+)
 from tests.unit.managers.splitting import PLAYED, SplitGauntletState
 
 

@@ -6,8 +6,8 @@ from managers.deciders.scheduling.dispatcher import PINNED_WAIT_S
 from managers.deciders.scheduling.queue_populator import QueuePopulator
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import Enqueue, Leave
-from tests.commanded import GAME, A, StateBuilder, selfplay, training
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, A, StateBuilder, selfplay, training
+from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.test_dispatcher import carried_out, decide
 
 FINITE = selfplay().model_copy(update={"games": 10})

@@ -14,7 +14,7 @@ from managers.state.records.tasks import GateOptions
 from ringrift_core.config.loading import load_settings
 from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import PromotionSettings
-from tests.commanded import GAME, NETS, START, add_net_command
+from tests.support.builders.cluster_state import GAME, NETS, START, add_net_command
 from tests.unit.managers.verdicts import STRONG, WEAK, GauntletState
 
 A, B, C, *_ = NETS

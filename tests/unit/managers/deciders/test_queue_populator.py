@@ -11,8 +11,8 @@ from managers.state.bounds import COUNT_MAX
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import Assign, Cancel, Drain, Enqueue, HaltAll, Leave
 from managers.state.records.tasks import SelfplayTask
-from tests.commanded import GAME, OTHER_GAME, A, B, StateBuilder, selfplay, training
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, B, StateBuilder, selfplay, training
+from tests.support.builders.settings import build_settings
 
 SECTIONS: Mapping[str, Mapping[str, object]] = {
     "selfplay": {"bootstrap_games": 100},

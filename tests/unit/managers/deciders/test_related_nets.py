@@ -2,7 +2,7 @@
 
 from managers.deciders.learning.fallback_nets import find_related_champion
 from managers.state.commands import AddNet, Promote
-from tests.commanded import A, B, C, StateBuilder
+from tests.support.builders.cluster_state import A, B, C, StateBuilder
 
 
 def crowned(cluster: StateBuilder, game: str, sha256: str, samples: int = 0) -> None:

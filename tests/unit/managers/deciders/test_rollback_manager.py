@@ -12,7 +12,7 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import RollbackSettings
 from ringrift_core.players.names import BUILT_IN_PLAYERS
 from ringrift_core.registry import Trigger
-from tests.commanded import GAME, NETS, START, digest, single_node
+from tests.support.builders.cluster_state import GAME, NETS, START, digest, single_node
 from tests.unit.managers.verdicts import GauntletState
 
 A, B, C, D, *_ = NETS

@@ -10,8 +10,8 @@ from managers.state.commands import Cancel, Enqueue, QualifyCandidate, QueueGaun
 from managers.state.records.members import Member
 from managers.state.records.tasks import AgentRating, CanaryTask, GateOptions, SelfplayOpponent
 from ringrift_core.config.schema import Settings
-from tests.commanded import GAME, OTHER_GAME, A, B, StateBuilder, gauntlet_outcome, selfplay
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, B, StateBuilder, gauntlet_outcome, selfplay
+from tests.support.builders.settings import build_settings
 
 TWELVE = tuple(f"{board}_{players}p" for board in ("hex8", "hexagonal", "square19", "square8") for players in (2, 3, 4))
 

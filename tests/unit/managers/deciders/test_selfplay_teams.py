@@ -9,8 +9,8 @@ from managers.deciders.scheduling.queue_populator import TEAM_WAIT_S, QueuePopul
 from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.records.members import CLOCK_SESSION_MIN
 from ringrift_core.game.config_key import CONFIG_KEYS
-from tests.commanded import StateBuilder, selfplay, training
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import StateBuilder, selfplay, training
+from tests.support.builders.settings import build_settings
 
 SETTINGS = build_settings()
 POPULATOR = QueuePopulator(SETTINGS, SelfplayScheduler(SETTINGS))

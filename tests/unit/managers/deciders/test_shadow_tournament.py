@@ -5,8 +5,8 @@ import pytest
 from managers.deciders.learning.shadow_tournament import ShadowTournament, canary_opponents
 from managers.state.commands import AddNet, Cancel, Enqueue, Promote
 from managers.state.records.tasks import CanaryTask
-from tests.commanded import GAME, A, B, C, StateBuilder, canary_outcome
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, A, B, C, StateBuilder, canary_outcome
+from tests.support.builders.settings import build_settings
 
 EVALUATION: dict[str, float] = {"shadow_games_per_config": 15, "proving_games": 64, "shadow_interval_seconds": 300}
 

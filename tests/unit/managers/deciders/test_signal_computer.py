@@ -11,8 +11,8 @@ from managers.deciders.learning.signal_computer import (
     elo_with_margin,
 )
 from managers.state.records.tasks import AgentRating, GateOptions
-from tests.commanded import GAME, A, B, C, StateBuilder, gauntlet_outcome
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, A, B, C, StateBuilder, gauntlet_outcome
+from tests.support.builders.settings import build_settings
 
 NETS = tuple(f"{number:064x}" for number in range(1, 9))
 

@@ -7,8 +7,8 @@ from managers.state.commands import AddNet, Enqueue, Promote
 from managers.state.records.learners import DataCount, NetStatus
 from managers.state.records.tasks import GateOptions, TrainingOutcome, TrainingTask
 from ringrift_core.errors import RulesError
-from tests.commanded import GAME, OTHER_GAME, START, A, B, StateBuilder, training, training_outcome
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, START, A, B, StateBuilder, training, training_outcome
+from tests.support.builders.settings import build_settings
 
 QUICK = {"trigger_threshold_games": 100, "bootstrap_steps": 20, "steps": 10, "batch_size": 128}
 FIRST = {"bootstrap_games": 200}

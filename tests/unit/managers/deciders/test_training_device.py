@@ -11,8 +11,8 @@ from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.report.condition_rows import render_wait_row
 from managers.state.commands import Fail, Release
 from managers.state.records.jobs import JobEndCause
-from tests.commanded import GAME, training
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, training
+from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.test_learning_pace import LearningState
 
 SETTINGS = build_settings()

@@ -18,8 +18,8 @@ from managers.state.commands import (
 from managers.state.records.jobs import JobEndCause, TrainingPace
 from managers.state.records.members import CLOCK_SESSION_MIN
 from p2p.auth.command_rights import RIGHTS
-from tests.commanded import GAME, OTHER_GAME, A, StateBuilder, training, training_outcome
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, StateBuilder, training, training_outcome
+from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.test_child_jobs import SharedRun
 
 NETWORK, RENTED, ALONE_S = "10.0.0.0/24", "guest.10000001", 300

@@ -7,8 +7,8 @@ from managers.state.commands import Drain
 from managers.state.records.members import CLOCK_SESSION_MIN
 from ringrift_core.config.loading import load_settings
 from ringrift_core.game.config_key import CONFIG_KEYS
-from tests.commanded import INVITED_PREFIX, OTHER_GAME, A, StateBuilder, training, training_outcome
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import INVITED_PREFIX, OTHER_GAME, A, StateBuilder, training, training_outcome
+from tests.support.builders.settings import build_settings
 
 
 @pytest.mark.parametrize(

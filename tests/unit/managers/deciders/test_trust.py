@@ -9,8 +9,8 @@ from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.state.commands import AddNet, Assign, Complete
 from managers.state.records.tasks import GateOptions, TrainingOutcome
 from p2p.membership.join.guest_tokens import create_join_token
-from tests.commanded import A, B, StateBuilder, selfplay, training
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import A, B, StateBuilder, selfplay, training
+from tests.support.builders.settings import build_settings
 
 OWN, RENTED, INVITED = "own", "guest.12345678", "guest.00345678"
 

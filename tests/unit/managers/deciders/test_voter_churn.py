@@ -9,7 +9,7 @@ from managers.deciders import voter_policy
 from managers.deciders.voter_policy import VoterPolicy
 from managers.state.commands import Join, TakeRole
 from managers.state.records.members import LEADER
-from tests.commanded import StateBuilder
+from tests.support.builders.cluster_state import StateBuilder
 
 NODES = "abcdefghi"
 SILENT_S = 20.0  # after which the leader counts a node as silent

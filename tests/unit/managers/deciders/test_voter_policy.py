@@ -12,7 +12,7 @@ from managers.deciders.voter_policy import (
 )
 from managers.state.commands import Drain, Join, SetVoters, TakeRole
 from managers.state.records.members import LEADER
-from tests.commanded import StateBuilder
+from tests.support.builders.cluster_state import StateBuilder
 
 LONG = REPLACE_AFTER_S + 1
 

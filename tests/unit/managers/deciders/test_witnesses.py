@@ -10,8 +10,8 @@ from managers.report.condition_rows import render_wait_row
 from managers.state.commands import Complete, Enqueue, Fail, TakeRole
 from managers.state.records.members import RENTER
 from managers.state.records.tasks import CanaryTask
-from tests.commanded import GAME, A, B, StateBuilder, canary_outcome
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, A, B, StateBuilder, canary_outcome
+from tests.support.builders.settings import build_settings
 
 RENTED, OTHER_RENTED, INVITED = "guest.12345678", "guest.87654321", "guest.00123456"
 LOST, EVEN, WON = (0,) * 60, (1,) * 60, (2,) * 600  # games won in each block

@@ -22,7 +22,7 @@ from managers.state.commands import Command, CommandPayload, Enqueue, HaltAll, J
 from managers.state.records.tasks import SelfplayTask
 from managers.state.reducers.apply import apply
 from ringrift_core.errors import RulesError
-from tests.commanded import GAME, NODE
+from tests.support.builders.cluster_state import GAME, NODE
 
 BODIES: tuple[CommandPayload, ...] = (
     Join(node=NODE, session=1, cores=2),

@@ -13,7 +13,7 @@ from managers.events.event import DataEventType, Event
 from managers.events.event_journal import EventJournal
 from managers.events.event_router import EventRouter
 from ringrift_core.errors import RulesError
-from tests.virtual_time import run_virtual
+from tests.support.system.virtual_time import run_virtual
 
 DONE = DataEventType.TRAINING_COMPLETED
 PAYLOAD = {"config": "square8_2p"}

@@ -9,7 +9,7 @@ from managers.state.cluster_state import TransitionKind
 from managers.state.records import jobs
 from managers.state.records.learners import DataCount
 from managers.state.records.tasks import AgentRating, GateOptions
-from tests.commanded import (
+from tests.support.builders.cluster_state import (
     GAME,
     START,
     canary,

@@ -11,7 +11,7 @@ from managers.events.event import DataEventType, Event
 from managers.events.event_journal import EventFilter
 from managers.events.event_text import describe_event, event_importance
 from managers.events.transition_text import Importance
-from tests.commanded import GAME, digest
+from tests.support.builders.cluster_state import GAME, digest
 
 VALUES: dict[str, object] = {
     "config_key": GAME, "severity": "minor", "trigger": "manual", "passed": True, "weights": {GAME: 1.0},

@@ -19,7 +19,16 @@ from managers.state.ports import JobMessage
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import GateOptions, GauntletTask, Task
 from ringrift_core.errors import RulesError
-from tests.commanded import GAME, StateBuilder, canary, digest, gauntlet_outcome, selfplay, training, training_outcome
+from tests.support.builders.cluster_state import (
+    GAME,
+    StateBuilder,
+    canary,
+    digest,
+    gauntlet_outcome,
+    selfplay,
+    training,
+    training_outcome,
+)
 from tests.unit.managers.told import everything, short
 
 A, B = digest(10), digest(11)

@@ -8,7 +8,7 @@ from managers.events.event_router import EventRouter
 from managers.events.publishers import ServiceEventPublisher
 from managers.runtime.service import Beat, RestartBudget, Service
 from managers.runtime.supervisor import Supervisor
-from tests.virtual_time import run_virtual
+from tests.support.system.virtual_time import run_virtual
 
 
 def test_starts_failures_stalls_and_stops_of_services_are_events():

@@ -16,7 +16,7 @@ from p2p.exchange.retention.net_eviction import unneeded_nets
 from ringrift_core.config.cluster_scope import validate_cluster_values
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.errors import RulesError
-from tests.commanded import GAME, StateBuilder, add_net_command, digest
+from tests.support.builders.cluster_state import GAME, StateBuilder, add_net_command, digest
 
 SETTINGS = validate_cluster_values({"games": (GAME,)})
 VARIANTS = [{"training.learning_rate": "0.003"}]

@@ -12,7 +12,7 @@ from ringrift_core.jobs.selfplay import selfplay_settings
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
 from ringrift_core.selfplay.shard_manifest import ShardPlayer
 from ringrift_core.training.replay_window.window_size import replay_window_size
-from tests.commanded import GAME, StateBuilder, digest
+from tests.support.builders.cluster_state import GAME, StateBuilder, digest
 from tests.unit.managers.deciders.test_selfplay_scheduler import scheduler_of
 
 

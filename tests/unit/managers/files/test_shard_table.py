@@ -14,7 +14,7 @@ from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.selfplay.shard_index import ShardIndex
 from ringrift_core.selfplay.shard_manifest import QUARANTINE
-from tests.exchange_files import GAME, advancing_clock, write_fake_shard
+from tests.support.nodes.file_holder import GAME, advancing_clock, write_fake_shard
 
 
 @pytest.fixture

@@ -15,9 +15,9 @@ from managers.state.commands import ReportDataCount
 from managers.state.records.learners import DataCount
 from ringrift_core.config.schema import Settings
 from ringrift_core.selfplay.shard_folder import LEFTOVER_AGE_S
-from tests.commanded import GAME, START, StateBuilder
-from tests.exchange_files import advancing_clock, write_fake_shard
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, START, StateBuilder
+from tests.support.builders.settings import build_settings
+from tests.support.nodes.file_holder import advancing_clock, write_fake_shard
 
 
 @pytest.fixture

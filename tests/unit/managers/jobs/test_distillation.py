@@ -17,7 +17,7 @@ from managers.state.ports import ExitCause
 from managers.state.proposer import Proposer
 from managers.state.records.members import DISTILLATION_LEADER
 from managers.state.records.tasks import TrainingTask
-from tests.commanded import GAME, A, B, StateBuilder
+from tests.support.builders.cluster_state import GAME, A, B, StateBuilder
 from tests.unit.managers.jobs.test_job_manager import FakeChild, JobManagerHarness, until
 
 SMALL = "5" * 64

@@ -7,7 +7,7 @@ import pytest
 from managers.deciders.scheduling.job_resources import usable_devices
 from managers.jobs.gpu.allocator import COOLDOWN_S, GIB, GpuAllocator, describe_device_mismatch
 from managers.machine.gpu_probe import Gpu
-from tests.commanded import A, selfplay, training
+from tests.support.builders.cluster_state import A, selfplay, training
 
 
 class Clock:

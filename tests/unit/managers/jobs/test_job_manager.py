@@ -43,11 +43,11 @@ from managers.state.proposer import Proposer
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import CanaryTask
 from ringrift_core.errors import StorageError
-from tests.commanded import GAME, A, B, StateBuilder, selfplay, training
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, A, B, StateBuilder, selfplay, training
+from tests.support.builders.settings import build_settings
+from tests.support.system.virtual_time import run_virtual
 from tests.unit.managers.splitting import PLAYED as PART
 from tests.unit.managers.splitting import SplitGauntletState
-from tests.virtual_time import run_virtual
 
 TURNS_MAX = 200_000  # of the loop, until something has come true
 PLAYED = {"event": "done", "written_games": 8, "written_samples": 240}

@@ -8,7 +8,7 @@ from pydantic import ValidationError
 from managers.jobs.job_progress import ProgressMetrics, build_job_progress
 from managers.jobs.progress_estimator import FINISH_S, ProgressEstimator
 from managers.state.records.tasks import CanaryTask, GateOptions, GauntletTask, SelfplayTask, Task, TrainingTask
-from tests.commanded import GAME, digest
+from tests.support.builders.cluster_state import GAME, digest
 
 TRAINING = TrainingTask(game=GAME, seed=1, steps=1500, rows_made=1, games_made=1)
 GAUNTLET = GauntletTask(game=GAME, candidate=digest(1), champion=None, candidate_number=1, seed=1, form=GateOptions())

@@ -17,7 +17,7 @@ from managers.state.records.tasks import (
     TrainingOutcome,
 )
 from ringrift_core.errors import InvariantError
-from tests.commanded import GAME, HEURISTIC, A, B, selfplay, training
+from tests.support.builders.cluster_state import GAME, HEURISTIC, A, B, selfplay, training
 
 ROW = {
     "opponent": "heuristic", "sha256": HEURISTIC, "games": 40, "wins": 36, "share": 0.9, "low": 0.8, "high": 1.0,

@@ -28,7 +28,7 @@ from ringrift_core.jobs.spec import (
     SelfplaySpec,
     TrainingSpec,
 )
-from tests.commanded import GAME, A, B, C
+from tests.support.builders.cluster_state import GAME, A, B, C
 
 FOLDER = NodeFolder(Path("/data"))
 

@@ -12,7 +12,7 @@ from managers.machine.node_folder import NodeFolder
 from managers.state.ports import ExitCause
 from managers.state.records.jobs import Job
 from ringrift_core.errors import RulesError
-from tests.commanded import A, B, StateBuilder, selfplay
+from tests.support.builders.cluster_state import A, B, StateBuilder, selfplay
 from tests.unit.managers.jobs.test_job_manager import FakeChild, JobManagerHarness, assigned, run, until
 
 

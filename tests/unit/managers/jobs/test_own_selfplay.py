@@ -11,7 +11,7 @@ from managers.machine.gpu_probe import Gpu
 from managers.machine.node_folder import NodeFolder
 from managers.state.commands import Cancel, Drain, HaltAll
 from managers.state.ports import ExitCause
-from tests.commanded import A, B, StateBuilder, selfplay
+from tests.support.builders.cluster_state import A, B, StateBuilder, selfplay
 from tests.unit.managers.jobs.test_job_manager import FakeChild, JobManagerHarness, assigned, run, until
 
 TROUBLE = "the raft process has not responded for 11 s"

@@ -11,9 +11,9 @@ from managers.deciders.scheduling.child_jobs import decide_rivals
 from managers.machine.gpu_probe import Gpu
 from managers.state.commands import Cancel, Complete
 from managers.state.ports import ExitCause
-from tests.commanded import GAME, A, B, StateBuilder, training, training_outcome
 from tests.e2e.training.test_run_helpers import until
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, A, B, StateBuilder, training, training_outcome
+from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.test_dispatcher import decide
 from tests.unit.managers.jobs.test_job_manager import JobManagerHarness
 from tests.unit.managers.report.test_pace_text import said

@@ -10,7 +10,7 @@ from managers.jobs import job_manager
 from managers.machine.gpu_probe import Gpu
 from managers.state.commands import Cancel
 from managers.state.ports import ExitCause, LaunchError, LaunchRequest
-from tests.commanded import A, StateBuilder, selfplay
+from tests.support.builders.cluster_state import A, StateBuilder, selfplay
 from tests.unit.managers.jobs.test_job_manager import FakeChild, JobManagerHarness, run, until
 
 

@@ -20,12 +20,12 @@ from managers.state.records.tasks import GauntletOutcome, GauntletPartOutcome
 from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet, write_gauntlet
 from ringrift_core.evaluation.matches.stored_match import list_rated_files
 from ringrift_core.storage import make_folder
-from tests.commanded import GAME, A
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME, A
+from tests.support.builders.settings import build_settings
+from tests.support.system.waiting import until
 from tests.unit.managers.jobs.test_job_manager import FakeLauncher
 from tests.unit.managers.splitting import SplitGauntletState
 from tests.unit.managers.verdicts import STRONG, WEAK, played, told
-from tests.waiting import until
 
 GUEST = "guest.12345678"
 FAULT = "9 of 100 decisions differ from what the named players would choose"

@@ -16,8 +16,8 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import file_sha256
-from tests.commanded import START, StateBuilder
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import START, StateBuilder
+from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.test_related_nets import crowned
 
 HEX, MORE = "hex8_2p", "hex8_3p"

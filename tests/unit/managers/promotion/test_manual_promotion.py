@@ -33,7 +33,7 @@ from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.net_admission import AdmittedNet
-from tests.commanded import GAME, NETS, START
+from tests.support.builders.cluster_state import GAME, NETS, START
 from tests.unit.managers.verdicts import STRONG, WEAK, Consensus, GauntletState, umpire
 
 A, B, C, *_ = NETS

@@ -26,7 +26,7 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.registry import ModelRegistry, RollbackThresholds, Trigger
 from ringrift_core.registry.model_files import file_sha256
-from tests.commanded import GAME, KEY, START, add_net_command
+from tests.support.builders.cluster_state import GAME, KEY, START, add_net_command
 from tests.unit.registry.nets import NOW, SavedNet, family
 
 

@@ -13,9 +13,9 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import PromotionSettings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.model_files import file_sha256
-from tests.commanded import GAME, START
-from tests.full_disk import full_disk_at
-from tests.io_errors import unreadable
+from tests.support.builders.cluster_state import GAME, START
+from tests.support.system.full_disk import full_disk_at
+from tests.support.system.io_errors import unreadable
 from tests.unit.managers.verdicts import GauntletState
 from tests.unit.registry.nets import NOW, SavedNet, family
 

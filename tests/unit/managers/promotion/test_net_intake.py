@@ -17,7 +17,7 @@ from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry import ModelRegistry
 from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.registry.net_admission import AdmittedNet, admit_net, admit_verified, to_admitted_net
-from tests.commanded import KEY, START
+from tests.support.builders.cluster_state import KEY, START
 from tests.unit.nn.test_saved_forms import write_overflowing, write_wrapped
 from tests.unit.registry.nets import NOW, saved_net
 

@@ -8,7 +8,7 @@ from managers.report.learning.model_rows import list_model_rows
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.registry import ModelRegistry, read_history, write_history
-from tests.commanded import GAME, KEY, START
+from tests.support.builders.cluster_state import GAME, KEY, START
 from tests.unit.managers.promotion.test_manual_rollback import asked
 from tests.unit.registry.nets import NOW, saved_net
 

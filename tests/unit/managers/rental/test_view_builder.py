@@ -5,8 +5,8 @@ import pytest
 from managers.rental.auto_scaling import AutoScaler
 from managers.rental.cluster_view_builder import RenterObservations, build_cluster_view
 from ringrift_core.config.schema import Settings
-from tests.commanded import A, selfplay, single_node
-from tests.rented_fleet import MeteredFleet
+from tests.support.builders.cluster_state import A, selfplay, single_node
+from tests.support.builders.rented_fleet import MeteredFleet
 from tests.unit.managers.rental.renting import PLAN, LedgerHarness
 
 

@@ -11,8 +11,8 @@ from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.health import Health
 from managers.state.records.members import Halt
 from p2p.api.routes import find_route
-from tests.commanded import GAME
-from tests.prepared_status import NOW, game_status, node_row, status
+from tests.support.builders.cluster_state import GAME
+from tests.support.builders.statuses import NOW, game_status, node_row, status
 
 VIEWS = {"overview", "machines", "jobs", "models", "games", "events"}  # of the dashboard
 

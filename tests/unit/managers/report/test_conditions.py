@@ -17,8 +17,8 @@ from managers.state.records.members import Halt
 from managers.state.records.settings import ChangeSource
 from p2p.api.public.status import merge_advice
 from ringrift_core.config.schema import Settings
-from tests.commanded import GAME, StateBuilder, single_node
-from tests.prepared_status import HOUR_S, NOW, game_status, status
+from tests.support.builders.cluster_state import GAME, StateBuilder, single_node
+from tests.support.builders.statuses import HOUR_S, NOW, game_status, status
 from tests.unit.managers.report.test_advice import everything
 
 BACKUP = Condition(

@@ -8,7 +8,7 @@ from managers.report.status_explanations import BOTTLENECKS
 from managers.state.printable_line import LINE_MAX
 from p2p.api.node_metrics import render_metrics
 from p2p.cli.views.status import render_status
-from tests.rented_fleet import MeteredFleet
+from tests.support.builders.rented_fleet import MeteredFleet
 from tests.tidy import ROOT
 
 

@@ -5,7 +5,7 @@ import pytest
 from managers.cluster.machine_reports import GpuReport, MachineCondition, MachineReport, NodeGpus
 from managers.report.diagnostics.gpu_conditions import IDLE_S, find_gpu_conditions
 from managers.state.commands import Drain
-from tests.commanded import A, StateBuilder, selfplay, training
+from tests.support.builders.cluster_state import A, StateBuilder, selfplay, training
 
 GIB = 1 << 30
 

@@ -10,8 +10,8 @@ from managers.report.diagnostics.status_conditions import PLATEAU_REMEDY, SEE_JO
 from managers.report.status_records import CandidateStage, CandidateStatus, Milestone, NetDistribution, NodeStatus
 from managers.runtime.health import Health
 from managers.state.records.members import Halt
-from tests.commanded import GAME, digest
-from tests.prepared_status import HOUR_S, NOW, champion_status, game_status, node_row, status
+from tests.support.builders.cluster_state import GAME, digest
+from tests.support.builders.statuses import HOUR_S, NOW, champion_status, game_status, node_row, status
 
 VOTERS = ("a", "b", "c", "d", "e")
 HALT = Halt(by="admin", reason="the fan is loud", at=NOW - 2 * HOUR_S)

@@ -10,8 +10,18 @@ from managers.deciders.scheduling.selfplay_scheduler import SelfplayScheduler
 from managers.report.job_details import DispatchContext, explain_job_status
 from managers.state.commands import Assign, Cancel, Complete, Drain, Fail
 from managers.state.records.jobs import Job
-from tests.commanded import GAME, NODE, OTHER_GAME, A, StateBuilder, digest, selfplay, single_node, training
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import (
+    GAME,
+    NODE,
+    OTHER_GAME,
+    A,
+    StateBuilder,
+    digest,
+    selfplay,
+    single_node,
+    training,
+)
+from tests.support.builders.settings import build_settings
 from tests.unit.managers.splitting import PLAYED, SplitGauntletState
 
 

@@ -20,9 +20,9 @@ from managers.report.learning.learning_curves import (
 from managers.state.commands import FinalizeUpgrade
 from managers.state.records.run_history import RUNS_MAX, SAMPLES_MAX
 from p2p.rental.spending_sync import SpendingSync
-from tests.commanded import GAME, StateBuilder
-from tests.lone_node import StubNode
-from tests.run_history import BATCH, STEPS, build_example_curves, compute_losses, train_with_curve
+from tests.support.builders.cluster_state import GAME, StateBuilder
+from tests.support.builders.run_history import BATCH, STEPS, build_example_curves, compute_losses, train_with_curve
+from tests.support.nodes.lone_node import StubNode
 
 
 def test_a_long_history_is_bounded_and_still_covers_its_whole_length():

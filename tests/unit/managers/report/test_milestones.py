@@ -15,7 +15,7 @@ from managers.report.learning.milestones import (
 from managers.report.learning.time_estimates import UNKNOWN, DefaultTimeModel, TimeEstimate
 from managers.state.commands import HaltAll, Join
 from ringrift_core.config.schema import Settings
-from tests.commanded import GAME, StateBuilder, digest, single_node
+from tests.support.builders.cluster_state import GAME, StateBuilder, digest, single_node
 
 
 def expected(

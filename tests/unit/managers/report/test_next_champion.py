@@ -3,7 +3,7 @@
 from managers.jobs.job_progress import ProgressMetrics
 from managers.report.learning.milestones import NO_GAUGE, EtaEstimator, candidate_stage
 from managers.report.status_records import CandidateStage
-from tests.commanded import GAME, StateBuilder, digest, single_node
+from tests.support.builders.cluster_state import GAME, StateBuilder, digest, single_node
 
 
 def step(

@@ -12,8 +12,8 @@ from managers.report.status_records import NodeRow
 from managers.report.status_sections import build_node_rows
 from managers.runtime.condition import Condition
 from managers.state.commands import Assign, Drain, Enqueue, HaltAll, Join, Start
-from tests.commanded import GAME, selfplay, single_node, training
-from tests.prepared_status import status
+from tests.support.builders.cluster_state import GAME, selfplay, single_node, training
+from tests.support.builders.statuses import status
 
 LATER_S = 1000.0
 

@@ -18,7 +18,16 @@ from managers.report.status import JobActivity, StatusInputs, build_node_status
 from managers.state.commands import Assign, Complete, Join, Release, Start
 from managers.state.records.tasks import GateOptions, TrainingTask
 from ringrift_core.config.schema import Settings
-from tests.commanded import GAME, NODE, StateBuilder, digest, selfplay, single_node, training, training_outcome
+from tests.support.builders.cluster_state import (
+    GAME,
+    NODE,
+    StateBuilder,
+    digest,
+    selfplay,
+    single_node,
+    training,
+    training_outcome,
+)
 from tests.unit.managers.cluster.test_membership import led_by
 from tests.unit.managers.test_pipeline import pipeline_of
 

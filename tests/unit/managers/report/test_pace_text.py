@@ -2,8 +2,8 @@
 
 from managers.deciders.learning.pace import LearningPace
 from managers.report.status_explanations import describe_learning_pace
-from tests.commanded import GAME
-from tests.game_settings import build_settings
+from tests.support.builders.cluster_state import GAME
+from tests.support.builders.settings import build_settings
 from tests.unit.managers.deciders.test_learning_pace import LearningState, busy
 
 

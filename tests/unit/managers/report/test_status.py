@@ -37,7 +37,7 @@ from managers.state.records.members import LEADER
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.registry import ModelRegistry
-from tests.commanded import GAME, StateBuilder, digest, rollback, single_node
+from tests.support.builders.cluster_state import GAME, StateBuilder, digest, rollback, single_node
 
 SETTINGS = Settings(node=NodeSettings(node_id="here"))
 

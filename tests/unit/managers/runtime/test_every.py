@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from managers.runtime.every import every, next_tick_time
 from ringrift_core.errors import RulesError
-from tests.virtual_time import run_virtual
+from tests.support.system.virtual_time import run_virtual
 
 
 def runs_of(until_s: float, body: Callable[[], Awaitable[None]] | None = None, **options) -> list[float]:

@@ -8,7 +8,7 @@ import pytest
 from managers.machine.driver_diagnosis import running_version
 from managers.machine.gpu_monitor import FORGET_S, PERIOD_S, GpuInventory, GpuMonitor, GpuUse, describe_idle_gpus
 from managers.machine.gpu_probe import RETRY_S, Gpu, GpuProbe, GpuSnapshot
-from tests.driver_files import OPEN, write_driver, write_files, write_nvml_library, write_pci_devices
+from tests.support.system.gpu_driver_files import OPEN, write_driver, write_files, write_nvml_library, write_pci_devices
 from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
 
 NO_DRIVER = pynvml.NVML_ERROR_DRIVER_NOT_LOADED

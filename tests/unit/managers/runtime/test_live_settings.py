@@ -11,7 +11,7 @@ from managers.runtime.live_settings import LiveSettings, list_cluster_games
 from managers.state.commands import Cancel, TakeRole
 from managers.state.records.members import LEADER
 from ringrift_core.config.loading import load_settings
-from tests.commanded import GAME, OTHER_GAME, A, StateBuilder, selfplay
+from tests.support.builders.cluster_state import GAME, OTHER_GAME, A, StateBuilder, selfplay
 
 
 @pytest.fixture

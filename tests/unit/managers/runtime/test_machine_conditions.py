@@ -12,7 +12,7 @@ from managers.machine.throttling import ConditionStartTimes, find_throttling
 from managers.runtime.condition import Condition, ConditionType
 from managers.runtime.unschedulable import DISK_PRESSURE, unschedulable_condition
 from ringrift_core.system.cpu_throttling import HEAT_FILE, MEASURE_S, CpuThrottling, ThrottlingMeter
-from tests.cgroup_files import write_cgroups
+from tests.support.system.cgroup_files import write_cgroups
 from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
 
 POWER, HOT = pynvml.nvmlClocksEventReasonSwPowerCap, pynvml.nvmlClocksEventReasonHwThermalSlowdown

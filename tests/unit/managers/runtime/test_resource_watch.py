@@ -9,7 +9,7 @@ import pytest
 from managers.cluster.self_report import OwnMemberFields, build_join_command
 from managers.machine.resource_monitor import ResourceMonitor, check_min_memory
 from ringrift_core.system.capacity import UsableMemory
-from tests.game_settings import build_settings
+from tests.support.builders.settings import build_settings
 
 Disk = namedtuple("Disk", "total used free")
 

@@ -9,7 +9,7 @@ import pytest
 from managers.runtime.service import Beat, RestartBudget, Service, ServiceState, ServiceStatus, sort_by_dependency
 from managers.runtime.supervisor import ServiceFailedError, Supervisor
 from ringrift_core.errors import RulesError
-from tests.virtual_time import run_virtual
+from tests.support.system.virtual_time import run_virtual
 
 PLAIN = RestartBudget(restarts_max=3, window_s=100, first_s=1, delay_max_s=10, jitter=0, cooldown_s=500)
 

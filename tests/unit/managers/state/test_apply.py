@@ -14,7 +14,16 @@ from managers.state.records.tasks import GateOptions
 from managers.state.reducers import apply as reducer
 from managers.state.reducers.apply import WorkingState, apply, derive_seed
 from managers.state.refusal import CommandRefused, RefusalCode
-from tests.commanded import GAME, START, StateBuilder, digest, promotion, selfplay, training, training_outcome
+from tests.support.builders.cluster_state import (
+    GAME,
+    START,
+    StateBuilder,
+    digest,
+    promotion,
+    selfplay,
+    training,
+    training_outcome,
+)
 
 HALT = asked.HaltAll(by="me", reason="smoke")
 RESUME = asked.ResumeAll(by="me")

@@ -13,7 +13,7 @@ from managers.state.records.learners import DataCount, Learner
 from managers.state.records.tasks import GauntletOutcome
 from p2p.auth.command_rights import RIGHTS
 from p2p.membership.liveness.heartbeat import HeartbeatResponse
-from tests.commanded import GAME, StateBuilder, digest, gauntlet_outcome, training_outcome
+from tests.support.builders.cluster_state import GAME, StateBuilder, digest, gauntlet_outcome, training_outcome
 
 REAL = Join(node="w", session=1_790_000_000_000, cores=4096, gpus=16, memory_bytes=1 << 42)
 

@@ -5,7 +5,7 @@ import pytest
 from managers.state import commands as asked
 from managers.state.records.learners import CanaryJobGames
 from managers.state.records.tasks import CanaryBlocks, CanaryOutcome
-from tests.commanded import (
+from tests.support.builders.cluster_state import (
     GAME,
     GAME_OF_THREE,
     START,

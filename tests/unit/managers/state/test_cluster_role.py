@@ -6,7 +6,7 @@ from managers.state.commands import TakeRole
 from managers.state.exclusive_role import LEASE_S, RENEW_BEFORE_S, ExclusiveRole
 from managers.state.records.members import DISTILLATION_LEADER
 from ringrift_core.errors import StorageError
-from tests.commanded import StateBuilder
+from tests.support.builders.cluster_state import StateBuilder
 
 
 class Nodes(StateBuilder):

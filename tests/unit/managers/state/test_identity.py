@@ -29,7 +29,7 @@ from p2p.auth.cluster_tokens import is_valid_view_token, make_view_token
 from p2p.auth.command_rights import authorize_command
 from p2p.auth.member_keys import MemberKeys
 from p2p.backup.restore import build_new_cluster_state
-from tests.commanded import GAME, StateBuilder
+from tests.support.builders.cluster_state import GAME, StateBuilder
 
 SESSION = 1_800_000_000_000
 RENTED, INVITED, INVITED_BY_0_2 = "guest.1000000a", "guest.0000000b", "guest.6154e44b"

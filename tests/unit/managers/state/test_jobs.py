@@ -7,7 +7,7 @@ from managers.state.cluster_state import TransitionKind
 from managers.state.records import jobs as queue
 from managers.state.records.jobs import JobStatus
 from managers.state.records.tasks import GateOptions
-from tests.commanded import (
+from tests.support.builders.cluster_state import (
     GAME,
     GAME_OF_THREE,
     START,

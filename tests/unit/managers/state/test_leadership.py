@@ -7,7 +7,7 @@ import pytest
 from managers.state import commands as asked
 from managers.state.cluster_state import ClusterState
 from managers.state.leadership import LEASE_S, Leadership
-from tests.commanded import StateBuilder
+from tests.support.builders.cluster_state import StateBuilder
 
 
 @dataclass

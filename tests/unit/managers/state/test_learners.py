@@ -10,7 +10,7 @@ from managers.state.records.base import TEXT_MAX
 from managers.state.records.learners import ChampionBaseline, DataCount, NetStatus
 from managers.state.records.tasks import GateOptions, GauntletTask
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate
-from tests.commanded import (
+from tests.support.builders.cluster_state import (
     GAME,
     GAME_OF_THREE,
     START,

@@ -27,7 +27,8 @@ from managers.state.records.tasks import (
     TrialTask,
 )
 from ringrift_core.errors import StorageError
-from tests.commanded import (
+from tests.property.state_model.plain_experiments import DESIGN, PLAN
+from tests.support.builders.cluster_state import (
     GAME,
     GAME_OF_THREE,
     OTHER_GAME,
@@ -44,8 +45,7 @@ from tests.commanded import (
     training,
     training_outcome,
 )
-from tests.property.state_model.plain_experiments import DESIGN, PLAN
-from tests.run_history import train_with_curve
+from tests.support.builders.run_history import train_with_curve
 
 MACHINE = StateMachine()
 BODY = asked.ReportDataCount(game=GAME, node="n1", count=DataCount(games=1))

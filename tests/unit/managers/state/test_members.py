@@ -6,7 +6,7 @@ from pydantic import ValidationError
 from managers.state import commands as asked
 from managers.state.cluster_state import TransitionKind
 from managers.state.records import members as people
-from tests.commanded import START, StateBuilder, selfplay, selfplay_outcome
+from tests.support.builders.cluster_state import START, StateBuilder, selfplay, selfplay_outcome
 
 KEY, OTHER_KEY = "A" * 43, "B" * 42 + "A"
 

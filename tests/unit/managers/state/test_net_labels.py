@@ -10,7 +10,7 @@ from managers.state.records.net_labels import choose_free_name, normalize_name
 from managers.state.records.tasks import GateOptions
 from p2p.exchange.retention.net_eviction import unneeded_nets
 from ringrift_core.errors import RulesError
-from tests.commanded import GAME, StateBuilder, add_net_command, digest, gauntlet_outcome
+from tests.support.builders.cluster_state import GAME, StateBuilder, add_net_command, digest, gauntlet_outcome
 
 
 def add_named(cluster, number, name):

@@ -4,7 +4,7 @@ import pytest
 
 from managers.state.commands import Complete, Enqueue, Fail
 from managers.state.records.jobs import JobStatus
-from tests.commanded import gauntlet_outcome
+from tests.support.builders.cluster_state import gauntlet_outcome
 from tests.unit.managers.splitting import PLAYED, SplitGauntletState
 
 

@@ -13,7 +13,7 @@ from managers.state.machine import StateMachine
 from managers.state.ports import BusyError
 from managers.state.proposer import PAUSE_FIRST_S, PAUSE_MAX_S, PROPOSE_S, Proposer
 from ringrift_core.errors import RulesError, StorageError
-from tests.virtual_time import run_virtual
+from tests.support.system.virtual_time import run_virtual
 
 HALT = HaltAll(by="me", reason="smoke")
 RESUME = ResumeAll(by="me")

@@ -6,7 +6,7 @@ import pytest
 
 from managers.state.codec import decode_state, encode_state
 from managers.state.commands import Enqueue, FinalizeUpgrade, encode
-from tests.commanded import StateBuilder, training
+from tests.support.builders.cluster_state import StateBuilder, training
 
 CONTEST = training().model_copy(update={"size": "nano", "rival_size": "micro"})
 JOINED = training().model_copy(update={"size": "nano or micro"})

@@ -8,7 +8,7 @@ from managers.state.commands import FinalizeUpgrade
 from managers.state.records.ratings import search_adjusted_elo
 from managers.state.records.tasks import AgentRating
 from ringrift_core.config.schema import Settings
-from tests.commanded import GAME, A, B, C, StateBuilder, canary_outcome, gauntlet_outcome
+from tests.support.builders.cluster_state import GAME, A, B, C, StateBuilder, canary_outcome, gauntlet_outcome
 
 
 @pytest.fixture

@@ -2,7 +2,7 @@
 
 from managers.state.commands import ChangeSettings
 from managers.state.records.settings import HISTORY_MAX, KEYS_MAX, VALUES_BYTES_MAX
-from tests.commanded import StateBuilder
+from tests.support.builders.cluster_state import StateBuilder
 
 
 def change(expected, **values):

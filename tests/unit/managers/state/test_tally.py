@@ -3,7 +3,7 @@
 from managers.state.commands import Cancel, ExpireLeases, Fail
 from managers.state.records.jobs import LOSSES_MAX
 from managers.state.records.learners import Learner
-from tests.commanded import GAME, NODE, StateBuilder, digest, rollback, single_node
+from tests.support.builders.cluster_state import GAME, NODE, StateBuilder, digest, rollback, single_node
 
 
 def tally(loop: StateBuilder) -> dict[str, int]:

@@ -13,7 +13,7 @@ from managers.state.commands import Cancel, Drain
 from managers.state.reason_text import JOB_CAUSES, REFUSALS, job_reason
 from managers.state.records.jobs import JobEndCause
 from managers.state.refusal import CommandRefusal, RefusalCode
-from tests.commanded import StateBuilder
+from tests.support.builders.cluster_state import StateBuilder
 
 
 def test_every_code_has_a_text():

@@ -3,7 +3,7 @@
 import asyncio
 import socket
 
-from tests.guarded_node import guarded_node
+from tests.support.nodes.guarded_node import guarded_node
 
 
 def test_a_request_whose_client_has_left_is_not_logged_as_unauthorized(caplog):

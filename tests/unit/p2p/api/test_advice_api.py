@@ -14,8 +14,8 @@ from p2p.api.public import status as advice_api
 from p2p.api.public.status import advice_handlers, merge_advice
 from p2p.transport.server.error_responses import Handler, RequestError
 from p2p.transport.server.json_io import raw_json_response
-from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client
-from tests.prepared_status import game_status, status
+from tests.support.builders.statuses import game_status, status
+from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
 from tests.unit.managers.deciders.test_child_jobs import SharedRun
 
 

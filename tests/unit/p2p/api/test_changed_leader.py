@@ -28,8 +28,8 @@ from p2p.transport.server.error_responses import RequestError, error_middleware
 from ringrift_core.config.schema import Settings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.net_admission import admit_net
-from tests.commanded import KEY, START
-from tests.lone_node import build_facade, lone_pipeline
+from tests.support.builders.cluster_state import KEY, START
+from tests.support.nodes.lone_node import build_facade, lone_pipeline
 from tests.unit.managers.verdicts import WEAK, Consensus, GauntletState, umpire
 from tests.unit.registry.nets import NOW, SavedNet, saved_net
 

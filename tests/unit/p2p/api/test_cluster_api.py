@@ -11,8 +11,8 @@ from managers.state.commands import Drain, Fail, HaltAll, Join
 from p2p.api.public.elo_and_config import ResultCache
 from ringrift_core.config.catalog import all_settings
 from ringrift_core.registry.net_admission import admit_net
-from tests.commanded import GAME, KEY, NODE, digest, rollback, single_node
-from tests.http_door import SETTINGS, Client, FakeFacade, build_server_parts, run_with_client
+from tests.support.builders.cluster_state import GAME, KEY, NODE, digest, rollback, single_node
+from tests.support.nodes.fake_facade import SETTINGS, Client, FakeFacade, build_server_parts, run_with_client
 from tests.unit.registry.nets import NOW, family
 
 

@@ -19,7 +19,7 @@ from p2p.consensus.nonvoter.replica import NonVoterConsensus, NonVoterTiming
 from p2p.consensus.nonvoter.watch_codec import COMPRESSED, SNAPSHOT, decode_response
 from p2p.consensus.nonvoter.watch_feed import WatchFeed
 from p2p.transport.client.signed_calls import CallRefusedError, SignedClient
-from tests.mesh_nodes import WALL, InProcessMesh
+from tests.support.nodes.in_process_mesh import WALL, InProcessMesh
 
 SOON_S = 10.0
 TIMING = NonVoterTiming(wait_s=2.0, interval_min_s=0.0, startup_s=SOON_S)

@@ -8,7 +8,7 @@ import re
 import tomllib
 
 from p2p.api.dashboard_api import FOLDER, dashboard_handlers, load_dashboard_files
-from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client
+from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
 from tests.tidy import ROOT
 
 BUDGET_BYTES = 150 << 10  # of all files, compressed

@@ -7,7 +7,7 @@ import pytest
 
 from managers.pipeline import Pipeline
 from managers.state.commands import FinalizeUpgrade
-from tests.commanded import GAME
+from tests.support.builders.cluster_state import GAME
 from tests.unit.p2p.api.test_promotion_api import Client, asked, get, post
 from tests.unit.registry.nets import SavedNet, family
 

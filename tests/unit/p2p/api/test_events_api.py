@@ -14,8 +14,8 @@ from p2p.auth.cluster_tokens import ClusterTokenVerifier, make_view_token
 from p2p.auth.credentials import Credentials, SecretToken
 from p2p.transport.server.acceptor import create_limited_runner
 from p2p.transport.server.connection_slots import ConnectionLimits
-from tests.commanded import NODE, StateBuilder
-from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client
+from tests.support.builders.cluster_state import NODE, StateBuilder
+from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
 from tests.unit.managers.events.test_event_journal import read_back
 
 STREAM = {"Accept": "text/event-stream"}

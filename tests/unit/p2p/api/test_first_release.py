@@ -11,7 +11,7 @@ from p2p.api.release_0_1_compat import drop_unknown_fields
 from p2p.client.node_http import NodeHttp
 from p2p.transport.client.local_node import request_json
 from p2p.transport.unix_socket import read_socket_record
-from tests.http_door import FakeFacade, build_server_parts, run_with_client
+from tests.support.nodes.fake_facade import FakeFacade, build_server_parts, run_with_client
 from tests.unit.p2p.client.test_attached import inside
 
 CLIENT = {"User-Agent": "ringrift-client"}

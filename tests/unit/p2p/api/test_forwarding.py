@@ -26,7 +26,7 @@ from p2p.transport.client.local_node import request_json
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.server.json_io import Handlers
 from p2p.transport.unix_socket import make_socket_path, write_socket_record
-from tests.guarded_node import bearer_header
+from tests.support.nodes.guarded_node import bearer_header
 
 ADMIN = "admin-token-of-a-test"
 CLUSTER = "cluster-token-of-a-test"

@@ -10,8 +10,8 @@ import pytest
 
 from ringrift_core.game import Game
 from ringrift_core.selfplay.shard import write_shard
-from tests.games_node import GamesClient, Json, games_node
-from tests.played_games import played_games, shard_metadata
+from tests.support.builders.played_games import played_games, shard_metadata
+from tests.support.nodes.games_node import GamesClient, Json, games_node
 
 AGAINST_HEURISTIC = [{"who": "person"}, {"who": "heuristic"}]
 

@@ -18,8 +18,8 @@ from ringrift_core.game import Game
 from ringrift_core.play.__main__ import PlayRequestHandler
 from ringrift_core.players.names import BUILT_IN_PLAYERS, HEURISTIC_V1_DIGEST
 from ringrift_core.selfplay.shard import write_shard
-from tests.mesh_nodes import InProcessMesh
-from tests.played_games import played_games, shard_metadata
+from tests.support.builders.played_games import played_games, shard_metadata
+from tests.support.nodes.in_process_mesh import InProcessMesh
 from tests.unit.jobs.test_gauntlet_job import quick, run_of
 
 HERE, THERE, GONE = "here", "there", "gone"

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from tests.guarded_node import GUEST, WORKER, guarded_node
+from tests.support.nodes.guarded_node import GUEST, WORKER, guarded_node
 
 
 @pytest.mark.parametrize("method", ["GET", "HEAD"])

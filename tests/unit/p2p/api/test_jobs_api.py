@@ -13,8 +13,8 @@ from managers.state.commands import Assign, Complete, Fail, Join, Start
 from managers.state.records.tasks import TrainingOutcome
 from p2p.api.public import logs
 from p2p.transport.client.signed_calls import CallRefusedError
-from tests.commanded import NODE, StateBuilder, digest, single_node
-from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client
+from tests.support.builders.cluster_state import NODE, StateBuilder, digest, single_node
+from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
 
 STREAM = {"Accept": "text/event-stream"}
 

@@ -22,7 +22,7 @@ from ringrift_core.config.rental_section import MachineRequest
 from ringrift_core.config.schema import GameConfigEntry
 from ringrift_core.jobs.spec import AnySpec, read_spec
 from ringrift_core.serving.schemas import MoveRequest
-from tests.games_node import games_node
+from tests.support.nodes.games_node import games_node
 
 USER_ROUTES = [route for route in ROUTES if not route.pattern.startswith(NODE_PATHS)]
 BODIES = dict.fromkeys(route.body for route in USER_ROUTES if route.body and route.body.model_fields)

@@ -13,9 +13,9 @@ from p2p.api.node_metrics import GAMES, PROBLEM_KINDS, ROLLBACK_TRIGGERS, RUN_OU
 from p2p.api.request_metrics import RequestCounts
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
-from tests.commanded import GAME, NODE, StateBuilder, digest, rollback, single_node
-from tests.prepared_status import game_status, node_row, status
-from tests.rented_fleet import MeteredFleet
+from tests.support.builders.cluster_state import GAME, NODE, StateBuilder, digest, rollback, single_node
+from tests.support.builders.rented_fleet import MeteredFleet
+from tests.support.builders.statuses import game_status, node_row, status
 from tests.unit.managers.report.test_advice import daemon, everything
 
 COUNTS = RequestCounts({("/health", "GET", "200"): 3}, {"wrong_token": 1}, 0.25)

@@ -5,8 +5,8 @@ from pathlib import Path
 from managers.state.records.jobs import JobTable
 from ringrift_core.evaluation.gate.gauntlet_result import write_gauntlet
 from ringrift_core.registry.net_admission import admit_net
-from tests.commanded import GAME, HEURISTIC, KEY, NETS, digest, rollback, single_node
-from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client
+from tests.support.builders.cluster_state import GAME, HEURISTIC, KEY, NETS, digest, rollback, single_node
+from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
 from tests.unit.managers.verdicts import WEAK, GauntletState
 from tests.unit.registry.nets import NOW, family
 

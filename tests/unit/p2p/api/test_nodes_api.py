@@ -12,8 +12,8 @@ from managers.state.commands import Drain, Join, TakeRole
 from managers.state.records.members import LEADER
 from p2p.api.public.nodes import NodeRowCache, mark_self_row
 from p2p.transport.client.signed_calls import CallRefusedError
-from tests.commanded import NODE, single_node
-from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client
+from tests.support.builders.cluster_state import NODE, single_node
+from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
 
 HOT = MachineReport(lacks=(MachineCondition(kind="heat", text="91 °C", value=91),))
 

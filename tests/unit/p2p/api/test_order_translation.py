@@ -22,8 +22,8 @@ from p2p.transport.server.error_responses import RequestError
 from ringrift_core.commands.net import export_net_file
 from ringrift_core.errors import RulesError
 from ringrift_core.game.config_key import ConfigKey
-from tests.commanded import GAME
-from tests.lone_node import build_facade
+from tests.support.builders.cluster_state import GAME
+from tests.support.nodes.lone_node import build_facade
 from tests.unit.p2p.api.test_promotion_api import HEX8, Client, asked, get, post
 from tests.unit.registry.nets import SavedNet, family
 

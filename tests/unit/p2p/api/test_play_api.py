@@ -8,7 +8,7 @@ from aiohttp.test_utils import make_mocked_request
 
 from p2p.api.public.play import PlayApi
 from ringrift_core.players.names import BUILT_IN_PLAYERS
-from tests.commanded import GAME, digest, single_node
+from tests.support.builders.cluster_state import GAME, digest, single_node
 
 
 def test_a_measured_rating_does_not_put_random_above_the_other_built_in_players(monkeypatch):

@@ -28,8 +28,8 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry.model_files import file_sha256
 from ringrift_core.registry.net_admission import admit_net
-from tests.commanded import GAME, KEY, START, add_net_command
-from tests.lone_node import build_facade, lone_pipeline
+from tests.support.builders.cluster_state import GAME, KEY, START, add_net_command
+from tests.support.nodes.lone_node import build_facade, lone_pipeline
 from tests.unit.registry.nets import NOW, SavedNet, family
 
 HEX8 = {"board_type": "hex8", "num_players": 2}

@@ -33,8 +33,8 @@ from p2p.transport.unix_socket import (
 )
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.errors import StorageError
-from tests.certificates import write_certificate
-from tests.http_door import FakeFacade, build_server_parts
+from tests.support.nodes.fake_facade import FakeFacade, build_server_parts
+from tests.support.system.certificates import write_certificate
 
 
 def node(folder: Path, **more: int) -> NodeSettings:

@@ -1,7 +1,7 @@
 """Who am I, and what may I do: asked by a page before it shows its buttons."""
 
 from p2p.auth.credentials import Credentials, SecretToken
-from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client
+from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
 
 ADMIN, CLUSTER = "admin-token-of-a-test", "cluster-token-of-a-test"
 TOKENS = Credentials(SecretToken(ADMIN, "a test"), SecretToken(CLUSTER, "a test"))

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from p2p.api.single_flight import SingleFlightCache
-from tests.virtual_time import run_virtual
+from tests.support.system.virtual_time import run_virtual
 
 
 def test_who_asks_the_same_within_a_moment_gets_the_same_answer():

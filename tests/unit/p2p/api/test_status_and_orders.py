@@ -13,8 +13,8 @@ from managers.state.commands import Join
 from p2p.api.routes import BODY_BYTES_MAX
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import RulesError, StorageError
-from tests.commanded import NODE, single_node
-from tests.http_door import Client, FakeFacade, build_server_parts, run_with_client
+from tests.support.builders.cluster_state import NODE, single_node
+from tests.support.nodes.fake_facade import Client, FakeFacade, build_server_parts, run_with_client
 
 
 def test_health_status_and_metrics_are_served():

@@ -13,8 +13,8 @@ from p2p.api.admin.manual_steps import training_handlers
 from p2p.api.server import build_route_defs
 from p2p.transport.server.error_responses import error_middleware
 from ringrift_core.config.schema import Settings
-from tests.lone_node import build_facade
-from tests.node_parts import unstarted_node
+from tests.support.nodes.lone_node import build_facade
+from tests.support.nodes.unstarted_node import unstarted_node
 
 HEX8 = {"board_type": "hex8", "num_players": 2}
 

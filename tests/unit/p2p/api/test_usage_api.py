@@ -12,7 +12,7 @@ from managers.cluster.usage_history import (
     unpack_sample,
 )
 from p2p.api.public.nodes import build_cluster_usage
-from tests.commanded import selfplay, single_node
+from tests.support.builders.cluster_state import selfplay, single_node
 
 DAY_S = 86_400
 

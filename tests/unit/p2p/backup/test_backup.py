@@ -18,12 +18,12 @@ from p2p.backup.writer import MissingChampionError, write_backup
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.selfplay.shard_manifest import PARTS_MAX
 from ringrift_core.selfplay.shard_merge import merge_folder
-from tests.commanded import digest, single_node
-from tests.exchange_files import GAME, NOON, write_fake_shard
-from tests.io_errors import unreadable
 from tests.soak.backups import count_games
-from tests.training_shards import games, shard
-from tests.typed import run_cli
+from tests.support.builders.cluster_state import digest, single_node
+from tests.support.builders.training_shards import games, shard
+from tests.support.nodes.file_holder import GAME, NOON, write_fake_shard
+from tests.support.system.cli_runner import run_cli
+from tests.support.system.io_errors import unreadable
 
 OLD_ID, NEW_ID = "cd" * 16, "ab" * 16
 NET = hashlib.sha256(b"net").hexdigest()

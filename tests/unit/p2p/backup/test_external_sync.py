@@ -15,8 +15,8 @@ from managers.state.exclusive_role import ExclusiveRole
 from managers.state.records.members import EXTERNAL_SYNC_LEADER
 from p2p.backup import scheduler
 from p2p.backup.scheduler import HOUR_S, MISSED_MAX, POSTPONED_MAX, RETRY_S, BackupScheduler
-from tests.commanded import StateBuilder
-from tests.io_errors import unreadable
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.system.io_errors import unreadable
 
 WRITER = 'printf x >> "$2/backup.json"'
 

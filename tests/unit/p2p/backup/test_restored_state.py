@@ -5,7 +5,7 @@ from managers.state.records.jobs import JobStatus
 from managers.state.records.learners import DataCount
 from managers.state.records.members import LEADER
 from p2p.backup.restore import build_new_cluster_state
-from tests.commanded import GAME, NODE, digest, single_node
+from tests.support.builders.cluster_state import GAME, NODE, digest, single_node
 
 NEW_ID = "ab" * 16
 

@@ -32,8 +32,8 @@ from p2p.client.health import get_health_check_orchestrator
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError, RulesError, StorageError
 from ringrift_core.registry import RollbackEvent, Trigger
-from tests.commanded import single_node
-from tests.recorded_node import RecordedNode
+from tests.support.builders.cluster_state import single_node
+from tests.support.nodes.recorded_node import RecordedNode
 
 A, B = "a" * 64, "b" * 64
 PASSED = PromotionResult(

@@ -20,8 +20,8 @@ from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError
 from ringrift_core.registry import RollbackThresholds
-from tests.commanded import NODE
-from tests.http_door import FakeFacade, build_server_parts
+from tests.support.builders.cluster_state import NODE
+from tests.support.nodes.fake_facade import FakeFacade, build_server_parts
 
 
 def inside(test: Callable[[FakeFacade], Awaitable[None]], folder: Path) -> None:

@@ -11,8 +11,8 @@ import pytest
 from p2p.client import BandwidthCoordinatedRsync, TransferPriority, get_bandwidth_manager
 from p2p.client.bandwidth import EXPIRY_S, PER_HOST_MAX, TRANSFERS_MAX, BandwidthManager
 from ringrift_core.errors import RulesError
-from tests.skips import SYSTEM_PACKAGES
-from tests.waiting import wait_until
+from tests.support.system.skips import SYSTEM_PACKAGES
+from tests.support.system.waiting import wait_until
 
 
 class Clock:

@@ -17,7 +17,7 @@ from p2p.client.events import RemoteRouter
 from p2p.client.node_http import NodeHttp
 from p2p.transport.client.errors import NodeUnreachable
 from ringrift_core.errors import RingriftError, RulesError
-from tests.recorded_node import RecordedNode
+from tests.support.nodes.recorded_node import RecordedNode
 
 EMPTY = {"events": [], "next": 7, "gap": False}
 

@@ -9,8 +9,8 @@ from p2p.client.node_http import NodeAnswer, NodeHttp, is_loopback_host, node_ht
 from p2p.transport.client.errors import NodeRefusal, NodeUnreachable
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.errors import RingriftError, RulesError
-from tests.certificates import write_certificate
-from tests.recorded_node import RecordedNode
+from tests.support.nodes.recorded_node import RecordedNode
+from tests.support.system.certificates import write_certificate
 
 VARIABLES = ("RINGRIFT_P2P_URL", "P2P_ORCHESTRATOR_URL", "RINGRIFT_COORDINATOR_URL", "RINGRIFT_ADMIN_TOKEN")
 

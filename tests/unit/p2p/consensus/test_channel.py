@@ -18,7 +18,8 @@ from p2p.consensus.process.secure_channel import (
     decode_hello,
     encode_hello,
 )
-from tests.channels import (
+from tests.support.nodes.guarded_node import CLUSTER, node_key
+from tests.support.nodes.voter_channels import (
     KEYS,
     A,
     B,
@@ -28,7 +29,6 @@ from tests.channels import (
     run_handshake,
     voter_identity,
 )
-from tests.guarded_node import CLUSTER, node_key
 
 FRAMES = (b"one", b"", b"x" * 1000, b"last")
 

@@ -24,7 +24,7 @@ from ringrift_core.nn.backends import cuda_devices
 from ringrift_core.nn.formats.checkpoint import load_checkpoint
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.selfplay.shard import write_shard
-from tests.played_games import played_games, shard_metadata
+from tests.support.builders.played_games import played_games, shard_metadata
 
 GAME, CPU = "hex8_2p", torch.device("cpu")
 

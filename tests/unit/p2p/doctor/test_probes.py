@@ -64,9 +64,9 @@ from p2p.transport.client.http_client import HttpClient
 from p2p.transport.tls.contexts import create_client_context
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
-from tests.certificates import write_certificate
-from tests.commanded import StateBuilder, single_node
-from tests.recorded_node import RecordedNode
+from tests.support.builders.cluster_state import StateBuilder, single_node
+from tests.support.nodes.recorded_node import RecordedNode
+from tests.support.system.certificates import write_certificate
 from tests.unit.managers.fake_nvml import FakeNvml
 from tests.unit.managers.report.test_status import sight
 

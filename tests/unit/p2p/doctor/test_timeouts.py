@@ -7,7 +7,7 @@ from p2p.transport.client.http_client import HttpClient
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RingriftError
-from tests.recorded_node import RecordedNode
+from tests.support.nodes.recorded_node import RecordedNode
 
 
 def test_a_slow_import_is_not_a_missing_package(tmp_path, monkeypatch):

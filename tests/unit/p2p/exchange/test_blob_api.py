@@ -16,8 +16,8 @@ from p2p.transport.server.acceptor import create_limited_runner
 from p2p.transport.server.connection_slots import ConnectionLimits
 from p2p.transport.server.error_responses import error_middleware
 from p2p.transport.server.refusal_log import RefusalLog
-from tests.exchange_files import GAME, FileHolder, random_content, write_fake_shard
-from tests.mesh_nodes import InProcessMesh
+from tests.support.nodes.file_holder import GAME, FileHolder, random_content, write_fake_shard
+from tests.support.nodes.in_process_mesh import InProcessMesh
 
 CONTENT = random_content(1.2)
 

@@ -10,7 +10,14 @@ from aiohttp.test_utils import make_mocked_request
 
 from p2p.exchange.messages import compute_root_digest
 from ringrift_core.blob_digest import CHUNK_BYTES, BlobRef, hash_file_chunks
-from tests.exchange_files import GAME, FileHolder, advancing_clock, build_catalogue, random_content, write_fake_shard
+from tests.support.nodes.file_holder import (
+    GAME,
+    FileHolder,
+    advancing_clock,
+    build_catalogue,
+    random_content,
+    write_fake_shard,
+)
 
 
 @pytest.fixture

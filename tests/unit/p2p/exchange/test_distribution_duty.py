@@ -5,8 +5,8 @@ from types import SimpleNamespace
 from managers.cluster.net_reports import PendingNetDownload
 from p2p.exchange.replication.model_replicator import DEADLINE_MIN_S, ChampionInstallMonitor
 from ringrift_core.config.schema import Settings
-from tests.commanded import A, StateBuilder
-from tests.lone_node import StubNode
+from tests.support.builders.cluster_state import A, StateBuilder
+from tests.support.nodes.lone_node import StubNode
 
 
 def test_download_is_reported_only_without_new_chunks():

@@ -11,9 +11,9 @@ from p2p.exchange.replication.drain_handover import DrainHandover
 from p2p.exchange.replication.placement import LiveNodes
 from p2p.exchange.transfer.parallel_download import FetchError
 from ringrift_core.config.schema import Settings
-from tests.commanded import StateBuilder
-from tests.lone_node import StubNode
-from tests.virtual_time import run_virtual
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.lone_node import StubNode
+from tests.support.system.virtual_time import run_virtual
 
 ALL = frozenset("abc")
 

@@ -14,9 +14,9 @@ from managers.runtime.redaction import redact_lines
 from managers.state.commands import Fail
 from p2p.file_services.log_shipper import FAILED_BYTES, TICK_S, LogShipper, rank_log_holders
 from p2p.transport.client.signed_calls import CallRefusedError
-from tests.commanded import NODE, selfplay, single_node
-from tests.http_door import FakeFacade, build_server_parts
-from tests.mesh_nodes import InProcessMesh
+from tests.support.builders.cluster_state import NODE, selfplay, single_node
+from tests.support.nodes.fake_facade import FakeFacade, build_server_parts
+from tests.support.nodes.in_process_mesh import InProcessMesh
 
 GUEST, STRANGER = "guest.a0000001", "guest.a0000002"
 SECRET = "a-value-that-only-the-guest-knows"

@@ -19,10 +19,10 @@ from ringrift_core.config.schema import Settings
 from ringrift_core.config.sections import ExchangeSettings
 from ringrift_core.registry import ModelRegistry, Stage
 from ringrift_core.storage import make_folder
-from tests.commanded import GAME, StateBuilder, digest, selfplay, single_node
-from tests.exchange_files import build_model_version
-from tests.large_nets import GAMES, HUGE_BYTES, RENTED, rented_cluster
-from tests.lone_node import StubNode
+from tests.support.builders.cluster_state import GAME, StateBuilder, digest, selfplay, single_node
+from tests.support.builders.large_nets import GAMES, HUGE_BYTES, RENTED, rented_cluster
+from tests.support.nodes.file_holder import build_model_version
+from tests.support.nodes.lone_node import StubNode
 
 MB = 1_000_000
 

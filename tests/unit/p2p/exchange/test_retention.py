@@ -16,9 +16,9 @@ from p2p.exchange.retention import shard_retention
 from p2p.exchange.retention.shard_retention import ShardRetention, find_expired_shards
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
-from tests.commanded import single_node
-from tests.exchange_files import GAME, random_content, write_fake_shard
-from tests.lone_node import StubNode
+from tests.support.builders.cluster_state import single_node
+from tests.support.nodes.file_holder import GAME, random_content, write_fake_shard
+from tests.support.nodes.lone_node import StubNode
 
 ROWS = 100_000  # of a shard; a window has 250,000 at least
 

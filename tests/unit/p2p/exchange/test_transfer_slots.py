@@ -7,7 +7,7 @@ import pytest
 from managers.files.file_ref import FileKind
 from p2p.exchange.transfer import bandwidth as module
 from p2p.exchange.transfer.bandwidth import TransferSlots
-from tests.virtual_time import run_virtual
+from tests.support.system.virtual_time import run_virtual
 
 
 def test_a_net_overtakes_the_shards_that_wait():

@@ -12,7 +12,7 @@ from p2p.local_cluster.plan import plan_nodes
 from p2p.local_cluster.runner import LocalCluster, LocalClusterResult, LocalClusterSpec
 from p2p.node.shutdown_signals import ShutdownState
 from ringrift_core.config.node_section import NodeSettings
-from tests.virtual_time import run_virtual
+from tests.support.system.virtual_time import run_virtual
 
 MINUTES = 60.0
 

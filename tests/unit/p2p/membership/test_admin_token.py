@@ -8,8 +8,8 @@ from p2p.auth.cluster_tokens import ClusterTokenVerifier
 from p2p.auth.credentials import Credentials, SecretToken
 from p2p.auth.principals import Principal
 from p2p.membership.admin_token_sync import AdminTokenSync
-from tests.commanded import StateBuilder
-from tests.lone_node import StubNode
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.lone_node import StubNode
 
 OLD, NEW, OTHER = "old-admin-token-of-a-test", "new-admin-token-of-a-test", "token-of-another-machine"
 

@@ -12,8 +12,8 @@ from p2p.auth.node_key import NodeKey
 from p2p.auth.refusal import Refusal
 from p2p.membership.join.admission import PEER_RATE, JoinRefusedError, JoinRequest, JoinResponse, sign_join_request
 from p2p.membership.join.bootstrap import NodeContact
-from tests.admitting import build_admission
-from tests.commanded import StateBuilder
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.admission import build_admission
 
 WALL = 1_700_000_000.0
 KEY, OTHER = NodeKey(b"k" * 32), NodeKey(b"o" * 32)

@@ -14,7 +14,7 @@ from p2p.membership.liveness.event_broadcast import EVENTS_PER_NODE_MAX, EventBr
 from p2p.membership.liveness.event_signing import BroadcastEvent, EventSigner
 from p2p.transport.client.signed_calls import UnreachableError
 from ringrift_core.errors import RulesError
-from tests.mesh_nodes import WALL, InProcessMesh, node_key
+from tests.support.nodes.in_process_mesh import WALL, InProcessMesh, node_key
 
 ENDLESS = 10.0**17  # seconds: no browser can show this date
 

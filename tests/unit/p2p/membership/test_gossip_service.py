@@ -16,8 +16,8 @@ from p2p.gossip.timing_profile import LAN
 from p2p.membership.liveness.event_broadcast import EventBroadcaster
 from p2p.membership.liveness.event_signing import EventSigner
 from p2p.membership.liveness.gossip_service import GossipService, dial_probability
-from tests import waiting
-from tests.mesh_nodes import InProcessMesh, node_key
+from tests.support.nodes.in_process_mesh import InProcessMesh, node_key
+from tests.support.system import waiting
 
 QUICK = replace(LAN, probe_interval_s=0.1, timeout_min_s=0.3, timeout_max_s=0.3, indirect_s=0.1, gossip_interval_s=0.01)
 NAMES = ("a", "b", "c", "d")

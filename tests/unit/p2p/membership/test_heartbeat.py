@@ -22,10 +22,10 @@ from managers.state.records.settings import ClusterSettings
 from p2p.api.peer.heartbeat_and_gossip import heartbeat_handlers
 from p2p.membership.liveness.heartbeat import BAD_BODY, PATH, Clocks, HeartbeatResponse, HeartbeatSender, HeartbeatTimes
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
-from tests.lone_node import StubNode
-from tests.mesh_nodes import WALL, InProcessMesh
+from tests.support.nodes.in_process_mesh import WALL, InProcessMesh
+from tests.support.nodes.lone_node import StubNode
+from tests.support.system.virtual_time import run_virtual
 from tests.unit.p2p.membership.released_forms import ReleasedReport, ReleasedResponse
-from tests.virtual_time import run_virtual
 
 SOON_S = 10.0
 GPU = GpuReport(

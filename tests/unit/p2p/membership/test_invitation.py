@@ -22,7 +22,7 @@ from p2p.membership.repair.stopped_node import (
 )
 from p2p.transport.tls.pin_file import load_pins, save_pins
 from ringrift_core.errors import RingriftError
-from tests.commanded import StateBuilder
+from tests.support.builders.cluster_state import StateBuilder
 
 ID = "c" * 32
 CONTACT = NodeContact(node="a", address="198.51.100.7:8770")

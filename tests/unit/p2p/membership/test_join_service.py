@@ -24,10 +24,10 @@ from p2p.membership.join.bootstrap import (
 from p2p.membership.join.peer_client import PeerError
 from p2p.membership.join.service import RETRY_AFTER_FAILURE_S, JoiningNode, JoinService
 from ringrift_core.errors import StorageError
-from tests.admitting import build_admission
-from tests.commanded import StateBuilder
-from tests.mesh_nodes import node_key
-from tests.virtual_time import run_virtual
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.admission import build_admission
+from tests.support.nodes.in_process_mesh import node_key
+from tests.support.system.virtual_time import run_virtual
 
 WALL = 1_700_000_000.0
 TIMING = BootstrapTiming(round_s=0.5)

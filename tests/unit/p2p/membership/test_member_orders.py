@@ -17,7 +17,7 @@ from managers.state.records.members import LEADER
 from p2p.membership.member_admin import MemberAdmin, MemberResponse
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from p2p.transport.server.error_responses import RequestError
-from tests.commanded import GAME, StateBuilder, training, training_outcome
+from tests.support.builders.cluster_state import GAME, StateBuilder, training, training_outcome
 
 T = TypeVar("T")
 FILE = FileRef(kind="net", game=GAME, sha256="a" * 64, size_bytes=2_000_000, chunks="a" * 64, at=1, own=True)

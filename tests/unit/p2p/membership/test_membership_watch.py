@@ -9,7 +9,7 @@ from managers.state.cluster_state import ClusterState
 from managers.state.commands import Leave, SetVoters
 from p2p.membership.liveness.removal_detector import MembershipStatus, RemovalDetector
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
-from tests.commanded import StateBuilder
+from tests.support.builders.cluster_state import StateBuilder
 
 HOUR_S = 3600.0
 UNKNOWN = "unknown_sender"

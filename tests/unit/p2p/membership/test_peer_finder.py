@@ -7,8 +7,8 @@ from p2p.membership.addresses.moved_voters import MovedVoterFinder
 from p2p.membership.addresses.reachability import KeyProof, KeyProofRequest, sign_key_proof
 from p2p.membership.join.peer_client import PeerError
 from p2p.node.voter_reconciler import build_raft_peers
-from tests.commanded import StateBuilder
-from tests.mesh_nodes import node_key
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.in_process_mesh import node_key
 
 PEERS = ("x:8770", "y:8770", "b:8770", "down:8770")
 THERE = {"x:8770": "b", "y:8770": "stranger", "b:8770": "b"}

@@ -19,7 +19,7 @@ from p2p.membership.addresses.reachability import (
     sign_key_proof,
 )
 from p2p.membership.join.peer_client import PeerError
-from tests.mesh_nodes import node_key
+from tests.support.nodes.in_process_mesh import node_key
 
 NONCE = KeyProofRequest(nonce="ab" * 16)
 KEY = node_key("a").text

@@ -36,7 +36,7 @@ from p2p.membership.repair.quorum_recovery import LOST, SEQ_LEAP, prepare_recove
 from p2p.membership.repair.stopped_node import NAME_FACT, NON_VOTER_FACT, read_node_facts, write_node_facts
 from p2p.node.data_folder import ConsensusMode, detect_consensus_mode
 from ringrift_core.errors import RingriftError, StorageError
-from tests.commanded import GAME, StateBuilder, digest
+from tests.support.builders.cluster_state import GAME, StateBuilder, digest
 
 OLD = "0" * 32
 AT = datetime(2026, 1, 31, 12, 0, 5, tzinfo=UTC)

@@ -13,7 +13,7 @@ from p2p.membership.join.bootstrap import NodeContact
 from p2p.membership.voters.demotion_detector import LEADERLESS_S, PAUSE_S, DemotionDetector, proves_demotion
 from p2p.membership.voters.reports import VoterReport, merge_voter_reports
 from p2p.transport.client.signed_calls import UnreachableError
-from tests.commanded import StateBuilder
+from tests.support.builders.cluster_state import StateBuilder
 
 OLD = "0" * 32
 

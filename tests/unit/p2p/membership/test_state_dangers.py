@@ -8,7 +8,7 @@ from managers.state.records.members import LEADER
 from p2p.auth.cluster_tokens import make_view_token
 from p2p.membership.voters import state_risks as state_dangers_module
 from p2p.membership.voters.state_risks import check_state_limits, find_state_risks
-from tests.commanded import GAME, StateBuilder
+from tests.support.builders.cluster_state import GAME, StateBuilder
 
 
 def cluster_of(nodes: str, *, voters: str = "", spot: str = "", hidden: str = "") -> StateBuilder:

@@ -11,7 +11,7 @@ from p2p.membership.addresses.clone_check import ADDRESSES_FACT, last_run_addres
 from p2p.membership.addresses.reachability import DialBackService
 from p2p.membership.join.peer_client import KeyProofClient
 from ringrift_core.errors import RingriftError
-from tests.mesh_nodes import InProcessMesh, node_key
+from tests.support.nodes.in_process_mesh import InProcessMesh, node_key
 from tests.unit.p2p.membership.test_reach import KEY, Network
 
 

@@ -16,7 +16,7 @@ from p2p.membership import upgrade
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from p2p.transport.server.error_responses import RequestError
 from ringrift_core.errors import RingriftError
-from tests.commanded import StateBuilder
+from tests.support.builders.cluster_state import StateBuilder
 
 
 def build_cluster(*nodes):

@@ -9,8 +9,8 @@ from p2p.membership.addresses.monitor import FAILURES_NEEDED, HEALTHY_SKIPS, Add
 from p2p.membership.addresses.reachability import DialBackRequest, DialBackResponse
 from p2p.transport.client.signed_calls import CallRefusedError, UnreachableError
 from ringrift_core.config.node_section import NodeSettings
-from tests.commanded import StateBuilder
-from tests.mesh_nodes import node_key
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.in_process_mesh import node_key
 
 OLD, NEW = "10.0.0.1:8770", "10.0.0.9:8770"
 

@@ -16,8 +16,8 @@ from p2p.auth.address_verifier import PAUSE_MAX_S, TRIES_MAX, AddressVerifier
 from p2p.membership.addresses.reachability import DialBackService, is_member_at_address
 from p2p.membership.join.peer_client import KeyProofClient
 from p2p.transport.client.signed_calls import CallerIdentity, SignedClient, UnreachableError
-from tests.commanded import origin_from_name
-from tests.mesh_nodes import CLUSTER, WALL, InProcessMesh, node_key
+from tests.support.builders.cluster_state import origin_from_name
+from tests.support.nodes.in_process_mesh import CLUSTER, WALL, InProcessMesh, node_key
 
 GUEST = "guest.0123abcd"
 HOUR_S = 3600

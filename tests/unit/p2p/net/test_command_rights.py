@@ -27,7 +27,7 @@ from managers.state.records.learners import DataCount
 from managers.state.records.members import LEADER, RENTER
 from p2p.auth.command_rights import RIGHTS, authorize_command
 from p2p.auth.refusal import Refusal
-from tests.commanded import GAME, StateBuilder, selfplay, selfplay_outcome
+from tests.support.builders.cluster_state import GAME, StateBuilder, selfplay, selfplay_outcome
 
 NOW = 1000.0
 COUNT = DataCount(games=1, rows=1, evaluations=1)

@@ -24,9 +24,9 @@ from p2p.transport.server.connection_slots import ConnectionLimits
 from p2p.transport.server.error_responses import error_middleware
 from p2p.transport.server.refusal_log import RefusalLog
 from p2p.transport.tls.contexts import create_server_context
-from tests.certificates import write_certificate
-from tests.guarded_node import ADMIN_TOKEN, LIMITS, GuardedNode, build_credentials, guarded_node
-from tests.slow_reader import read_slowly
+from tests.support.nodes.guarded_node import ADMIN_TOKEN, LIMITS, GuardedNode, build_credentials, guarded_node
+from tests.support.system.certificates import write_certificate
+from tests.support.system.slow_reader import read_slowly
 
 LIMIT = ClientTimeout(total=20)
 

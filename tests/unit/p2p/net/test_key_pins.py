@@ -18,8 +18,8 @@ from p2p.transport.tls.key_pins import KeyPin, create_node_key_context
 from p2p.transport.tls.pin_file import PINS_NAME, load_pins
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.errors import StorageError
-from tests.certificates import write_certificate
-from tests.mesh_nodes import WALL, InProcessMesh, node_key
+from tests.support.nodes.in_process_mesh import WALL, InProcessMesh, node_key
+from tests.support.system.certificates import write_certificate
 from tests.unit.p2p.net.test_relay import RelayNetwork, three
 
 

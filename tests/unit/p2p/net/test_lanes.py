@@ -23,8 +23,8 @@ from p2p.transport.relay_server import STREAMS_PER_NODE_MAX, find_rented_relays
 from p2p.transport.server.connection_slots import ConnectionLimits, ConnectionSlot, ConnectionSlots
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
-from tests.mesh_nodes import CLUSTER, WALL, InProcessMesh, node_key
-from tests.node_parts import unstarted_node
+from tests.support.nodes.in_process_mesh import CLUSTER, WALL, InProcessMesh, node_key
+from tests.support.nodes.unstarted_node import unstarted_node
 from tests.unit.p2p.net.test_relay import HANDLERS, WAIT_S, RelayNetwork, pair, park, until, working
 
 HIDDEN, RENTED, INVITED = "guest.aaaaaaaa", "guest.bbbbbbbb", "guest.00cccccc"

@@ -20,7 +20,7 @@ from p2p.transport.client.signed_calls import (
     UnreachableError,
 )
 from p2p.transport.server.error_responses import Handler
-from tests.mesh_nodes import WALL, InProcessMesh
+from tests.support.nodes.in_process_mesh import WALL, InProcessMesh
 
 NOBODY = "127.0.0.1:1"  # a port that nobody listens at
 

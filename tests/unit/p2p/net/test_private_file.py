@@ -16,7 +16,7 @@ from p2p.transport.unix_socket import ensure_private_folder
 from ringrift_core.config.environment import ConfigError, fallback_cache_dir
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
-from tests.certificates import mount_secret
+from tests.support.system.certificates import mount_secret
 
 TOKEN = "example-token-0123456789"
 

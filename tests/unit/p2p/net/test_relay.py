@@ -28,9 +28,9 @@ from p2p.transport.server.acceptor import ConnectionAcceptor, create_limited_run
 from p2p.transport.server.connection_slots import ConnectionLimits
 from p2p.transport.server.error_responses import Handler, RequestError
 from p2p.transport.tls.contexts import RelayedNodeVerifier, create_client_context, create_server_context
-from tests import waiting
-from tests.certificates import write_certificate
-from tests.mesh_nodes import CLUSTER, InProcessMesh, node_key
+from tests.support.nodes.in_process_mesh import CLUSTER, InProcessMesh, node_key
+from tests.support.system import waiting
+from tests.support.system.certificates import write_certificate
 
 WAIT_S = 20.0
 LIMITS = ConnectionLimits()

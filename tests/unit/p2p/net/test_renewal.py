@@ -23,8 +23,8 @@ from p2p.transport.tls.certificate_files import ReloadingTlsContexts
 from p2p.transport.tls.key_pins import SERVER_NAME, unverified_tls_context
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
-from tests.certificates import IssuedCertificate, mount_secret
-from tests.commanded import StateBuilder
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.system.certificates import IssuedCertificate, mount_secret
 
 OLD, NEW = "old-token-0123456789", "new-token-0123456789"
 

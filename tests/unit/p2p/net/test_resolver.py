@@ -17,8 +17,8 @@ from p2p.transport.client.http_client import HttpClient
 from p2p.transport.client.signed_calls import UnreachableError
 from p2p.transport.path_mtu import connect_with_safe_mss
 from ringrift_core.config.node_section import NodeSettings
-from tests.mesh_nodes import InProcessMesh
-from tests.waiting import until
+from tests.support.nodes.in_process_mesh import InProcessMesh
+from tests.support.system.waiting import until
 
 
 class FakeDns:

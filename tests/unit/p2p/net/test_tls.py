@@ -8,7 +8,7 @@ import pytest
 from p2p.transport.tls.contexts import create_server_context, plain_http_warning
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.loading import load_settings
-from tests.certificates import write_certificate
+from tests.support.system.certificates import write_certificate
 
 
 def test_a_context_takes_modern_tls_only(tmp_path: Path):

@@ -14,8 +14,8 @@ from p2p.membership.join.foreign_peers import ForeignPeerMonitor
 from p2p.membership.join.peer_client import PeerError, PreJoinClient
 from p2p.transport.client.failure_reasons import TLS_ERROR_CODES
 from p2p.transport.tls.contexts import create_client_context, create_server_context
-from tests.certificates import write_certificate
-from tests.guarded_node import guarded_node
+from tests.support.nodes.guarded_node import guarded_node
+from tests.support.system.certificates import write_certificate
 
 URL_ADVICE = "use https:// in the URL"
 ALL_OR_NONE = "set --tls-cert and --tls-key on all nodes in the cluster, or on none"

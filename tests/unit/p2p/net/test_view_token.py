@@ -8,8 +8,8 @@ from p2p.api.routes import ROUTES
 from p2p.auth.cluster_tokens import VIEW_TOKEN_PREFIX, ClusterTokenVerifier, is_valid_view_token, make_view_token
 from p2p.auth.principals import Principal
 from p2p.transport.server.connection_slots import ConnectionLimits
-from tests.commanded import StateBuilder
-from tests.guarded_node import bearer_header, build_credentials, guarded_node
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.guarded_node import bearer_header, build_credentials, guarded_node
 
 FAR = {"Via": "1.1 x"}  # as from another machine
 

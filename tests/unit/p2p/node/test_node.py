@@ -19,7 +19,7 @@ from p2p.node.running import running_node
 from p2p.node.shutdown_signals import ShutdownState, preemption_signals
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
-from tests.commanded import GAME, digest, rollback, single_node
+from tests.support.builders.cluster_state import GAME, digest, rollback, single_node
 
 
 class FakeDisplay:

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from p2p.gossip.member_record import MemberHealth, NodeMetadata
 from p2p.membership.liveness.heartbeat import HeartbeatTimes
 from p2p.node.monitoring.self_report import SelfReporter
-from tests.commanded import StateBuilder
+from tests.support.builders.cluster_state import StateBuilder
 from tests.unit.managers.test_pipeline import FULL, pipeline_of
 
 ROOT = "ab" * 32

@@ -15,8 +15,8 @@ from p2p.node.settings_sync import SettingsSync
 from ringrift_core.config.cluster_patch import explicit_values
 from ringrift_core.config.loading import load_settings
 from ringrift_core.errors import StorageError
-from tests.commanded import StateBuilder
-from tests.lone_node import StubNode
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.lone_node import StubNode
 
 STEPS = "training.steps"
 

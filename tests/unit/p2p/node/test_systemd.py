@@ -11,8 +11,8 @@ from managers.report.status import StatusInputs, build_node_status
 from p2p.node.display import NullDisplay
 from p2p.node.systemd import report_to_systemd
 from ringrift_core.config.schema import Settings
-from tests.commanded import GAME, single_node
-from tests.virtual_time import run_virtual
+from tests.support.builders.cluster_state import GAME, single_node
+from tests.support.system.virtual_time import run_virtual
 
 
 @pytest.fixture

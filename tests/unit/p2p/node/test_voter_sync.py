@@ -21,7 +21,7 @@ from p2p.consensus.raft_consensus import RaftConsensus
 from p2p.membership.repair.stopped_node import NON_VOTER_FACT
 from p2p.node.voter_reconciler import VoterReconciler, build_raft_peers, delete_raft_log, delete_single_node_log
 from ringrift_core.errors import RulesError
-from tests.commanded import StateBuilder
+from tests.support.builders.cluster_state import StateBuilder
 
 KEYS = {node: NodeKey(node.encode() * 32) for node in "abcd"}
 

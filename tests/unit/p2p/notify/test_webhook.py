@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from p2p.notify import webhook
-from tests.webhook_receiver import SECRET, running_receiver
+from tests.support.system.webhook_receiver import SECRET, running_receiver
 
 
 def post(url):

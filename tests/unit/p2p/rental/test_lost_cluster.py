@@ -7,7 +7,7 @@ import pytest
 
 from managers.cluster.last_contact import GossipObservation
 from p2p.rental.orphan_shutdown import POLL_S, OrphanWatchdog, orphan_watchdog_services
-from tests.commanded import StateBuilder
+from tests.support.builders.cluster_state import StateBuilder
 
 VAST = {"CONTAINER_ID": "7", "CONTAINER_API_KEY": "key", "RENTAL_LOST_MINUTES": "30"}
 OWNERS, RENTED = "gpu-1", "guest.0123abcd"

@@ -9,7 +9,7 @@ from managers.runtime.live_settings import LiveSettings
 from managers.state.records.members import RENTER
 from p2p.rental.rented_guest_check import confirm_rented_guests
 from ringrift_core.config.schema import Settings
-from tests.lone_node import StubNode
+from tests.support.nodes.lone_node import StubNode
 from tests.unit.managers.state.test_identity import FINALIZE, INVITED_BY_0_2, RENTED, SESSION, start_cluster
 
 

@@ -22,7 +22,7 @@ from ringrift_core.config.rental_section import MachineRequest, RentalSettings
 from ringrift_core.errors import StorageError
 from tests.clouds.account import RateLimitedAccount
 from tests.clouds.market import HOUR, Host, Market, StartBehavior
-from tests.virtual_time import run_virtual
+from tests.support.system.virtual_time import run_virtual
 
 CENT = TrafficPrice(download=0.01, upload=0.01)
 

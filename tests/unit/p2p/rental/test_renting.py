@@ -20,8 +20,8 @@ from p2p.transport.client.signed_calls import CallError
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.rental_section import MachineRequest, RentalPlan, RentalSettings
 from ringrift_core.config.schema import Settings
-from tests.commanded import StateBuilder
-from tests.lone_node import StubNode
+from tests.support.builders.cluster_state import StateBuilder
+from tests.support.nodes.lone_node import StubNode
 
 KEYS = {"vast": SecretToken("account-key-0123456789", "test")}
 RENTAL = RentalSettings(

@@ -29,9 +29,9 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.players.names import expert_net_path
 from ringrift_core.registry.model_files import ModelFiles
-from tests.commanded import GAME, StateBuilder
-from tests.games_node import games_node
-from tests.ports import free_ports
+from tests.support.builders.cluster_state import GAME, StateBuilder
+from tests.support.nodes.games_node import games_node
+from tests.support.system.ports import free_ports
 
 EXPERT = expert_net_path(ConfigKey.parse(GAME))
 MOVE = {"game": GAME, "sims": 2}

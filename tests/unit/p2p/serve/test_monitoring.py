@@ -14,7 +14,7 @@ from p2p.serve import champion_updater
 from p2p.serve.options import ServeOptions
 from p2p.serve.server import NOTIFY_VARIABLE, MoveServer
 from ringrift_core.config.environment import ConfigError
-from tests.webhook_receiver import SECRET, running_receiver
+from tests.support.system.webhook_receiver import SECRET, running_receiver
 
 
 def build_server(folder: Path, url: str) -> MoveServer:

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from p2p.membership.join.admission import JoinAdmission
-from tests.lone_node import StubNode
+from tests.support.nodes.lone_node import StubNode
 
 
 def build_admission(cluster: Any, name: str, wall: Callable[[], float], voters: Any = None) -> JoinAdmission:

@@ -18,7 +18,7 @@ from p2p.auth.credentials import ADMIN_VARIABLE
 from p2p.node.node_server import NodeServer
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
-from tests.node_parts import unstarted_node
+from tests.support.nodes.unstarted_node import unstarted_node
 from tests.unit.p2p.node.test_node import FakeDisplay
 
 Json = dict[str, Any]

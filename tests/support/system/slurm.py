@@ -13,7 +13,7 @@ from typing import Self
 import psutil
 import pytest
 
-from tests.skips import NEEDS_ROOT, skip_missing
+from tests.support.system.skips import NEEDS_ROOT, skip_missing
 
 TOOLS = ("slurmctld", "slurmd", "munged", "sbatch", "runuser")
 START_S = 60.0

@@ -12,9 +12,9 @@ from managers.log.replica import Listener
 from p2p.auth.node_key import NodeKey, encode_key
 from p2p.consensus.process.pipe_messages import RaftPeer
 from p2p.consensus.raft_consensus import RaftConsensus, VoterConfig
-from tests import waiting
-from tests.accepting import StandaloneVoter
-from tests.ports import free_ports
+from tests.support.nodes.standalone_voter import StandaloneVoter
+from tests.support.system import waiting
+from tests.support.system.ports import free_ports
 
 State = tuple[bytes, ...]
 WAIT_S = 30.0

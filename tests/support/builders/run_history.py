@@ -7,7 +7,14 @@ from managers.report.learning.learning_curves import build_learning_curves
 from managers.state.commands import Complete
 from managers.state.records.run_history import LossSample
 from managers.state.records.tasks import AgentRating, GateOptions
-from tests.commanded import GAME, StateBuilder, digest, gauntlet_outcome, training, training_outcome
+from tests.support.builders.cluster_state import (
+    GAME,
+    StateBuilder,
+    digest,
+    gauntlet_outcome,
+    training,
+    training_outcome,
+)
 
 STEPS, BATCH, RUN_S = 1600, 256, 600
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from ringrift_core.config.schema import Settings
-from tests.commanded import GAME
+from tests.support.builders.cluster_state import GAME
 
 
 def build_settings(*games: str, **sections: Mapping[str, object]) -> Settings:

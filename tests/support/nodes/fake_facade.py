@@ -47,7 +47,7 @@ from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import RulesError
 from ringrift_core.registry import ModelRegistry
-from tests.commanded import GAME, NODE, StateBuilder, single_node
+from tests.support.builders.cluster_state import GAME, NODE, StateBuilder, single_node
 
 Client = TestClient[web.Request, web.Application]
 SETTINGS = Settings(node=NodeSettings(node_id=NODE), games=(GAME,))

@@ -4,7 +4,7 @@ import shutil
 import sys
 from pathlib import Path
 
-from tests.skips import DEBIAN_TOOLS, skip_missing
+from tests.support.system.skips import DEBIAN_TOOLS, skip_missing
 
 
 def require_program(name: str) -> str:

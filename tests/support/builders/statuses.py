@@ -4,7 +4,7 @@ from managers.report.status import StatusInputs, build_node_status
 from managers.report.status_records import ChampionStatus, GameStatus, NodeRow, NodeStatus
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.schema import Settings
-from tests.commanded import GAME, digest, single_node
+from tests.support.builders.cluster_state import GAME, digest, single_node
 
 HOUR_S = 3600.0
 NOW = 1_766_205_480.0  # 20 December 2025, 04:38 UTC

@@ -10,7 +10,7 @@ from managers.state.commands import ReportDataCount
 from managers.state.records.learners import DataCount
 from managers.state.records.members import CLOCK_SESSION_MIN
 from ringrift_core.config.schema import Settings
-from tests.commanded import GAME, A, StateBuilder, digest, selfplay, training, training_outcome
+from tests.support.builders.cluster_state import GAME, A, StateBuilder, digest, selfplay, training, training_outcome
 
 GAMES_PER_S, SAMPLES_PER_GAME = 2.0, 10
 

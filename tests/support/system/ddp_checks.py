@@ -10,8 +10,8 @@ import torch
 
 from ringrift_core.training.run_files.folder import RUN_FILE, STATE_FILE, WINDOW_FILE, read_saved_step
 from ringrift_core.training.run_files.train_state import read_train_state
-from tests.training_shards import train
-from tests.waiting import wait_until
+from tests.support.builders.training_shards import train
+from tests.support.system.waiting import wait_until
 
 TRUSTED = "198.51.100.0/24"  # of tests/hosts
 UNTRUSTED = "203.0.113.7"

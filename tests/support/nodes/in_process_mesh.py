@@ -23,7 +23,7 @@ from p2p.auth.node_key import NodeKey
 from p2p.transport.client.signed_calls import CallerIdentity, SignedClient
 from p2p.transport.server.json_io import Handlers
 from p2p.transport.server.refusal_log import RefusalLog
-from tests.commanded import StateBuilder
+from tests.support.builders.cluster_state import StateBuilder
 
 CLUSTER = "c" * 32
 WALL = 1_700_000_000.0

@@ -3,7 +3,7 @@
 from managers.state.commands import Complete
 from managers.state.records.members import CLOCK_SESSION_MIN
 from ringrift_core.game.config_key import CONFIG_KEYS
-from tests.commanded import GAME, StateBuilder, digest, single_node, training_outcome
+from tests.support.builders.cluster_state import GAME, StateBuilder, digest, single_node, training_outcome
 
 HUGE_BYTES = 196_000_000
 GAMES = tuple(map(str, CONFIG_KEYS))

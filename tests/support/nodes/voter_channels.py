@@ -5,7 +5,7 @@ from collections.abc import Mapping
 
 from p2p.auth.node_key import NodeKey
 from p2p.consensus.process.secure_channel import LocalIdentity, SecureChannel
-from tests.guarded_node import CLUSTER, node_key
+from tests.support.nodes.guarded_node import CLUSTER, node_key
 
 A, B = "voter-a", "voter-b"
 KEYS = {node: node_key(node).public for node in (A, B)}

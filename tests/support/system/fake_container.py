@@ -1,6 +1,6 @@
 """A process that sees what a container shows it: limits in the files of control groups, a small /dev/shm.
 
-    python -m tests.container KIND ARGUMENTS
+    python -m tests.support.system.fake_container KIND ARGUMENTS
 
 runs Python with the arguments in a mount namespace of its own, as one of KINDS. The process keeps its id.
 """
@@ -76,6 +76,16 @@ def _mount_fake_cgroups(kind: str) -> None:
 
 if __name__ == "__main__":
     if sys.argv[1] != "--inside":
-        os.execvp("unshare", [*_unshare_command(), sys.executable, "-m", "tests.container", "--inside", *sys.argv[1:]])
+        os.execvp(
+            "unshare",
+            [
+                *_unshare_command(),
+                sys.executable,
+                "-m",
+                "tests.support.system.fake_container",
+                "--inside",
+                *sys.argv[1:],
+            ],
+        )
     _mount_fake_cgroups(sys.argv[2])
     os.execv(sys.executable, [sys.executable, *sys.argv[3:]])

@@ -16,7 +16,7 @@ from ringrift_core.selfplay.played_game import PlayedGame
 from ringrift_core.selfplay.shard import read_manifest, write_shard
 from ringrift_core.training.loading.sample_stream import SampleStream, TrainingSamples
 from ringrift_core.training.replay_window.window import ReplayWindow, ShardReader, build_replay_window
-from tests.played_games import played_games, shard_metadata
+from tests.support.builders.played_games import played_games, shard_metadata
 
 KEY = "hex8_2p"
 NOON = datetime(2026, 1, 31, 12, 0, 0, tzinfo=UTC)

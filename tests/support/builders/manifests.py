@@ -8,7 +8,7 @@ from typing import Any
 from ringrift_core.blob_digest import BlobRef
 from ringrift_core.game import Game
 from ringrift_core.selfplay.shard_manifest import ShardCounts, ShardManifest
-from tests.played_games import shard_metadata
+from tests.support.builders.played_games import shard_metadata
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 

@@ -11,8 +11,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from time import monotonic, sleep
 
-from tests.certificates import write_certificate
-from tests.skips import DEBIAN_TOOLS, skip_missing
+from tests.support.system.certificates import write_certificate
+from tests.support.system.skips import DEBIAN_TOOLS, skip_missing
 from tests.tidy import ROOT
 
 UNPACKED = Path(sys.prefix) / "web"  # by tests/get_web_servers.sh

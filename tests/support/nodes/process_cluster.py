@@ -17,8 +17,8 @@ from typing import Any
 import psutil
 
 from p2p.local_cluster.certificate import make_certificate
-from tests.ports import free_ports
-from tests.waiting import poll_interval
+from tests.support.system.ports import free_ports
+from tests.support.system.waiting import poll_interval
 
 WAIT_S = 180.0
 REQUEST_S = 5.0

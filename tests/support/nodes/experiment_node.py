@@ -3,9 +3,9 @@
 from contextlib import contextmanager
 
 from managers.machine.node_folder import NodeFolder
-from tests.mesh_cluster import ProcessCluster
-from tests.training_shards import KEY, shard
-from tests.waiting import wait_until
+from tests.support.builders.training_shards import KEY, shard
+from tests.support.nodes.process_cluster import ProcessCluster
+from tests.support.system.waiting import wait_until
 
 SETTINGS = (
     f"games=[{KEY}]", f"paused_games=[{KEY}]", "node.disable_local_tasks=false", "node.cores=1",
