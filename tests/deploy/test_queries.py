@@ -22,7 +22,7 @@ from p2p.api.node_metrics import render_metrics
 from tests.deploy.prometheus_server import JOB, Prometheus, prometheus, recorded_targets, rules_of
 from tests.support.builders.rented_fleet import MeteredFleet
 from tests.tidy import ROOT
-from tests.unit.p2p.api.test_metrics import DOCUMENTED
+from tests.unit.p2p.api.test_node_metrics import DOCUMENTED
 
 GRAFANA = ROOT / "deploy" / "grafana"
 RECORDED = Path(__file__).with_name("recorded")

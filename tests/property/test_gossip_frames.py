@@ -39,7 +39,7 @@ from p2p.gossip.messages import (
     encode_versions,
 )
 from tests.property import SCALE
-from tests.unit.gossip.hand import GossipHarness
+from tests.unit.gossip.scripted_peers import GossipHarness
 
 numbers = st.integers(0, NUMBER_MAX)
 digests = st.integers(0, POSITION_MAX)

@@ -18,7 +18,7 @@ from tests.property import SCALE
 from tests.property.fuzzing.in_memory_leader import GAME, InMemoryLeader, deceived
 from tests.property.fuzzing.lying_member import LyingMember, frames
 from tests.support.builders.cluster_state import digest
-from tests.unit.gossip.hand import GossipHarness
+from tests.unit.gossip.scripted_peers import GossipHarness
 
 MESSAGES = 400  # of each seed
 PASS_EVERY, SHOW_EVERY = 20, 200  # messages

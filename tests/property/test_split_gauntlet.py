@@ -28,7 +28,7 @@ from ringrift_core.evaluation.matches.series import MatchSeries
 from ringrift_core.evaluation.matches.stored_match import StoredMatch, read_rated_matches, write_match
 from ringrift_core.game.config_key import ConfigKey
 from tests.property import SCALE
-from tests.unit.evaluation.results import NOW, strong, weak
+from tests.unit.evaluation.match_fixtures import NOW, strong, weak
 
 KEY = ConfigKey.parse("hex8_2p")
 SETTINGS = GauntletSettings(seed=4, games=8, games_max=40, thresholds=GateThresholds(0.3, 0.05, 0.3))

@@ -7,7 +7,7 @@ from p2p.consensus.raft import timing
 from p2p.consensus.raft.messages import PreVote
 from p2p.gossip.member_record import MemberStatus
 from p2p.gossip.timing_profile import INTERNET, LAN
-from tests.unit.p2p.consensus.hand import RaftHarness
+from tests.unit.p2p.consensus.raft.scripted_peers import RaftHarness
 
 
 @pytest.mark.parametrize("nodes", [2, 12])

@@ -1,7 +1,7 @@
 """Wraps PySyncObj and corrects its behaviour; only this module touches the private parts of its objects.
 
 PySyncObj runs here without threads, sockets, files or a clock of its own (pysyncobj_patch.py). The private names are those
-of version 0.3.17; tests/unit/p2p/consensus/test_library.py checks that they exist.
+of version 0.3.17; tests/unit/p2p/consensus/raft/test_pysyncobj_internals.py checks that they exist.
 """
 
 import math

@@ -2,7 +2,7 @@
 
 The graph computes what net.py does, but for all action ids at once, so that the caller needs no lists of legal
 ids. It is built node by node: PyTorch's exporter would need further packages, and handles variable-length lists badly.
-tests/unit/nn/test_export.py compares the two.
+tests/unit/nn/formats/test_export.py compares the two.
 """
 
 from typing import Any

@@ -30,7 +30,7 @@ from tests.e2e.programs.exchange_cluster import NAMES, ExchangeCluster, Exchange
 from tests.support.builders.cluster_state import digest, selfplay, training
 from tests.support.builders.training_shards import count_samples, games, shard
 from tests.support.nodes.file_holder import GAME, NOON, random_content
-from tests.unit.managers.verdicts import played
+from tests.unit.managers.stored_gauntlets import played
 
 
 def test_a_shard_counts_once_another_node_has_verified_it(tmp_path: Path):

@@ -12,7 +12,7 @@ from ringrift_core.storage import make_folder
 from tests.e2e.exchange.test_exchange import ExchangeCluster, run
 from tests.support.builders.cluster_state import digest
 from tests.support.nodes.file_holder import GAME
-from tests.unit.evaluation.results import stored_match
+from tests.unit.evaluation.match_fixtures import stored_match
 
 
 class Judged:

@@ -15,7 +15,7 @@ from ringrift_core.errors import StorageError
 from tests.soak.backups import check_backups
 from tests.support.nodes.file_holder import write_fake_shard
 from tests.support.system.fake_container import _unshare_command, require_mount_namespace
-from tests.unit.p2p.backup.test_backup import NEW_ID, OLD_ID, Source
+from tests.unit.p2p.backup.test_writer import NEW_ID, OLD_ID, Source
 
 
 def test_backups_during_merging_and_deletion_restore_every_game_once(tmp_path: Path):

@@ -24,7 +24,7 @@ from ringrift_core.selfplay.shard_manifest import ShardPart, ShardPlayer
 from tests.e2e.programs.exchange_cluster import ExchangeCluster, run
 from tests.support.builders.cluster_state import add_net_command, training
 from tests.support.nodes.file_holder import GAME, NOON
-from tests.unit.selfplay.test_second_search import CheatingPlayer, played
+from tests.unit.audit.test_shard_search import CheatingPlayer, played
 from tests.unit.selfplay.test_takeovers import NET_DIGEST
 
 OWNER = "owner"

@@ -14,7 +14,7 @@ from ringrift_core.selfplay.shard import read_shard, write_columns
 from tests.e2e.programs.exchange_cluster import ExchangeCluster, only_replay, run
 from tests.support.builders.training_shards import shard
 from tests.support.nodes.file_holder import GAME
-from tests.unit.selfplay.test_second_search import CheatingPlayer, played
+from tests.unit.audit.test_shard_search import CheatingPlayer, played
 
 HONEST, LIAR = "guest.0023abcd", "guest.0089abcd"
 SHARDS = 4

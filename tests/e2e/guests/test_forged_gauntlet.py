@@ -46,7 +46,7 @@ from tests.support.builders.cluster_state import StateBuilder
 from tests.support.builders.training_shards import shard
 from tests.support.nodes.file_holder import FileHolder
 from tests.support.nodes.process_cluster import SETTINGS, ProcessCluster
-from tests.unit.managers.verdicts import told
+from tests.unit.managers.stored_gauntlets import told
 from tests.unit.registry.nets import NOW, saved_net
 
 GAME = "hex8_2p"

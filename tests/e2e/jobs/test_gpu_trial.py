@@ -1,7 +1,7 @@
 """`ringrift-p2p doctor --gpu` on a simulated RTX 3070: jobs, launcher and checks are the shipped ones.
 
 The doctor measures in real time, which depends on the host's load. So verdicts on speed are tested in
-test_gpu_checks.py, and the priority of training in test_gpu_sharing.py, on the simulated clock.
+gpu/test_checks.py, and the priority of training in test_gpu_sharing.py, on the simulated clock.
 """
 
 import json

@@ -45,7 +45,7 @@ from tests.support.builders.training_shards import games, shard
 from tests.support.system.ports import free_ports
 from tests.support.system.waiting import until
 from tests.support.system.webhook_receiver import running_receiver
-from tests.unit.p2p.serve.test_follower import FakeWorkers
+from tests.unit.p2p.serve.test_champion_updater import FakeWorkers
 
 ROOT = Path(__file__).parents[3]
 STEP_S, STEPS, WAIT_S = 0.1, 10, 240.0

@@ -15,7 +15,7 @@ from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings
 from ringrift_core.search.kernels import tree_search
 from ringrift_core.search.turn_solver import solve_positions, winning_decisions
 from tests.property.programs.random_games import guard_kernels
-from tests.unit.search.judges import HashEvaluator, late_states, middle_states
+from tests.unit.search.fake_evaluators import HashEvaluator, late_states, middle_states
 from tests.unit.search.test_puct import make_batch, run
 
 

@@ -15,7 +15,7 @@ from ringrift_core.evaluation.gate.gauntlet_result import read_gauntlet
 from ringrift_core.evaluation.gate.thresholds import GateThresholds
 from ringrift_core.evaluation.matches.stored_match import read_match, write_match
 from ringrift_core.game import Game
-from tests.unit.evaluation.results import stored_match
+from tests.unit.evaluation.match_fixtures import stored_match
 
 
 @pytest.fixture(autouse=True)

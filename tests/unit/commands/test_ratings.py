@@ -12,7 +12,7 @@ from ringrift_core.commands.tournament import TournamentArguments, format_standi
 from ringrift_core.errors import RulesError, StorageError
 from ringrift_core.evaluation.matches.stored_match import write_match
 from ringrift_core.registry import ModelRegistry
-from tests.unit.evaluation.tournaments import HEURISTIC, net, stored
+from tests.unit.evaluation.simulated_matches import HEURISTIC, net, stored
 from tests.unit.registry.nets import KEY, NOW, saved_net
 
 

@@ -14,7 +14,7 @@ from ringrift_core.commands.worker_processes import WorkerProcesses, visible_gpu
 from ringrift_core.nn.autotune import inference
 from ringrift_core.nn.backends import cuda_devices
 from tests.e2e.programs.fake_gpu_job import UUIDS
-from tests.unit.commands.test_workers import own_handlers
+from tests.unit.commands.test_worker_processes import own_handlers
 from tests.unit.registry.nets import saved_net
 
 __all__ = ["own_handlers"]  # a fixture

@@ -17,7 +17,7 @@ from p2p.gossip.events import (
 from p2p.gossip.member_record import Dialability, MemberHealth, MemberStatus, NodeMetadata, RecordVersion
 from p2p.gossip.messages import Ack, Ping, PingReq, PingReqResult, encode_probe
 from p2p.gossip.timing_profile import LAN
-from tests.unit.gossip.hand import GossipHarness, changes, record, rumour, sent, told
+from tests.unit.gossip.scripted_peers import GossipHarness, changes, record, rumour, sent, told
 
 SIX = [f"n{at}" for at in range(6)]
 

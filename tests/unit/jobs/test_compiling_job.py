@@ -11,7 +11,7 @@ from ringrift_core.nn.autotune.speed_measurement import RunSettings
 from ringrift_core.nn.net_evaluator import NetEvaluator
 from ringrift_core.players.factory import NamedEvaluator
 from tests.unit.nn.positions import random_net
-from tests.unit.nn.timed_card import CARD, plug_in
+from tests.unit.nn.timed_gpu import CARD, plug_in
 
 
 class Job:

@@ -28,8 +28,8 @@ from ringrift_core.training.replay_window.window import read_window
 from ringrift_core.training.run_files.train_state import read_train_state, write_train_state
 from ringrift_core.training.trainer import Trainer
 from tests.support.builders.training_shards import KEY, build_window, games, shard, spec, train
+from tests.unit.nn.formats.test_saved_formats import write_overflowing
 from tests.unit.nn.positions import encoded, random_positions
-from tests.unit.nn.test_saved_forms import write_overflowing
 
 
 @pytest.fixture(scope="module")

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from ringrift_core.nn.autotune import result_cache
-from tests.unit.nn.timed_card import TimedGpu, plug_in
+from tests.unit.nn.timed_gpu import TimedGpu, plug_in
 
 
 @pytest.fixture

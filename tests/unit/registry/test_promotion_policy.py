@@ -32,7 +32,7 @@ from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import load_agent
 from ringrift_core.registry.promotion_policy import PresentState, PromotionKind, PromotionPolicy
-from tests.unit.evaluation.results import NOW
+from tests.unit.evaluation.match_fixtures import NOW
 
 KEY, OTHER_KEY = ConfigKey.parse("hex8_2p"), ConfigKey.parse("hex8_3p")
 CANDIDATE, CHAMPION, OTHER, RULES = "c" * 64, "b" * 64, "d" * 64, Game.RULES_DIGEST

@@ -14,7 +14,7 @@ from ringrift_core.game.batch import Int16Array
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import entry_points, jit
 from ringrift_core.game.state_vector import scratch_length
-from tests.unit.search.judges import Judgement
+from tests.unit.search.fake_evaluators import Judgement
 
 LEHMER_FACTOR, LEHMER_MODULUS = 48271, 2147483647
 

@@ -10,7 +10,7 @@ from ringrift_core.game import Board, GameBatch
 from ringrift_core.game.batch import Int16Array
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings, RootResults
-from tests.unit.search.judges import HashEvaluator, choices_of, late_states, middle_states, random_judgement
+from tests.unit.search.fake_evaluators import HashEvaluator, choices_of, late_states, middle_states, random_judgement
 from tests.unit.search.slow_search import LEHMER_FACTOR, LEHMER_MODULUS, Node, SlowSearch
 
 BUDGETS = (0, 1, 2, 5, 16, 50)

@@ -18,7 +18,7 @@ from ringrift_core.search.evaluator import Evaluation, Evaluator, Positions, Uni
 from ringrift_core.search.gumbel import GumbelSearch, GumbelSettings, RootResults
 from ringrift_core.selfplay.game_loop import Selfplay, SelfplaySettings
 from tests.support.builders.positions import play, position
-from tests.unit.search.judges import HashEvaluator, late_states, middle_states, random_judgement
+from tests.unit.search.fake_evaluators import HashEvaluator, late_states, middle_states, random_judgement
 
 HEX8 = Board.of("hex8")
 

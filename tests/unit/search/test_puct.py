@@ -17,7 +17,7 @@ from ringrift_core.search.settings import PuctSettings, default_settings
 from ringrift_core.search.turn_solver import can_win_this_turn
 from tests.property.test_turn_solver import sample_positions
 from tests.support.builders.forced_wins import expand, winners
-from tests.unit.search.judges import HashEvaluator, choices_of, late_states, middle_states
+from tests.unit.search.fake_evaluators import HashEvaluator, choices_of, late_states, middle_states
 from tests.unit.search.test_gumbel import one
 
 DEFAULT = PuctSettings()

@@ -19,7 +19,7 @@ from ringrift_core.selfplay.shard import read_manifest, read_shard, write_shard
 from ringrift_core.selfplay.shard_manifest import KEYS, ShardManifest, ShardPlayer
 from ringrift_core.selfplay.shard_spool import pack_spool
 from ringrift_core.selfplay.unfinished_games import claim_unfinished, write_unfinished
-from tests.unit.selfplay.test_second_search import HEAD, KEY, CheatingPlayer
+from tests.unit.audit.test_shard_search import HEAD, KEY, CheatingPlayer
 
 NET_DIGEST = "ab" * 32  # the heuristic stands in for this net
 SETTINGS = SelfplaySettings(sims=2, cheap_sims=1, full_share=0.5)

@@ -13,7 +13,7 @@ from managers.state.commands import ExpireLeases, Join, TakeRole
 from managers.state.records.members import LEADER
 from p2p.membership.liveness.heartbeat import RESPONSE_BYTES_MAX, HeartbeatResponse
 from tests.support.builders.cluster_state import GAME, StateBuilder, digest, selfplay
-from tests.unit.managers.cluster.test_silence import FakeGossip
+from tests.unit.managers.cluster.test_last_contact import FakeGossip
 from tests.unit.managers.test_pipeline import FakeLeadership, pipeline_of
 
 

@@ -29,7 +29,7 @@ from tests.support.builders.cluster_state import (
     training,
     training_outcome,
 )
-from tests.unit.managers.told import everything, short
+from tests.unit.managers.event_recorder import everything, short
 
 A, B = digest(10), digest(11)
 RESOURCES = ResourceSnapshot(

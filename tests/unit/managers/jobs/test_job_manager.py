@@ -46,8 +46,8 @@ from ringrift_core.errors import StorageError
 from tests.support.builders.cluster_state import GAME, A, B, StateBuilder, selfplay, training
 from tests.support.builders.settings import build_settings
 from tests.support.system.virtual_time import run_virtual
-from tests.unit.managers.splitting import PLAYED as PART
-from tests.unit.managers.splitting import SplitGauntletState
+from tests.unit.managers.split_gauntlet_state import PLAYED as PART
+from tests.unit.managers.split_gauntlet_state import SplitGauntletState
 
 TURNS_MAX = 200_000  # of the loop, until something has come true
 PLAYED = {"event": "done", "written_games": 8, "written_samples": 240}

@@ -14,7 +14,7 @@ from managers.state.ports import ExitCause
 from tests.e2e.training.test_run_helpers import until
 from tests.support.builders.cluster_state import GAME, A, B, StateBuilder, training, training_outcome
 from tests.support.builders.settings import build_settings
-from tests.unit.managers.deciders.test_dispatcher import decide
+from tests.unit.managers.deciders.scheduling.test_dispatcher import decide
 from tests.unit.managers.jobs.test_job_manager import JobManagerHarness
 from tests.unit.managers.report.test_pace_text import said
 

@@ -34,7 +34,7 @@ from ringrift_core.game import Game
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry.net_admission import AdmittedNet
 from tests.support.builders.cluster_state import GAME, NETS, START
-from tests.unit.managers.verdicts import STRONG, WEAK, Consensus, GauntletState, umpire
+from tests.unit.managers.stored_gauntlets import STRONG, WEAK, Consensus, GauntletState, umpire
 
 A, B, C, *_ = NETS
 WHERE = ("hex8", 2)

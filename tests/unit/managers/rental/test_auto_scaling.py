@@ -7,7 +7,7 @@ from managers.rental.cluster_view import ClusterView
 from managers.rental.ledger import BadHost, MachineTypeStats, RentalPhase
 from managers.rental.ledger_updates import machine_type, record_order_refused
 from ringrift_core.config.rental_section import MachineRequest, RentalSettings
-from tests.unit.managers.rental.renting import HOUR, PLAN, WISH, LedgerHarness
+from tests.unit.managers.rental.ledger_harness import HOUR, PLAN, WISH, LedgerHarness
 
 WORK, NONE = ClusterView(work="games"), ClusterView()
 

@@ -4,7 +4,7 @@ from managers.deciders.learning.pace import LearningPace
 from managers.report.status_explanations import describe_learning_pace
 from tests.support.builders.cluster_state import GAME
 from tests.support.builders.settings import build_settings
-from tests.unit.managers.deciders.test_learning_pace import LearningState, busy
+from tests.unit.managers.deciders.learning.test_pace import LearningState, busy
 
 
 def said(cluster: LearningState, **sections: object) -> str:

@@ -52,7 +52,7 @@ BODY = asked.ReportDataCount(game=GAME, node="n1", count=DataCount(games=1))
 COMMAND = encode(Command(client="a", sequence=1, at=5.0, body=BODY))
 # the fields of these that the records of a full state leave as they are, and why
 NEVER_OTHER = {
-    # only upgraded clusters have these (test_identity.py)
+    # only upgraded clusters have these (reducers/test_membership.py)
     *(("ClusterState", name) for name in ("unconfirmed_rentals", "schema1_members", "schema1_roles")),
     ("Learner", "search_gain"),  # likewise (test_search_version.py)
     ("ClusterState", "form"),  # there is one

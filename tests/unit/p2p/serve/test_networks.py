@@ -9,7 +9,7 @@ from aiohttp.test_utils import make_mocked_request
 
 from p2p.serve.options import ServeOptions
 from p2p.serve.request_guard import CallerTokens, ServeRequestGuard
-from tests.unit.p2p.serve.test_callers import OPTIONS
+from tests.unit.p2p.serve.test_request_guard import OPTIONS
 
 TOKEN = "a-token-of-a-test-0001"
 
