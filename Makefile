@@ -25,7 +25,7 @@ test: $(VENV)/dev.stamp  ## static checks and all tests
 test-fast: $(VENV)/dev.stamp kernels  ## lint, and the quick unit tests of settings, rules, managers and the node; about a minute
 	$(BIN)/ruff check .
 	$(BIN)/python -m pytest --numprocesses=$(WORKERS) --dist=loadfile $(addprefix tests/unit/,config game managers p2p) \
-	    $(addprefix --ignore=tests/unit/,managers/promotion p2p/api p2p/membership p2p/net)
+	    $(addprefix --ignore=tests/unit/,managers/promotion p2p/api p2p/membership p2p/auth p2p/transport)
 
 check: $(VENV)/dev.stamp javascript-tools  ## formatting, lint, types, import layers
 	$(BIN)/ruff format --check .

@@ -12,7 +12,7 @@ ROOT = Path(__file__).resolve().parent
 
 def write_commit(tree: str) -> None:
     """Fill in the commit file in a copy of the source."""
-    version = run_path(str(ROOT / "config" / "version.py"))
+    version = run_path(str(ROOT / "ringrift_core" / "config" / "version.py"))
     path = Path(tree, version["COMMIT_FILE"])
     path.unlink()  # it may be a hard link to the checkout's file
     path.write_text(version["read_commit"](ROOT), encoding="ascii")

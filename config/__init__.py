@@ -1,6 +1,9 @@
-"""Settings: typed, read once and passed down. No other package reads environment variables or YAML settings.
+"""Holds the YAML files, and forwards the imports of earlier releases, such as `config.loading`.
 
-`load()` in loading.py returns `Settings` (schema.py, sections.py) with the source of every value. environment.py has
-what is needed before settings are loaded, such as the cache folder for kernels. Imports no other package of RingRift.
-Open first: sections.py.
+RingRift itself never imports this package, so a program may have its own `config`.
+Open first: ringrift_core/config/sections.py.
 """
+
+from ringrift_core.released_names import install_released_names
+
+install_released_names("config")

@@ -5,7 +5,4 @@ state (state/). Nothing here imports `p2p`: what managers need from other nodes 
 Open first: local_node.py, which the other parts of a node are built on; then pipeline.py.
 """
 
-import ringrift_core  # noqa: F401 - decides which `config` is imported
-from config.released_names import install
-
-install()
+import ringrift_core  # noqa: F401 - installs the import hooks

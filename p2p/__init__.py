@@ -3,7 +3,4 @@
 Only `ringrift` imports it. Open first: node/orchestrator.py, cli/main.py.
 """
 
-import ringrift_core  # noqa: F401 - decides which `config` is imported
-from config.released_names import install
-
-install()
+import ringrift_core  # noqa: F401 - installs the import hooks

@@ -7,11 +7,7 @@ imports it. Open first: players.py, dataset.py.
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from ringrift_core.own_packages import release_config_name
-
-release_config_name()
-
-from ringrift_core.config.version import VERSION  # noqa: E402 - before the call above, `config` may be the program's own
+from ringrift_core.config.version import VERSION
 
 __version__ = VERSION
 

@@ -1,9 +1,11 @@
 """The game and its learner: rules, search, nets, selfplay, training, evaluation. No sockets, event loop or cluster.
 
 game/ holds the rules engine, commands/ the subcommands that need no cluster, errors.py the exception tree.
-May import config only. Open first: game/__init__.py.
+Imports no other package of RingRift. Open first: game/__init__.py.
 """
 
 from ringrift_core.own_packages import install
+from ringrift_core.released_names import install_released_names
 
 install()
+install_released_names("managers", "p2p", "ringrift_core")

@@ -37,10 +37,9 @@ from managers.jobs.memory_budget import job_memory_budget
 from managers.jobs.progress_estimator import ProgressEstimator
 from managers.jobs.selfplay_net_updater import NetSymlink, SelfplayNetUpdater, initial_net_link, repoint_symlink
 from managers.jobs.selfplay_team import PROCESS_KEY, PROCESS_SEPARATOR, SelfplayTeam, split_into_processes
-from managers.jobs.spec_builder import build_job_spec, ddp_group_options, shard_writing_options
+from managers.jobs.spec_builder import build_job_spec, ddp_group_options, recorded_bytes_max, shard_writing_options
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
-from managers.serving.play_process import recorded_bytes_max
 from managers.state.cluster_state import ClusterState, CommandResult
 from managers.state.commands import Enqueue, Fail, QualifyCandidate, Release, Start
 from managers.state.ports import (

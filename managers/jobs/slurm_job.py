@@ -3,7 +3,7 @@
 It stands in for `python -m ringrift_core.jobs SPEC_FILE` on the node's own machine: it submits the job with these options of
 sbatch, passes on its output and its exit code, and cancels it when it is told to stop or when the node stops. When the
 machine of the node is lost, the job stops on its own. The folder of the spec must be on a filesystem that the machines
-of Slurm share (slurm/shared_files.py). Slurm retries nothing: a job that was preempted, timed out or lost its machine has
+of Slurm share (slurm_files.py). Slurm retries nothing: a job that was preempted, timed out or lost its machine has
 failed, and the leader assigns it again. Only options that Slurm 20.11 has are used.
 """
 
@@ -18,7 +18,7 @@ from contextlib import suppress
 from pathlib import Path
 from time import monotonic, sleep
 
-from managers.jobs.slurm.shared_files import SlurmSharedFiles
+from managers.jobs.slurm_files import SlurmSharedFiles
 from ringrift_core.config.environment import process_environment
 from ringrift_core.errors import RingriftError
 from ringrift_core.jobs.runtime.job_control import OUT_OF_MEMORY_EVENT, exit_with_parent

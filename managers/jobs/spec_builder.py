@@ -20,6 +20,7 @@ from managers.state.records.tasks import (
     TrialTask,
 )
 from managers.state.reducers.apply import derive_seed
+from ringrift_core.config.schema import Settings
 from ringrift_core.errors import TrainingError
 from ringrift_core.jobs.ddp.network_interface import find_interface
 from ringrift_core.jobs.spec import (
@@ -34,6 +35,7 @@ from ringrift_core.jobs.spec import (
     TrainingSpec,
     TrialSpec,
 )
+from ringrift_core.play.game_file import KINDS
 from ringrift_core.training.run_files.folder import CANDIDATE_FILE
 
 SPOT_SHARD_S = 1.0  # between two shards of a job on an own machine that may be gone at any time
@@ -195,3 +197,8 @@ def _build_gauntlet_spec(task: GauntletTask, folder: NodeFolder, name: str) -> G
 
 def _resolve_model(model: str, folder: NodeFolder) -> str:
     return model if model in NET_FREE_EVALUATORS else str(folder.net(model))
+
+
+def recorded_bytes_max(settings: Settings) -> int:
+    """The space for recorded games of each kind."""
+    return int(settings.monitoring.recorded_games_mb * 2**20) // len(KINDS)

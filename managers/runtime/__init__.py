@@ -4,9 +4,6 @@ Also holds the layout of the node's data folder and the local state that survive
 jobs, nets or peers. Open first: supervisor.py, every.py.
 """
 
-from config.released_names import released_names
 from managers.runtime.every import every
-
-__getattr__ = released_names(__name__)
 
 __all__ = ["every"]  # the function, which hides the module of that name

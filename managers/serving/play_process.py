@@ -15,12 +15,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 from managers.jobs.local.environment import DEVICES_VAR
+from managers.jobs.spec_builder import recorded_bytes_max
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.service import Beat, Service
 from managers.serving.socket_process import open_socket_process
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import StorageError
-from ringrift_core.play.game_file import KINDS
 
 COMMAND = (sys.executable, "-P", "-m", "ringrift_core.play")  # followed by its settings
 LOG_FILE = "play.log"
@@ -51,11 +51,6 @@ def create_play_client(settings: Settings, folder: NodeFolder) -> "PlayProcessCl
         },
         folder.logs,
     )
-
-
-def recorded_bytes_max(settings: Settings) -> int:
-    """The space for recorded games of each kind."""
-    return int(settings.monitoring.recorded_games_mb * MB) // len(KINDS)
 
 
 class PlayResponse(NamedTuple):

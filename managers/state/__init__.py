@@ -4,7 +4,3 @@ The reducer `apply(state, command)` is pure and total: it does no I/O and reads 
 commands carry what it needs. Each subject of the state has its own file. ports.py has the Protocols through which
 managers use the consensus and the job launcher. Open first: machine.py, records/jobs.py, records/learners.py.
 """
-
-from config.released_names import released_names
-
-__getattr__ = released_names(__name__)

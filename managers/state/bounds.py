@@ -57,15 +57,15 @@ BOUNDS: Mapping[str, float] = {
     "losses[]": 1e39,
     "ratings": 64,
     "GauntletOutcome.rows": 32,
-    "GauntletRow.games": 2e6,
-    "GauntletRow.blocks": 5,
-    "GauntletRow.blocks[]": 2e6,
-    "PartOutcome.games": 2e6,
+    "GauntletMatchup.games": 2e6,
+    "GauntletMatchup.blocks": 5,
+    "GauntletMatchup.blocks[]": 2e6,
+    "GauntletPartOutcome.games": 2e6,
     "counts": 8,  # variants of a trial
     "counts[][]": 2e6,
     "diverged": 8,
     "diverged[]": 8,
-    "Qualify.games": 2e6,
+    "QualifyCandidate.games": 2e6,
     "CanaryOutcome.blocks": 4,  # opponents
     "CanaryBlocks.wins": 5000,  # blocks
 }

@@ -15,7 +15,8 @@ from dataclasses import dataclass, field, replace
 from aiohttp import HttpVersion11, web
 from aiohttp.typedefs import Middleware
 
-from p2p.api.routes import Route, allowed_methods, find_route, strip_param_names
+from p2p.api.route import Route
+from p2p.api.routes import allowed_methods, find_route, strip_param_names
 from p2p.auth.browser_sessions import BrowserSessions, cookie_name
 from p2p.auth.cluster_tokens import ClusterTokenVerifier
 from p2p.auth.credentials import ADMIN_VARIABLE, AccessGrant, Credentials, parse_bearer_token
@@ -83,7 +84,7 @@ class AuthContext:
     fence: SchemaFence = field(default_factory=SchemaFence)
 
 
-class RequestRefusedError(RequestError):  # noqa: N818 - named like the Refusal that it carries
+class RequestRefusedError(RequestError):
     """The request is refused; the guard logs this and sends the response."""
 
     def __init__(self, refusal: Refusal, headers: Mapping[str, str] | None = None, *, end_cookie: str = "") -> None:

@@ -6,9 +6,11 @@ from typing import Any
 
 import orjson
 from pydantic import BaseModel, ValidationError
-from pydantic.json_schema import models_json_schema
+from pydantic.json_schema import GenerateJsonSchema, JsonSchemaMode, models_json_schema
 
-from p2p.api.routes import ROUTES, QueryParam, Route
+from p2p.api.route import QueryParam, Route
+from p2p.api.routes import ROUTES
+from p2p.api.schemas.published_names import schema_name
 from p2p.api.schemas.responses import OpenApiResponse
 from p2p.auth.principals import EVERYBODY
 
@@ -31,6 +33,14 @@ ERROR_SCHEMA: dict[str, object] = {
 }
 
 
+class PublishedSchemas(GenerateJsonSchema):
+    """Generates schemas under their published names."""
+
+    def normalize_name(self, name: str) -> str:
+        """The key of a class in the definitions."""
+        return schema_name(super().normalize_name(name))
+
+
 def openapi_json(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> str:
     """The OpenAPI description as JSON."""
     return orjson.dumps(openapi(routes, title), option=orjson.OPT_SORT_KEYS).decode()
@@ -39,7 +49,9 @@ def openapi_json(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> str:
 def openapi(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> dict[str, object]:
     """The OpenAPI description."""
     models = _collect_schema_models(routes)
-    _, schemas = models_json_schema([(model, "validation") for model in models], ref_template=SCHEMAS)
+    inputs: list[tuple[type[BaseModel], JsonSchemaMode]] = [(model, "validation") for model in models]
+    _, schemas = models_json_schema(inputs, ref_template=SCHEMAS, schema_generator=PublishedSchemas)
+    titled = {name: schema | {"title": name} for name, schema in schemas.get("$defs", {}).items()}
     paths: dict[str, dict[str, object]] = {}
     for route in routes:
         paths.setdefault(route.pattern, {})[route.method.lower()] = _describe_operation(route)
@@ -48,7 +60,7 @@ def openapi(routes: Sequence[Route] = ROUTES, title: str = TITLE) -> dict[str, o
         "info": {"title": title, "version": "1"},
         "paths": paths,
         "components": {
-            "schemas": {**schemas.get("$defs", {}), "Error": ERROR_SCHEMA},
+            "schemas": {**titled, "Error": ERROR_SCHEMA},
             "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
         },
     }
@@ -117,7 +129,7 @@ def _describe_content(model: type[BaseModel] | None) -> dict[str, Any]:
         return {"text/plain": {"schema": {"type": "string"}}}
     if model is OpenApiResponse:
         return {"application/json": {"schema": {"type": "object"}}}
-    return {"application/json": {"schema": {"$ref": SCHEMAS.format(model=model.__name__)}}}
+    return {"application/json": {"schema": {"$ref": SCHEMAS.format(model=schema_name(model.__name__))}}}
 
 
 def _path_parameters(route: Route) -> Iterator[dict[str, object]]:

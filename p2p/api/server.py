@@ -23,7 +23,8 @@ from p2p.api.listener_security import ListenerSecurity
 from p2p.api.openapi import openapi_json
 from p2p.api.release_0_1_compat import strip_new_fields_middleware
 from p2p.api.request_metrics import RequestMetrics, request_count_middleware
-from p2p.api.routes import ROUTES, Route
+from p2p.api.route import Route
+from p2p.api.routes import ROUTES
 from p2p.transport.relay_client import RelayClient
 from p2p.transport.server.acceptor import (
     ConnectionAcceptor,

@@ -20,7 +20,7 @@ from p2p.auth.credentials import AccessGrant, Credentials, SecretToken, is_well_
 from p2p.auth.node_key import encode_base64url
 from p2p.auth.principals import Principal
 
-VIEW_TOKEN_PREFIX = "rrv1."
+VIEW_TOKEN_PREFIX = "rrv1."  # noqa: S105
 NAME_PREFIX = "guest."
 NAME_BYTES = 4  # random ones (managers/state/records/tokens.py: GUEST_NAME)
 SECRET_BYTES = 32

@@ -134,7 +134,7 @@ def show(
     svg: Annotated[str | None, typer.Option(help="Write a picture to this file (- for standard output).")] = None,
 ) -> None:
     """Show a position of a recorded game, as text or as an SVG picture."""
-    from ringrift_core.commands.show_position import show_position as show_position
+    from ringrift_core.commands.show_position import show_position
 
     compile_kernels()
     typer.echo(show_position(target, svg))

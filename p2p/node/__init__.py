@@ -2,7 +2,3 @@
 
 Open first: orchestrator.py.
 """
-
-from config.released_names import released_names
-
-__getattr__ = released_names(__name__)

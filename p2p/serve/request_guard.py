@@ -15,7 +15,7 @@ from pathlib import Path
 from aiohttp import web
 
 from p2p.api.auth_middleware import BODY_S, CHALLENGE, NEEDS_TOKEN, NO_CREDENTIAL
-from p2p.api.routes import Route
+from p2p.api.route import Route
 from p2p.auth.credentials import CHARS_MAX, CHARS_MIN, is_well_formed_token, parse_bearer_token
 from p2p.auth.principals import EVERYBODY, always_valid
 from p2p.auth.private_files import read_private_file

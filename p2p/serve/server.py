@@ -28,8 +28,9 @@ from managers.serving.move_workers import PENDING_MAX, MoveWorkerPool
 from p2p.api.liveness_and_readiness import probe_handlers
 from p2p.api.openapi import openapi_json
 from p2p.api.public.moves import move_handlers
+from p2p.api.public.routes import MOVE_ROUTES, PROBE_ROUTES
 from p2p.api.request_metrics import METRICS_TYPE
-from p2p.api.routes import GAME_BYTES_MAX, MOVE_ROUTES, PROBE_ROUTES, get
+from p2p.api.route import GAME_BYTES_MAX, get
 from p2p.api.schemas.responses import OpenApiResponse
 from p2p.api.server import MONITORING_LIMITS, bind_tcp_socket, build_route_defs, describe_bind_error
 from p2p.auth.principals import EVERYBODY

@@ -13,7 +13,7 @@ from aiohttp import web
 from managers.serving.move_workers import MoveWorkerPool
 from managers.state.ports import BusyError
 from p2p.api.public.moves import ChampionProvider, LoadedChampion, cancel_on_disconnect, unwrap_worker_response
-from p2p.api.routes import GAME_BYTES_MAX
+from p2p.api.route import GAME_BYTES_MAX
 from p2p.serve.metrics import ServeMetrics
 from p2p.transport.server.acceptor import expect_large_body
 from p2p.transport.server.error_responses import RequestError

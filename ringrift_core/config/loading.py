@@ -40,7 +40,7 @@ from ringrift_core.config.readers.yaml_file import ConfigEntry, Plain, parse_yam
 from ringrift_core.config.schema import ALIASES, CONFIGURATIONS, GameConfigEntry, Settings
 from ringrift_core.config.yaml_coercion import coerce_entry
 
-PROFILES = Path(__file__).parent / "profiles"
+PROFILES = Path(__file__).parents[2] / "config" / "profiles"
 COMMAND_LINE = "command line"
 DEFAULT = "default"
 FIND_WINS_IGNORED = "selfplay.find_wins is ignored, because it slowed learning; remove it from your settings"

@@ -63,7 +63,7 @@ class NetEvaluator:
     tuned_dtype: torch.dtype | None = None  # the fastest type, if measured; `dtype` differs if the net needs that
     computed_on: str = field(init=False, default="")  # device of the first evaluation: "cpu" or the UUID of a GPU
     _encoder: PositionEncoder = field(init=False)
-    _gpu_backend: "card_net.CardNet | None" = field(init=False, default=None)
+    _gpu_backend: "gpu_net.GpuNet | None" = field(init=False, default=None)
     _cpu_net: CpuNet | None = field(init=False, default=None)
 
     def __post_init__(self) -> None:
@@ -78,7 +78,7 @@ class NetEvaluator:
         own_kernels = self.float_type == torch.float32 and jit.COMPILED
         self._cpu_net = CpuNet(self.net, int8=self.dtype == torch.int8) if own_kernels else None
 
-    def _ensure_gpu_net(self) -> "card_net.CardNet":
+    def _ensure_gpu_net(self) -> "gpu_net.GpuNet":
         """The copy of the net on the GPU, created if there is none."""
         if self._gpu_backend is None:
             self._gpu_backend = gpu_net.GpuNet(self.net, self.device, self.dtype, compiled=self.compiled)

@@ -14,7 +14,6 @@ import numpy.typing as npt
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game import Board, GameBatch, geometry
 from ringrift_core.game.batch import Int16Array, IntArray
-from ringrift_core.game.board import Board
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules import jit
 from ringrift_core.game.state_vector import scratch_length, state_length

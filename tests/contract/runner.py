@@ -21,8 +21,8 @@ from tests.support.system.archives import unpack
 from tests.support.system.ports import free_ports
 
 PARALLEL = 4  # parts spend much of their time waiting
-PRELOADED = (*ENTRY_POINTS.values(), "p2p.orchestrator", "p2p.client", "ringrift_core.nn.formats.checkpoint",
-             "ringrift_core.evaluation.gate.gauntlet")  # fmt: skip
+PRELOADED = (*ENTRY_POINTS.values(), "p2p.orchestrator", "p2p.client", "ringrift_core.nn.checkpoint",
+             "ringrift_core.evaluation.gauntlet")  # fmt: skip
 
 
 @dataclass(frozen=True)

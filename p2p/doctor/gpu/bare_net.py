@@ -152,8 +152,10 @@ def measure_training_speeds(spec: NetBenchmarkSpec, net: Net, device: torch.devi
         )
         batches = itertools.cycle(ready)
         found[precision] = measure_throughput(
-            lambda: trainer.step(*next(batches)), spec.batch, lambda: cuda_devices.synchronize(device)
-        )  # noqa: B023 - called at once
+            lambda: trainer.step(*next(batches)),  # noqa: B023 - called within this iteration
+            spec.batch,
+            lambda: cuda_devices.synchronize(device),
+        )
     return found
 
 

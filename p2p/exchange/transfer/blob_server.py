@@ -36,7 +36,7 @@ WAIT_MAX_S = 10
 NOT_HERE_YET = "not_here_yet"  # error code: the chunk is still being fetched
 
 
-class UnsatisfiableRangeError(ValueError):  # noqa: N818 - the RFC's word
+class UnsatisfiableRangeError(ValueError):
     """The range lies outside the file."""
 
 

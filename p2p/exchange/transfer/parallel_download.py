@@ -28,7 +28,7 @@ class FetchError(RingriftError):
     """A file cannot be fetched now; the message names it and what was wrong with each holder."""
 
 
-class BadChunkError(RingriftError):  # noqa: N818 - what came
+class BadChunkError(RingriftError):
     """A holder has sent something other than the requested chunk."""
 
 

@@ -76,7 +76,7 @@ class JoinResponse(StateRecord):
     remarks: tuple[Text, ...] = ()
 
 
-class JoinRefusedError(RingriftError):  # noqa: N818 - the literature's word
+class JoinRefusedError(RingriftError):
     """A request to join was refused; `refusal` has the code and the reason."""
 
     def __init__(self, refusal: Refusal) -> None:

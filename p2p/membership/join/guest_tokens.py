@@ -45,7 +45,7 @@ from p2p.transport.tls.pin_file import PINS_NAME, save_pins
 from ringrift_core.errors import RingriftError, StorageError
 from ringrift_core.storage import make_writable_folder
 
-JOIN_TOKEN_PREFIX = "rr1."  # of a token
+JOIN_TOKEN_PREFIX = "rr1."  # noqa: S105 - of a token
 FOR_S_MIN = 60
 FOR_S_MAX = 365 * 86_400.0
 USES_MAX = 100

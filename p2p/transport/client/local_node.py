@@ -21,7 +21,7 @@ NEEDS_TOKEN_CODES = {
 }  # error codes for commands that need the user's token; nothing was done
 
 
-class NodeNotRunningError(RingriftError):  # noqa: N818 - an expected condition, which callers handle
+class NodeNotRunningError(RingriftError):
     """No node is running in the data folder."""
 
 

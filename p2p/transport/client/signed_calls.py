@@ -81,7 +81,7 @@ class CallError(RingriftError):
         self.codes = codes
 
 
-class UnreachableError(CallError):  # noqa: N818 - an expected condition, which callers handle
+class UnreachableError(CallError):
     """No connection, or it broke off."""
 
 
@@ -89,15 +89,15 @@ class UnverifiedAddressError(UnreachableError):
     """No connection, and the node has not proven its identity at an address."""
 
 
-class CallTimeoutError(CallError):  # noqa: N818
+class CallTimeoutError(CallError):
     """No complete response in time."""
 
 
-class ResponseTooLargeError(CallError):  # noqa: N818
+class ResponseTooLargeError(CallError):
     """The response has more bytes than the caller allows."""
 
 
-class CallRefusedError(CallError):  # noqa: N818
+class CallRefusedError(CallError):
     """The node answered with an error."""
 
     def __init__(self, node: str, status: int, code: str, message: str, details: Mapping[str, object]) -> None:

@@ -137,8 +137,8 @@ class TrunkFunction(torch.autograd.Function):
 
     @staticmethod
     def forward(
-        context: Any, plan: TrunkLayout, cells: Tensor, shift: Tensor, *weights: Tensor
-    ) -> tuple[Tensor, Tensor]:  # noqa: ANN401
+        context: Any, plan: TrunkLayout, cells: Tensor, shift: Tensor, *weights: Tensor  # noqa: ANN401
+    ) -> tuple[Tensor, Tensor]:  # fmt: skip
         """The output [k, cells, channels] and its pooled features [k, 2 * channels]."""
         table, matrices, biases = weights
         trunk: Any = pack_trunk(plan.net, table, matrices, plan.blocks, biases, plan.neighbours)

@@ -17,8 +17,9 @@ SHORT_JOBS = {
 
 def write_net(user, version):
     """Write node/models/netVERSION.pth. Its weights are zero, so that it compresses to almost nothing."""
-    from ringrift_core.game.config_key import ConfigKey
     from ringrift_core.nn.checkpoint import CheckpointHead, save_checkpoint
+
+    from ringrift_core.game.config_key import ConfigKey
     from ringrift_core.nn.net import Net
 
     net, path = Net(ConfigKey.parse("hex8_2p"), "nano"), Path(f"node/models/net{version}.pth")

@@ -1,7 +1,7 @@
 """How the plain model of the state refuses a command."""
 
 
-class RefusedError(Exception):  # noqa: N818 - an answer
+class RefusedError(Exception):
     """The state does not allow it."""
 
 

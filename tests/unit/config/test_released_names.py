@@ -5,7 +5,6 @@ import sys
 from importlib import import_module
 
 import pytest
-
 from config.released_names import MODULES, NAMES
 
 
