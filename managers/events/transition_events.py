@@ -12,17 +12,10 @@ from managers.events.catalog import EVENTS
 from managers.events.event import DataEventType, Event
 from managers.state.cluster_state import ClusterState, CommandResult, StateTransition, TransitionKind
 from managers.state.reason_text import job_reason
+from managers.state.records import tasks
 from managers.state.records.base import truncate
 from managers.state.records.jobs import Job
 from managers.state.records.settings import ChangeSource, SettingsRevision
-from managers.state.records.tasks import (
-    CanaryOutcome,
-    CanaryTask,
-    GauntletOutcome,
-    GauntletTask,
-    TrainingOutcome,
-    TrainingTask,
-)
 
 SOURCE = "cluster"  # replicated facts do not come from a single node
 NO_REASON = "no reason given"
@@ -84,7 +77,7 @@ def _job_payload(job: Job) -> Payload:
 
 def _job_queued_events(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
     yield DataEventType.WORK_QUEUED, _job_payload(job)
-    if isinstance(job.task, TrainingTask) and not job.attempts:
+    if isinstance(job.task, tasks.TrainingTask) and not job.attempts:
         payload: Payload = {"config_key": job.game, "sample_count": job.task.rows_made}
         yield DataEventType.TRAINING_THRESHOLD_REACHED, {**payload, "threshold": job.task.steps * job.task.batch}
 
@@ -96,7 +89,7 @@ def _job_leased_events(job: Job, _before: ClusterState, _after: ClusterState) ->
 
 def _job_started_events(job: Job, _before: ClusterState, _after: ClusterState) -> TypedPayloads:
     yield DataEventType.WORK_STARTED, {**_job_payload(job), "node_id": job.node, "fence": job.fence}
-    if isinstance(job.task, TrainingTask):
+    if isinstance(job.task, tasks.TrainingTask):
         yield (
             DataEventType.TRAINING_STARTED,
             {
@@ -108,7 +101,7 @@ def _job_started_events(job: Job, _before: ClusterState, _after: ClusterState) -
                 "parent_sha256": job.task.parent,
             },
         )
-    elif isinstance(job.task, GauntletTask) and not job.task.form.dry_run:
+    elif isinstance(job.task, tasks.GauntletTask) and not job.task.form.dry_run:
         yield (
             DataEventType.EVALUATION_STARTED,
             {"config_key": job.game, "job_id": job.id, "model_sha256": job.task.candidate},
@@ -119,7 +112,7 @@ def _job_succeeded_events(job: Job, before: ClusterState, _after: ClusterState) 
     took_s = None if job.started_at is None or job.ended_at is None else job.ended_at - job.started_at
     yield DataEventType.WORK_COMPLETED, {**_job_payload(job), "node_id": job.node, "duration_seconds": took_s}
     match job.outcome:
-        case TrainingOutcome() as made:
+        case tasks.TrainingOutcome() as made:
             yield (
                 DataEventType.TRAINING_COMPLETED,
                 {
@@ -134,15 +127,15 @@ def _job_succeeded_events(job: Job, before: ClusterState, _after: ClusterState) 
                     "duration_seconds": took_s,
                 },
             )
-        case GauntletOutcome() as found:
+        case tasks.GauntletOutcome() as found:
             yield from _gauntlet_events(job, found)
             yield from _elo_events(job, before, found)
-        case CanaryOutcome() as seen:
+        case tasks.CanaryOutcome() as seen:
             yield from _elo_events(job, before, seen)
 
 
-def _gauntlet_events(job: Job, found: GauntletOutcome) -> TypedPayloads:
-    assert isinstance(job.task, GauntletTask)
+def _gauntlet_events(job: Job, found: tasks.GauntletOutcome) -> TypedPayloads:
+    assert isinstance(job.task, tasks.GauntletTask)
     if job.task.form.dry_run:  # a subscriber might promote the net
         return
     rates = {matchup.opponent: matchup.share for matchup in found.rows}
@@ -179,9 +172,9 @@ def _gauntlet_events(job: Job, found: GauntletOutcome) -> TypedPayloads:
         )
 
 
-def _elo_events(job: Job, before: ClusterState, found: GauntletOutcome | CanaryOutcome) -> TypedPayloads:
+def _elo_events(job: Job, before: ClusterState, found: tasks.GauntletOutcome | tasks.CanaryOutcome) -> TypedPayloads:
     """An ELO_UPDATED event for each known net whose rating has changed."""
-    assert isinstance(job.task, GauntletTask | CanaryTask)
+    assert isinstance(job.task, tasks.GauntletTask | tasks.CanaryTask)
     learner = before.learner(job.game)
     if job.task.search < learner.rated_search:
         return
@@ -208,7 +201,7 @@ def _job_failed_events(job: Job, before: ClusterState, after: ClusterState) -> T
 
 
 def _training_failed_events(job: Job) -> TypedPayloads:
-    if isinstance(job.task, TrainingTask):
+    if isinstance(job.task, tasks.TrainingTask):
         payload: Payload = {"config_key": job.game, "job_id": job.id, "node_id": job.node}
         yield DataEventType.TRAINING_FAILED, {**payload, "reason": job_reason(job) or NO_REASON}
 

@@ -27,22 +27,15 @@ from managers.state.records.base import StateRecord
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.selfplay import shard_manifest
 from ringrift_core.selfplay.shard_index import ShardIndex, ShardTotals
-from ringrift_core.selfplay.shard_manifest import (
-    ARRAYS_SUFFIX,
-    MANIFEST_BYTES_MAX,
-    MANIFEST_SUFFIX,
-    STEM,
-    STEM_DIGITS,
-    ShardManifest,
-)
 from ringrift_core.storage import UnreadableError, list_folder, read_bounded, walk_files
 
 # Both keep a count short: one that takes minutes would be taken for one that hangs.
 INDEXED_MAX = 1000  # shards that enter the index in one count
 WAIT_S = 10.0  # for a scan; the first one reads every manifest
 DELETE_ERROR_S = 900.0  # for which a failed deletion is reported: longer than between two attempts
-WINDOW_STEMS = re.compile(f'"sha256": *"([0-9a-f]{{{STEM_DIGITS}}})')  # in the file of a window
+WINDOW_STEMS = re.compile(f'"sha256": *"([0-9a-f]{{{shard_manifest.STEM_DIGITS}}})')  # in the file of a window
 
 
 class MissingShards(StateRecord):
@@ -105,7 +98,7 @@ class ShardTable:
             return None
         return (
             self._shard_folder(ref.game, own=ref.own)
-            / f"{ref.stem}{ARRAYS_SUFFIX if sha256 == ref.sha256 else MANIFEST_SUFFIX}"
+            / f"{ref.stem}{shard_manifest.ARRAYS_SUFFIX if sha256 == ref.sha256 else shard_manifest.MANIFEST_SUFFIX}"
         )
 
     def announce(self, stems: Iterable[str]) -> None:
@@ -199,20 +192,20 @@ class ShardTable:
 
     def _new_scanner(self, game: str, *, own: bool) -> ScannedFolder:
         read = partial(self._read_manifest, game, own=own)
-        return ScannedFolder(self._shard_folder(game, own=own), read, MANIFEST_SUFFIX, never_change=True)
+        return ScannedFolder(self._shard_folder(game, own=own), read, shard_manifest.MANIFEST_SUFFIX, never_change=True)
 
     def _read_manifest(self, game: str, path: Path, *, own: bool) -> FileRef | None:
         """A shard as its manifest at `path` describes it; None when it is invalid."""
-        if not STEM.fullmatch(path.stem):
+        if not shard_manifest.STEM.fullmatch(path.stem):
             return None
         try:
-            content = read_bounded(path, MANIFEST_BYTES_MAX)
-            manifest = ShardManifest.parse(content)
+            content = read_bounded(path, shard_manifest.MANIFEST_BYTES_MAX)
+            manifest = shard_manifest.ShardManifest.parse(content)
         except UnreadableError:
             raise
         except StorageError:
             return None
-        blob, stamp = manifest.blob, file_stamp(path.with_suffix(ARRAYS_SUFFIX))
+        blob, stamp = manifest.blob, file_stamp(path.with_suffix(shard_manifest.ARRAYS_SUFFIX))
         right = (manifest.stem, str(manifest.header.config_key), manifest.rules_digest) == (
             path.stem,
             game,
@@ -238,11 +231,11 @@ class ShardTable:
 
 def shard_path(folder: NodeFolder, game: str, stem: str) -> Path:
     """Where the arrays of a shard are, or belong if it is not here; blocks."""
-    own = folder.shards(game) / f"{stem}{ARRAYS_SUFFIX}"
-    return own if own.with_suffix(MANIFEST_SUFFIX).exists() else folder.fetched_shards(game) / own.name
+    own = folder.shards(game) / f"{stem}{shard_manifest.ARRAYS_SUFFIX}"
+    return own if own.with_suffix(shard_manifest.MANIFEST_SUFFIX).exists() else folder.fetched_shards(game) / own.name
 
 
 def remove_shard(arrays: Path) -> None:
     """Remove both files of a shard, the manifest first: without it the rest is no longer a shard."""
-    for path in (arrays.with_suffix(MANIFEST_SUFFIX), arrays):
+    for path in (arrays.with_suffix(shard_manifest.MANIFEST_SUFFIX), arrays):
         path.unlink(missing_ok=True)

@@ -10,29 +10,9 @@ from pydantic import ValidationError
 from managers.machine.node_folder import NodeFolder
 from managers.state.bounds import BOUNDS
 from managers.state.commands import Complete
+from managers.state.records import tasks
 from managers.state.records.jobs import Job
 from managers.state.records.run_history import LOSSES, RUN_SAMPLES_MAX, LossCurve, LossSample
-from managers.state.records.tasks import (
-    AgentRating,
-    CanaryBlocks,
-    CanaryOutcome,
-    CanaryTask,
-    GauntletMatchup,
-    GauntletOutcome,
-    GauntletPartOutcome,
-    GauntletPartTask,
-    GauntletTask,
-    HelperTask,
-    JobOutcome,
-    RivalOutcome,
-    RivalTask,
-    SelfplayOutcome,
-    SelfplayTask,
-    TrainingOutcome,
-    TrainingTask,
-    TrialOutcome,
-    TrialTask,
-)
 from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.storage import move_atomic
 from ringrift_core.training.run_files.folder import CANDIDATE_FILE
@@ -70,7 +50,7 @@ def _read_loss_samples(run_folder: Path) -> LossCurve:
         return ()
 
 
-def parse_outcome(job: Job, done: Report) -> JobOutcome:
+def parse_outcome(job: Job, done: Report) -> tasks.JobOutcome:
     """The outcome in a `done` report; InvariantError when the report is malformed."""
     try:
         return _build_outcome(job, dict(done))
@@ -78,46 +58,57 @@ def parse_outcome(job: Job, done: Report) -> JobOutcome:
         raise InvariantError(f"{job.id} reported an invalid result: {str(error).splitlines()[0]}") from error
 
 
-def _build_outcome(job: Job, done: dict[str, object]) -> JobOutcome:
+def _build_outcome(job: Job, done: dict[str, object]) -> tasks.JobOutcome:
     match job.task:
-        case SelfplayTask():
-            return SelfplayOutcome.model_validate({"games": done["written_games"], "rows": done["written_samples"]})
-        case TrainingTask():
+        case tasks.SelfplayTask():
+            return tasks.SelfplayOutcome.model_validate(
+                {"games": done["written_games"], "rows": done["written_samples"]}
+            )
+        case tasks.TrainingTask():
             names = ("size_bytes", "arch", "version", "samples_total", "rows", "evaluations", "steps")
             fields = {name: done[name] for name in names}
-            return TrainingOutcome.model_validate({**fields, "candidate": done["sha256"], "losses": done["validation"]})
-        case RivalTask():
-            return RivalOutcome.model_validate({"steps": done["steps"]})
-        case HelperTask():
+            return tasks.TrainingOutcome.model_validate(
+                {**fields, "candidate": done["sha256"], "losses": done["validation"]}
+            )
+        case tasks.RivalTask():
+            return tasks.RivalOutcome.model_validate({"steps": done["steps"]})
+        case tasks.HelperTask():
             raise ValueError("a helper runs until it is stopped")
-        case GauntletTask():
+        case tasks.GauntletTask():
             fields = {name: done[name] for name in ("result", "verdict", "reason")}
             matchups = [
-                GauntletMatchup.model_validate(_pick_fields(row, GauntletMatchup))
+                tasks.GauntletMatchup.model_validate(_pick_fields(row, tasks.GauntletMatchup))
                 for row in _require_dicts(done["rows"])
             ]
-            return GauntletOutcome.model_validate(
+            return tasks.GauntletOutcome.model_validate(
                 {**fields, "rows": matchups, "ratings": _parse_measured_ratings(done)}
             )
-        case GauntletPartTask():
-            return GauntletPartOutcome.model_validate({name: done[name] for name in ("sha256", "games")})
-        case TrialTask():
-            return TrialOutcome.model_validate({name: done[name] for name in ("counts", "diverged")})
-        case CanaryTask():
+        case tasks.GauntletPartTask():
+            return tasks.GauntletPartOutcome.model_validate({name: done[name] for name in ("sha256", "games")})
+        case tasks.TrialTask():
+            return tasks.TrialOutcome.model_validate({name: done[name] for name in ("counts", "diverged")})
+        case tasks.CanaryTask():
             blocks = [
-                CanaryBlocks.model_validate(_pick_fields(it, CanaryBlocks)) for it in _require_dicts(done["blocks"])
+                tasks.CanaryBlocks.model_validate(_pick_fields(it, tasks.CanaryBlocks))
+                for it in _require_dicts(done["blocks"])
             ]
-            return CanaryOutcome.model_validate({"blocks": blocks, "ratings": _parse_measured_ratings(done)})
+            return tasks.CanaryOutcome.model_validate({"blocks": blocks, "ratings": _parse_measured_ratings(done)})
 
 
-def _parse_measured_ratings(done: dict[str, object]) -> list[AgentRating]:
+def _parse_measured_ratings(done: dict[str, object]) -> list[tasks.AgentRating]:
     """The ratings of agents that wins in both directions connect with the anchor; the others are mere guesses."""
     found = [dict(it) for it in _require_dicts(done["ratings"])]
-    known = [AgentRating.model_validate(_pick_fields(it, AgentRating)) for it in found if it.get("link") == "measured"]
+    known = [
+        tasks.AgentRating.model_validate(_pick_fields(it, tasks.AgentRating))
+        for it in found
+        if it.get("link") == "measured"
+    ]
     return known[:RATINGS_MAX]
 
 
-def _pick_fields(report: Report, record: type[GauntletMatchup | CanaryBlocks | AgentRating]) -> dict[str, object]:
+def _pick_fields(
+    report: Report, record: type[tasks.GauntletMatchup | tasks.CanaryBlocks | tasks.AgentRating]
+) -> dict[str, object]:
     """The fields of a report that a record has."""
     return {name: value for name, value in report.items() if name in record.model_fields}
 

@@ -7,34 +7,13 @@ from managers.deciders.sync_strategy import is_ephemeral
 from managers.machine.node_folder import NodeFolder
 from managers.runtime.live_settings import LiveSettings
 from managers.state.ports import LaunchError
+from managers.state.records import tasks
 from managers.state.records.jobs import Job
-from managers.state.records.tasks import (
-    NET_FREE_EVALUATORS,
-    CanaryTask,
-    ChildTask,
-    GauntletPartTask,
-    GauntletTask,
-    HelperTask,
-    SelfplayTask,
-    TrainingTask,
-    TrialTask,
-)
 from managers.state.reducers.apply import derive_seed
 from ringrift_core.config.schema import Settings
 from ringrift_core.errors import TrainingError
+from ringrift_core.jobs import spec
 from ringrift_core.jobs.ddp.network_interface import find_interface
-from ringrift_core.jobs.spec import (
-    CanarySpec,
-    DdpGroupSpec,
-    GauntletPartSpec,
-    GauntletSpec,
-    OpponentSpec,
-    RequiredWinRates,
-    RivalSpec,
-    SelfplaySpec,
-    TrainingSpec,
-    TrialSpec,
-)
 from ringrift_core.play.game_file import KINDS
 from ringrift_core.training.run_files.folder import CANDIDATE_FILE
 
@@ -43,7 +22,9 @@ SPOOL_S = 15.0  # between two writes of a job to its machine's spool
 EPHEMERAL_PACK_S = 2.0  # between two shards of a guest whose games must be copied within five seconds
 
 Precision = Literal["auto", "fp32", "bf16"]
-ProcessSpec = SelfplaySpec | TrainingSpec | GauntletSpec | GauntletPartSpec | CanarySpec | TrialSpec
+ProcessSpec = (
+    spec.SelfplaySpec | spec.TrainingSpec | spec.GauntletSpec | spec.GauntletPartSpec | spec.CanarySpec | spec.TrialSpec
+)
 
 
 def build_job_spec(
@@ -52,21 +33,25 @@ def build_job_spec(
     """The spec for a job's child process; `seed` is the setting of the whole loop, `precision` that of this node."""
     task = job.task
     match task:
-        case SelfplayTask():
+        case tasks.SelfplayTask():
             return _build_selfplay_spec(task, folder, derive_seed(f"{seed}/{job.id}", job.fence))
-        case TrainingTask():
+        case tasks.TrainingTask():
             here = task.model_copy(update={"precision": resolve_precision(task, precision)})
             return _build_training_spec(here, folder, job.id, cores)
-        case ChildTask():
+        case tasks.ChildTask():
             here = task.training.model_copy(update={"precision": resolve_precision(task.training, precision)})
-            own = {"helps": folder.job(job.id)} if isinstance(task, HelperTask) else {"parent": folder.rival(job.game)}
+            own = (
+                {"helps": folder.job(job.id)}
+                if isinstance(task, tasks.HelperTask)
+                else {"parent": folder.rival(job.game)}
+            )
             return _build_training_spec(here, folder, job.id, cores).model_copy(
                 update={"registry": None, "rounds": None, **own}
             )
-        case GauntletTask():
+        case tasks.GauntletTask():
             return _build_gauntlet_spec(task, folder, job.id)
-        case GauntletPartTask():
-            return GauntletPartSpec(
+        case tasks.GauntletPartTask():
+            return spec.GauntletPartSpec(
                 kind="part",
                 gauntlet=_build_gauntlet_spec(task.of, folder, job.id),
                 row=task.row,
@@ -74,10 +59,10 @@ def build_job_spec(
                 last=task.last,
                 out=folder.parts(task.game),
             )
-        case TrialTask():
+        case tasks.TrialTask():
             return _build_trial_spec(task, folder, job.id, cores, precision)
-        case CanaryTask():
-            return CanarySpec(
+        case tasks.CanaryTask():
+            return spec.CanarySpec(
                 kind="canary",
                 game=task.game,
                 model=folder.net(task.model),
@@ -104,18 +89,18 @@ def shard_writing_options(settings: LiveSettings, folder: NodeFolder, job: Job, 
 def ddp_group_options(job: Job, folder: NodeFolder, network: str | None, *, only_if_faster: bool) -> dict[str, object]:
     """The fields of a training spec that let it host or join a DDP group; blocks while it lists the interfaces."""
     task, home = job.task, folder.job(job.id)
-    if isinstance(task, HelperTask) and task.engine == "ddp":
+    if isinstance(task, tasks.HelperTask) and task.engine == "ddp":
         if network is None:
             raise LaunchError("this node is not in training.trusted_network")
-        group = DdpGroupSpec(network=network, folder=home, helper=job.id, machines=task.world_size)
+        group = spec.DdpGroupSpec(network=network, folder=home, helper=job.id, machines=task.world_size)
         return {"helps": None, "group": group}
     with suppress(TrainingError):  # /advice reports an unusable address
-        if isinstance(task, TrainingTask) and network is not None and find_interface(network):
-            return {"group": DdpGroupSpec(network=network, folder=home, only_if_faster=only_if_faster)}
+        if isinstance(task, tasks.TrainingTask) and network is not None and find_interface(network):
+            return {"group": spec.DdpGroupSpec(network=network, folder=home, only_if_faster=only_if_faster)}
     return {}
 
 
-def resolve_precision(task: TrainingTask, own: Precision) -> Precision:
+def resolve_precision(task: tasks.TrainingTask, own: Precision) -> Precision:
     """The precision in which this node trains; `own` is its setting.
 
     A task has fp32 only if a person has asked for it. bf16 may be just the default of a leader with an older version,
@@ -124,8 +109,8 @@ def resolve_precision(task: TrainingTask, own: Precision) -> Precision:
     return "fp32" if task.precision == "fp32" else own
 
 
-def _build_selfplay_spec(task: SelfplayTask, folder: NodeFolder, seed: int) -> SelfplaySpec:
-    return SelfplaySpec(
+def _build_selfplay_spec(task: tasks.SelfplayTask, folder: NodeFolder, seed: int) -> spec.SelfplaySpec:
+    return spec.SelfplaySpec(
         game=task.game,
         model=_resolve_model(task.model, folder),
         out=folder.shards(task.game),
@@ -139,17 +124,19 @@ def _build_selfplay_spec(task: SelfplayTask, folder: NodeFolder, seed: int) -> S
         drawn_decisions=task.drawn_decisions,
         search_version=task.search_version,
         target_weight=task.target_weight,
-        opponents=tuple(OpponentSpec(model=_resolve_model(it.model, folder), share=it.share) for it in task.opponents),
+        opponents=tuple(
+            spec.OpponentSpec(model=_resolve_model(it.model, folder), share=it.share) for it in task.opponents
+        ),
     )
 
 
-def _build_training_spec(task: TrainingTask, folder: NodeFolder, name: str, cores: int) -> TrainingSpec:
+def _build_training_spec(task: tasks.TrainingTask, folder: NodeFolder, name: str, cores: int) -> spec.TrainingSpec:
     same = task.model_dump(exclude={"parent", "rival_size", "sized_for", "games_made", "gate", "net_version"})
-    return TrainingSpec(
+    return spec.TrainingSpec(
         **same,
         net_version=task.net_version,
         recent_window=task.recent_window,
-        rival=RivalSpec(size=task.rival_size, kept=folder.rival(task.game)) if task.rival_size else None,
+        rival=spec.RivalSpec(size=task.rival_size, kept=folder.rival(task.game)) if task.rival_size else None,
         data=(folder.shards(task.game), folder.fetched_shards(task.game)),
         out=folder.run(name),
         rounds=folder.rounds(name),
@@ -159,7 +146,9 @@ def _build_training_spec(task: TrainingTask, folder: NodeFolder, name: str, core
     )
 
 
-def _build_trial_spec(task: TrialTask, folder: NodeFolder, name: str, cores: int, precision: Precision) -> TrialSpec:
+def _build_trial_spec(
+    task: tasks.TrialTask, folder: NodeFolder, name: str, cores: int, precision: Precision
+) -> spec.TrialSpec:
     runs = []
     for arm, run in enumerate(task.runs):
         own = {"out": folder.run(name) / f"arm-{arm}", "precision": resolve_precision(run, precision)}
@@ -168,15 +157,15 @@ def _build_trial_spec(task: TrialTask, folder: NodeFolder, name: str, cores: int
         )
     nets = [str(run.out / CANDIDATE_FILE) for run in runs]
     named = nets or [str(folder.net(player.net)) if player.net else player.built_in for player in task.players]
-    return TrialSpec(
+    return spec.TrialSpec(
         **task.model_dump(include={"kind", "game", "seed", "number", "trials", "blocks"}),
         players=tuple(f"{net}{player.search}" for net, player in zip(named, task.players, strict=True)),
         runs=tuple(runs),
     )
 
 
-def _build_gauntlet_spec(task: GauntletTask, folder: NodeFolder, name: str) -> GauntletSpec:
-    return GauntletSpec(
+def _build_gauntlet_spec(task: tasks.GauntletTask, folder: NodeFolder, name: str) -> spec.GauntletSpec:
+    return spec.GauntletSpec(
         kind="gauntlet",
         game=task.game,
         candidate=folder.net(task.candidate),
@@ -189,14 +178,16 @@ def _build_gauntlet_spec(task: GauntletTask, folder: NodeFolder, name: str) -> G
         games=task.form.games,
         games_max=task.form.games_max,
         candidate_number=task.candidate_number,
-        rates=RequiredWinRates(random=task.form.random, heuristic=task.form.heuristic, champion=task.form.champion),
+        rates=spec.RequiredWinRates(
+            random=task.form.random, heuristic=task.form.heuristic, champion=task.form.champion
+        ),
         qualify_games=0 if task.form.asked else task.form.qualify_games,
         search=task.search,
     )
 
 
 def _resolve_model(model: str, folder: NodeFolder) -> str:
-    return model if model in NET_FREE_EVALUATORS else str(folder.net(model))
+    return model if model in tasks.NET_FREE_EVALUATORS else str(folder.net(model))
 
 
 def recorded_bytes_max(settings: Settings) -> int:

@@ -22,19 +22,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
-from managers.machine.node_store import (
-    EPOCH,
-    Json,
-    NodeStore,
-    RefusalCount,
-    ResourceSample,
-    StoreAction,
-    add_refusal_count,
-    put_breakers,
-    put_metadata,
-    put_records,
-    put_resource_sample,
-)
+from managers.machine import node_store
 from managers.runtime.circuit_breaker import StoredCircuit
 from managers.state.ports import BusyError
 from ringrift_core.errors import RingriftError, StorageError
@@ -56,8 +44,8 @@ class _StoreCall:
 
     loop: asyncio.AbstractEventLoop
     future: "asyncio.Future[Any]"
-    action: StoreAction | None = None  # of a write
-    read: Callable[[NodeStore], object] | None = None
+    action: node_store.StoreAction | None = None  # of a write
+    read: Callable[[node_store.NodeStore], object] | None = None
 
     def succeed(self, result: object) -> None:
         """Set the result, on the caller's event loop."""
@@ -86,7 +74,7 @@ class StateManager:
         self, path: Path, clock: Callable[[], float], *, monotonic: Callable[[], float] = time.monotonic
     ) -> None:
         """`clock` gives unix seconds."""
-        self._store = NodeStore(path)
+        self._store = node_store.NodeStore(path)
         self._clock = clock
         self._monotonic = monotonic
         self._waiting: deque[_StoreCall] = deque()
@@ -96,49 +84,49 @@ class StateManager:
         self._ended = asyncio.Event()
         self.note = ""  # a warning for people from opening the file; "" for none
 
-    async def save_state(self, facts: Mapping[str, Json]) -> None:
+    async def save_state(self, facts: Mapping[str, node_store.Json]) -> None:
         """Store facts by name; None deletes one. RulesError for values that are not JSON, too large or too many."""
-        await self._write(put_metadata(facts))
+        await self._write(node_store.put_metadata(facts))
 
-    async def load_state(self) -> dict[str, Json]:
+    async def load_state(self) -> dict[str, node_store.Json]:
         """All stored facts."""
-        return await self._read(NodeStore.read_metadata)
+        return await self._read(node_store.NodeStore.read_metadata)
 
     async def get_cluster_epoch(self) -> int:
         """The highest leadership epoch that this node has ever seen, across restarts; 0 before the first."""
-        return await self._read(NodeStore.read_epoch)
+        return await self._read(node_store.NodeStore.read_epoch)
 
     async def see_epoch(self, epoch: int) -> None:
         """Store an epoch as the highest one seen; a lower one changes nothing."""
-        await self._write(put_metadata({EPOCH: epoch}))
+        await self._write(node_store.put_metadata({node_store.EPOCH: epoch}))
 
-    async def add_sample(self, sample: ResourceSample) -> None:
+    async def add_sample(self, sample: node_store.ResourceSample) -> None:
         """Store a resource sample for 48 hours; only the last one of each minute is kept."""
-        await self._write(put_resource_sample(sample))
+        await self._write(node_store.put_resource_sample(sample))
 
-    async def samples(self, since: float = 0.0) -> tuple[ResourceSample, ...]:
+    async def samples(self, since: float = 0.0) -> tuple[node_store.ResourceSample, ...]:
         """Samples since a time (unix seconds), the oldest first."""
         return await self._read(lambda store: store.read_samples(since))
 
     async def count_refusal(self, code: str, count: int = 1) -> None:
         """Count refusals, by code and hour; the counts are kept for 7 days."""
-        await self._write(add_refusal_count(code, count, self._clock()))
+        await self._write(node_store.add_refusal_count(code, count, self._clock()))
 
-    async def refusals(self) -> tuple[RefusalCount, ...]:
+    async def refusals(self) -> tuple[node_store.RefusalCount, ...]:
         """The refusals of the last 7 days, by hour and code."""
-        return await self._read(NodeStore.read_refusals)
+        return await self._read(node_store.NodeStore.read_refusals)
 
     async def save_breakers(self, rows: Iterable[StoredCircuit]) -> None:
         """Store circuits, replacing all stored ones."""
-        await self._write(put_breakers(rows))
+        await self._write(node_store.put_breakers(rows))
 
     async def breakers(self) -> tuple[StoredCircuit, ...]:
         """The stored circuits."""
-        return await self._read(NodeStore.read_breakers)
+        return await self._read(node_store.NodeStore.read_breakers)
 
     async def save_records(self, kind: str, records: Mapping[str, str | None]) -> None:
         """Store records of one kind by name; None deletes one."""
-        await self._write(put_records(kind, records))
+        await self._write(node_store.put_records(kind, records))
 
     async def load_records(self, kind: str) -> dict[str, str]:
         """The records of one kind by name, the oldest first."""
@@ -173,14 +161,16 @@ class StateManager:
 
     # ---- on the loop's thread ----
 
-    async def _write(self, action: StoreAction) -> None:
+    async def _write(self, action: node_store.StoreAction) -> None:
         await self._submit_and_wait(action, None)
 
-    async def _read(self, read: Callable[[NodeStore], T]) -> T:
+    async def _read(self, read: Callable[[node_store.NodeStore], T]) -> T:
         result: T = await self._submit_and_wait(None, read)
         return result
 
-    async def _submit_and_wait(self, action: StoreAction | None, read: Callable[[NodeStore], object] | None) -> Any:  # noqa: ANN401
+    async def _submit_and_wait(
+        self, action: node_store.StoreAction | None, read: Callable[[node_store.NodeStore], object] | None
+    ) -> Any:  # noqa: ANN401
         """Queue a call for the file's thread and await the answer; after a timeout a write may have happened or not."""
         loop = asyncio.get_running_loop()
         call = _StoreCall(loop, loop.create_future(), action, read)

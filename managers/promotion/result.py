@@ -8,18 +8,11 @@ from pydantic import Field
 from managers.deciders.learning.training_coordinator import gate_options
 from managers.state.cluster_state import ClusterState
 from managers.state.reason_text import net_status_reason
+from managers.state.records import tasks
 from managers.state.records.base import Digest, Elo, Game, SearchVersion, StateRecord, Stem, Text
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.learners import Learner, NetRecord, NetStatus
 from managers.state.records.ratings import find_rating
-from managers.state.records.tasks import (
-    GateOptions,
-    GauntletMatchup,
-    GauntletOutcome,
-    GauntletTask,
-    OpponentResult,
-    Share,
-)
 from managers.state.reducers.apply import derive_seed
 from managers.state.schema import added_in
 from ringrift_core.config.schema import Settings
@@ -41,8 +34,8 @@ class PromotionResult(StateRecord):
     canonical_path: str | None = None  # where it is installed
     failure_reason: Text | None = None
     remark: Text = ""
-    win_rates: dict[str, Share] = Field(default_factory=dict)  # by opponent
-    met: tuple[OpponentResult, ...] = ()
+    win_rates: dict[str, tasks.Share] = Field(default_factory=dict)  # by opponent
+    met: tuple[tasks.OpponentResult, ...] = ()
     gauntlet: Stem | None = None  # the stored result
     elo: Elo | None = None
     elo_margin: Annotated[float, Field(ge=0, le=1e6)] | None = None  # 95 %
@@ -53,7 +46,7 @@ class PromotionResult(StateRecord):
         return self.promoted or (self.dry_run and self.passed)
 
 
-def gauntlet_fields(outcome: GauntletOutcome, candidate: str) -> dict[str, object]:
+def gauntlet_fields(outcome: tasks.GauntletOutcome, candidate: str) -> dict[str, object]:
     """The fields of a PromotionResult that come from a gauntlet's outcome."""
     rating = find_rating(outcome.ratings, candidate)
     return {
@@ -66,7 +59,7 @@ def gauntlet_fields(outcome: GauntletOutcome, candidate: str) -> dict[str, objec
     }
 
 
-def dry_run_result(task: GauntletTask, outcome: GauntletOutcome) -> PromotionResult:
+def dry_run_result(task: tasks.GauntletTask, outcome: tasks.GauntletOutcome) -> PromotionResult:
     """Whether a gauntlet would have promoted its candidate."""
     reason = None if outcome.verdict == "passed" else outcome.reason
     result = PromotionResult(game=task.game, promoted=False, dry_run=True, failure_reason=reason)
@@ -74,12 +67,14 @@ def dry_run_result(task: GauntletTask, outcome: GauntletOutcome) -> PromotionRes
     return result.model_copy(update=changes)
 
 
-def opponent_results(outcome: GauntletOutcome) -> tuple[OpponentResult, ...]:
+def opponent_results(outcome: tasks.GauntletOutcome) -> tuple[tasks.OpponentResult, ...]:
     """The results against all opponents of a gauntlet."""
-    return tuple(OpponentResult.model_validate(matchup.model_dump(exclude={"blocks"})) for matchup in outcome.rows)
+    return tuple(
+        tasks.OpponentResult.model_validate(matchup.model_dump(exclude={"blocks"})) for matchup in outcome.rows
+    )
 
 
-def win_rates(matchups: Iterable[GauntletMatchup]) -> dict[str, float]:
+def win_rates(matchups: Iterable[tasks.GauntletMatchup]) -> dict[str, float]:
     """The share of games won, by opponent; anchors by their digests."""
     return {
         f"anchor {matchup.sha256[:DIGEST_CHARS]}" if matchup.opponent == "anchor" else matchup.opponent: matchup.share
@@ -105,7 +100,7 @@ def build_result(state: ClusterState, learner: Learner, net: NetRecord) -> Promo
         changes |= {"elo": rating.elo, "elo_margin": rating.margin}
     result = PromotionResult.model_validate({"game": learner.game, "sha256": net.sha256, **changes})
     gauntlet = state.jobs.find_gauntlet(net.sha256, net.gauntlet)
-    if gauntlet is None or not isinstance(gauntlet.outcome, GauntletOutcome):
+    if gauntlet is None or not isinstance(gauntlet.outcome, tasks.GauntletOutcome):
         return result
     return result.model_copy(update=gauntlet_fields(gauntlet.outcome, net.sha256))
 
@@ -113,7 +108,7 @@ def build_result(state: ClusterState, learner: Learner, net: NetRecord) -> Promo
 def last_evaluation(state: ClusterState) -> PromotionResult | None:
     """The result of the latest gauntlet that was played to its end, regardless of who requested it."""
     for job in reversed(state.jobs.finished.values()):
-        if isinstance(job.task, GauntletTask) and job.status is JobStatus.SUCCEEDED and not job.task.form.dry_run:
+        if isinstance(job.task, tasks.GauntletTask) and job.status is JobStatus.SUCCEEDED and not job.task.form.dry_run:
             learner = state.learner(job.game)
             net = learner.nets.get(job.task.candidate)
             return None if net is None else build_result(state, learner, net)
@@ -127,12 +122,12 @@ class GauntletPlan(StateRecord):
     champion: Digest | None
     anchors: tuple[Digest, ...]
     candidate_number: Annotated[int, Field(ge=1)]
-    form: GateOptions
+    form: tasks.GateOptions
     search: SearchVersion = added_in(2, 1)
 
     def to_job(self, candidate: str, seed: int) -> Job:
         """A job that plays this gauntlet without being in the state."""
-        task = GauntletTask(candidate=candidate, seed=derive_seed(f"{seed}/dry run/{candidate}", 0), **dict(self))
+        task = tasks.GauntletTask(candidate=candidate, seed=derive_seed(f"{seed}/dry run/{candidate}", 0), **dict(self))
         return Job(
             id=f"dry-run-{self.game}-{candidate[:16]}", task=task, priority=0, cores=1, attempts_max=1, queued_at=0
         )
@@ -151,7 +146,7 @@ def plan_gauntlet(learner: Learner, settings: Settings, games: int | None, searc
     )
 
 
-def manual_gate_options(settings: Settings, games: int | None) -> GateOptions:
+def manual_gate_options(settings: Settings, games: int | None) -> tasks.GateOptions:
     """The form of a gauntlet that a person requests; `games` is the minimum per opponent, by default the setting."""
     options = gate_options(settings)
     most = options.games_max if games is None or options.games_max is None else max(options.games_max, games)

@@ -17,18 +17,8 @@ from managers.report.status_records import JobStatusRow
 from managers.state.cluster_state import ClusterState
 from managers.state.printable_line import Line
 from managers.state.reason_text import job_reason
+from managers.state.records import tasks
 from managers.state.records.jobs import ASSIGNED, Job, JobStatus
-from managers.state.records.tasks import (
-    NET_FREE_EVALUATORS,
-    GauntletOutcome,
-    GauntletPartTask,
-    GauntletTask,
-    HelperTask,
-    RivalTask,
-    SelfplayTask,
-    TrainingTask,
-    TrialTask,
-)
 from ringrift_core.config.schema import Settings
 
 HISTORY_MAX = 100  # events of a job, the latest
@@ -118,7 +108,7 @@ def explain_job_status(job: Job, around: DispatchContext) -> str:
             return f"running on {job.node}: {_describe_task(job)}{_describe_parts_played(job, around.state)}{group and f'; {group}'}"
         case JobStatus.SUCCEEDED:
             found = job.outcome
-            if isinstance(found, GauntletOutcome):
+            if isinstance(found, tasks.GauntletOutcome):
                 return f"{describe_verdict(found)}{_describe_parts_played(job, around.state)}"
             return "finished successfully"
         case _:
@@ -136,19 +126,19 @@ def find_job_node(job: Job, entries: Iterable[JournalEntry]) -> str | None:
 def describe_cancel_effect(job: Job) -> str:
     """What the cluster keeps of a job that a person has ended, and what it does next."""
     match job.task:
-        case SelfplayTask():
+        case tasks.SelfplayTask():
             return (
                 "its finished games are kept; the cluster may start another selfplay job on the freed core right away"
             )
-        case TrainingTask():
+        case tasks.TrainingTask():
             return "its progress is lost; the cluster may start another training run right away"
-        case GauntletTask():
+        case tasks.GauntletTask():
             return "the cluster may start another gauntlet for the newest candidate right away"
-        case HelperTask():
+        case tasks.HelperTask():
             return "the training run continues with one machine fewer"
-        case RivalTask():
+        case tasks.RivalTask():
             return "its progress is lost; the larger net will be trained again beside the next training run"
-        case TrialTask(experiment=number):
+        case tasks.TrialTask(experiment=number):
             return f"the trial will start again; `ringrift experiment cancel {number}` ends its experiment"
         case _:
             return "the cluster may start another one"
@@ -168,20 +158,20 @@ def _explain_queued(job: Job, context: DispatchContext) -> str:
 
 def _describe_task(job: Job) -> str:
     match job.task:
-        case SelfplayTask() as task:
-            has_net = task.model not in NET_FREE_EVALUATORS  # the job takes later ones while it runs
+        case tasks.SelfplayTask() as task:
+            has_net = task.model not in tasks.NET_FREE_EVALUATORS  # the job takes later ones while it runs
             return f"games of {task.game}{', at first' if has_net else ''} with {task.model[:16]}"
-        case TrainingTask() as task:
+        case tasks.TrainingTask() as task:
             return f"{task.steps} steps on {task.rows_made} rows of {task.game}"
-        case GauntletTask() as task:
+        case tasks.GauntletTask() as task:
             return f"candidate {task.candidate_number} ({task.candidate[:16]}) against the champion"
-        case GauntletPartTask() as task:
+        case tasks.GauntletPartTask() as task:
             return f"part of {task.gauntlet}, played here so that the gauntlet finishes sooner"
-        case HelperTask() as task:
+        case tasks.HelperTask() as task:
             return f"helper {task.rank} of {task.world_size - 1} for {task.run}, through {ENGINE_NAMES[task.engine]}"
-        case RivalTask() as task:
+        case tasks.RivalTask() as task:
             return f"{task.training.steps} steps for the {task.training.size} net that will compete in the next contest"
-        case TrialTask() as task:
+        case tasks.TrialTask() as task:
             return f"trial {task.number + 1} of {task.trials} in experiment {task.experiment}"
         case task:
             return f"canary {task.number} of the champion {task.model[:16]}"
@@ -189,7 +179,7 @@ def _describe_task(job: Job) -> str:
 
 def _describe_parts_played(job: Job, state: ClusterState) -> str:
     """How many chunks of a gauntlet each other node has played; "" for other jobs, and when there are none."""
-    helpers = count_chunks_by_node(state, job) if isinstance(job.task, GauntletTask) else {}
+    helpers = count_chunks_by_node(state, job) if isinstance(job.task, tasks.GauntletTask) else {}
     named = ", ".join(f"{count} by {node}" for node, count in list(helpers.items())[:NAMES_MAX])
     return f"; parts played by other nodes: {named}" if named else ""
 

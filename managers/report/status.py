@@ -25,33 +25,13 @@ from managers.machine.resource_monitor import ResourceSnapshot
 from managers.pipeline import PASS_S, Pipeline
 from managers.promotion.result import opponent_results
 from managers.promotion.tickets import PromotionTicket
+from managers.report import status_records
 from managers.report.condition_rows import NOTE_TYPES, render_findings, render_wait_row
 from managers.report.diagnostics.gpu_conditions import find_gpu_conditions
 from managers.report.diagnostics.status_conditions import derive_conditions, escalate_severity
 from managers.report.learning.milestones import EtaEstimator, SelfplayRate, candidate_stage, predict_milestones
 from managers.report.learning.time_estimates import UNKNOWN, DefaultTimeModel
 from managers.report.status_explanations import describe_gpu_efficiency, describe_learning_pace
-from managers.report.status_records import (
-    CANDIDATES_MAX,
-    CONDITIONS_MAX,
-    DAEMONS_MAX,
-    EVENTS_MAX,
-    FINDINGS_MAX,
-    JOBS_MAX,
-    OUTCOMES_MAX,
-    PEERS_MAX,
-    WAITS_MAX,
-    CandidateStatus,
-    ChampionStatus,
-    DaemonRow,
-    GameStatus,
-    JobStatusRow,
-    LoopRow,
-    NodeRow,
-    NodeStatus,
-    SelfStatus,
-    WorkQueue,
-)
 from managers.report.status_sections import (
     build_champion_rows,
     build_elo_status,
@@ -67,20 +47,11 @@ from managers.state.cluster_state import ClusterState
 from managers.state.ports import JobMessage, JobUsage
 from managers.state.printable_line import one_line
 from managers.state.reason_text import job_reason, net_status_reason
+from managers.state.records import tasks
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.learners import Learner, Reign
 from managers.state.records.members import LEADER, RoleLease
 from managers.state.records.ratings import promotion_elo
-from managers.state.records.tasks import (
-    NET_FREE_EVALUATORS,
-    CanaryTask,
-    GauntletOutcome,
-    GauntletPartTask,
-    GauntletTask,
-    OpponentResult,
-    SelfplayTask,
-    TrainingOutcome,
-)
 from managers.state.reducers.lifetime_counts import count_promotions
 from ringrift_core.config.schema import Settings
 
@@ -142,7 +113,7 @@ class StatusInputs:
     can_finalize: bool = False
     missing: tuple[MissingShards, ...] = ()
     withdrawn: frozenset[str] = frozenset()  # guests whose games are not used, and so not shown in the counts
-    before: tuple[GameStatus, ...] = ()  # in the previous status
+    before: tuple[status_records.GameStatus, ...] = ()  # in the previous status
     gpu_efficiency: GpuEfficiency | None = None
     condition_since: Mapping[ConditionKey, float | None] = field(default_factory=dict)  # of the registry's conditions
     resumed_at: Mapping[str, float] = field(default_factory=dict)  # by game
@@ -168,12 +139,12 @@ def build_eta_estimator(
     return EtaEstimator(state, now, gauges, DefaultTimeModel(state, settings))
 
 
-def build_node_status(sight: StatusInputs) -> NodeStatus:
+def build_node_status(sight: StatusInputs) -> status_records.NodeStatus:
     """The status of a node."""
     return build_status_and_conditions(sight)[0]
 
 
-def build_status_and_conditions(inputs: StatusInputs) -> tuple[NodeStatus, tuple[Condition, ...]]:
+def build_status_and_conditions(inputs: StatusInputs) -> tuple[status_records.NodeStatus, tuple[Condition, ...]]:
     """The status of a node, and the conditions that were derived while building it."""
     status, seen = _status_without_conditions(inputs), inputs.known_nodes
     dated = (
@@ -187,8 +158,8 @@ def build_status_and_conditions(inputs: StatusInputs) -> tuple[NodeStatus, tuple
     conditions = merge_conditions((*derived, *inputs.conditions))
     own = [condition for condition in conditions if not condition.forwarded]
     update: dict[str, object] = {
-        "conditions": select_conditions(conditions, CONDITIONS_MAX),
-        "findings": tuple(islice(render_findings(own), FINDINGS_MAX)),
+        "conditions": select_conditions(conditions, status_records.CONDITIONS_MAX),
+        "findings": tuple(islice(render_findings(own), status_records.FINDINGS_MAX)),
         "notes": (*(one_line(condition.summary) for condition in own if condition.type in NOTE_TYPES), *status.notes),
     }
     if any(condition.type is ConditionType.NO_COMPUTE for condition in own):  # no forecast holds
@@ -196,14 +167,14 @@ def build_status_and_conditions(inputs: StatusInputs) -> tuple[NodeStatus, tuple
     return status.model_copy(update=update), derived
 
 
-def _status_without_conditions(inputs: StatusInputs) -> NodeStatus:
+def _status_without_conditions(inputs: StatusInputs) -> status_records.NodeStatus:
     state, node, seen = inputs.state, inputs.settings.node.node_id, inputs.known_nodes
     games = _GameStatusBuilder(inputs)
     rows = tuple(games.build_game_status(game) for game in inputs.games)
     others = tuple(it for it in build_node_rows(state, node, inputs.silent, inputs.versions, seen) if not it.self)
     alive = tuple(it for it in others if it.alive)
     leader = state.roles.get(LEADER)
-    return NodeStatus(
+    return status_records.NodeStatus(
         running=inputs.running,
         node_id=node,
         role=_consensus_role(inputs, leader),
@@ -234,7 +205,7 @@ def _status_without_conditions(inputs: StatusInputs) -> NodeStatus:
         champions=build_champion_rows(rows),
         current_net={row.game: row.current for row in rows if row.current is not None},
         elo={game: build_elo_status(state.learner(game)) for game in inputs.games},
-        jobs=tuple(games.build_job_status(job) for job in sort_active_jobs(state)[:JOBS_MAX]),
+        jobs=tuple(games.build_job_status(job) for job in sort_active_jobs(state)[: status_records.JOBS_MAX]),
         jobs_total=len(state.jobs.active),
         work_queue=_summarize_work_queue(state),
         gpu_efficiency=None if inputs.gpu_efficiency is None else describe_gpu_efficiency(inputs.gpu_efficiency),
@@ -242,20 +213,20 @@ def _status_without_conditions(inputs: StatusInputs) -> NodeStatus:
         promotion_status=build_promotion_status(state, inputs.settings, inputs.games, inputs.promotions),
         model_distribution=champion_distributions(state, inputs.nets, inputs.settings),
         sync_strategy=inputs.settings.exchange.strategy,
-        daemons={it.name: build_daemon_row(it) for it in inputs.services[:DAEMONS_MAX]},
+        daemons={it.name: build_daemon_row(it) for it in inputs.services[: status_records.DAEMONS_MAX]},
         loops=dict(_build_loop_rows(inputs)),
-        waits=tuple(map(render_wait_row, inputs.waits[:WAITS_MAX])),
+        waits=tuple(map(render_wait_row, inputs.waits[: status_records.WAITS_MAX])),
         findings=(),
         missing=inputs.missing,
-        recent=inputs.recent[-OUTCOMES_MAX:],
-        recent_events=tuple(entry.row for entry in inputs.events[-EVENTS_MAX:]),
+        recent=inputs.recent[-status_records.OUTCOMES_MAX :],
+        recent_events=tuple(entry.row for entry in inputs.events[-status_records.EVENTS_MAX :]),
         notes=inputs.notes,
     )
 
 
-def select_listed_peers(others: tuple[NodeRow, ...]) -> tuple[NodeRow, ...]:
+def select_listed_peers(others: tuple[status_records.NodeRow, ...]) -> tuple[status_records.NodeRow, ...]:
     """The other nodes that a status has room for: those in trouble, then those that joined first."""
-    in_trouble_first = sorted(others, key=lambda it: it.alive and not it.unfit)[:PEERS_MAX]
+    in_trouble_first = sorted(others, key=lambda it: it.alive and not it.unfit)[: status_records.PEERS_MAX]
     names = {it.node_id for it in in_trouble_first}
     return tuple(it for it in others if it.node_id in names)
 
@@ -279,14 +250,14 @@ class _GameStatusBuilder:
             for game in inputs.games
         }
 
-    def build_job_status(self, job: Job) -> JobStatusRow:
+    def build_job_status(self, job: Job) -> status_records.JobStatusRow:
         """The row of an active job."""
         inputs = self._inputs
         return build_job_row(
             job, inputs.work.get(job.id), self._estimators.get(job.game) or EtaEstimator(inputs.state, inputs.now)
         )
 
-    def build_game_status(self, game: str) -> GameStatus:
+    def build_game_status(self, game: str) -> status_records.GameStatus:
         """The record of one configuration."""
         inputs, eta = self._inputs, self._estimators[game]
         state, learner = eta.state, eta.state.learner(game)
@@ -302,7 +273,7 @@ class _GameStatusBuilder:
         missing = max(1, missing - unsaved) if missing > 0 else missing
         known, paused = game in inputs.settings.active_games, game in inputs.settings.paused_games
         rate = SelfplayRate(per_h, inputs.games_spread.get(game))
-        return GameStatus(
+        return status_records.GameStatus(
             game=game,
             phase="learning" if learner.has_started else "bootstrap",
             champion=_build_champion_status(state, learner),
@@ -362,12 +333,12 @@ def _reported_games_per_h(playing: list[ProgressMetrics]) -> float | None:
     return 3600 * sum(it.per_s or 0.0 for it in playing) or None
 
 
-def _build_champion_status(state: ClusterState, learner: Learner) -> ChampionStatus | None:
+def _build_champion_status(state: ClusterState, learner: Learner) -> status_records.ChampionStatus | None:
     reign = learner.reign
     if reign is None:
         return None
     rating, net = learner.rating(reign.sha256), learner.nets.get(reign.sha256)
-    return ChampionStatus(
+    return status_records.ChampionStatus(
         sha256=reign.sha256,
         version=0 if net is None else net.version,
         kind=reign.kind,
@@ -381,27 +352,27 @@ def _build_champion_status(state: ClusterState, learner: Learner) -> ChampionSta
     )
 
 
-def _promotion_win_rates(state: ClusterState, game: str, reign: Reign) -> tuple[OpponentResult, ...]:
+def _promotion_win_rates(state: ClusterState, game: str, reign: Reign) -> tuple[tasks.OpponentResult, ...]:
     """The results of the gauntlet by which the champion was promoted, while the state keeps that job."""
     for job in reversed(state.jobs.finished.values()):
         outcome = job.outcome
-        if job.game == game and isinstance(outcome, GauntletOutcome) and outcome.result == reign.evidence:
+        if job.game == game and isinstance(outcome, tasks.GauntletOutcome) and outcome.result == reign.evidence:
             return opponent_results(outcome)
     return ()
 
 
 def _latest_training_losses(state: ClusterState, game: str) -> dict[str, float]:
     for job in reversed(state.jobs.finished.values()):
-        if job.game == game and isinstance(job.outcome, TrainingOutcome):
+        if job.game == game and isinstance(job.outcome, tasks.TrainingOutcome):
             return {name: value for name, value in job.outcome.losses.items() if math.isfinite(value)}
     return {}
 
 
-def _recent_candidates(learner: Learner) -> tuple[CandidateStatus, ...]:
-    latest = list(learner.nets.values())[: -CANDIDATES_MAX - 1 : -1]
+def _recent_candidates(learner: Learner) -> tuple[status_records.CandidateStatus, ...]:
+    latest = list(learner.nets.values())[: -status_records.CANDIDATES_MAX - 1 : -1]
     ratings = {net.sha256: learner.rating(net.sha256) for net in latest}
     return tuple(
-        CandidateStatus(
+        status_records.CandidateStatus(
             sha256=net.sha256,
             version=net.version,
             status=net.status.value,
@@ -420,11 +391,11 @@ def sort_active_jobs(state: ClusterState) -> list[Job]:
     )
 
 
-def build_job_row(job: Job, work: JobActivity | None, eta: EtaEstimator) -> JobStatusRow:
+def build_job_row(job: Job, work: JobActivity | None, eta: EtaEstimator) -> status_records.JobStatusRow:
     """The row of a job in a list."""
     usage, gauge = None if work is None else work.usage, eta.job_gauge(job)
     left = eta.time_left(job) if job.status is JobStatus.RUNNING else UNKNOWN
-    return JobStatusRow(
+    return status_records.JobStatusRow(
         id=job.id,
         kind=job.kind,
         game=job.game,
@@ -455,17 +426,21 @@ def build_job_row(job: Job, work: JobActivity | None, eta: EtaEstimator) -> JobS
 def job_net_digest(job: Job) -> str | None:
     """The digest of the net that a job has trained, or tests, or began to play with."""
     match job.task:
-        case GauntletTask(candidate=net) | GauntletPartTask(of=GauntletTask(candidate=net)) | CanaryTask(model=net):
+        case (
+            tasks.GauntletTask(candidate=net)
+            | tasks.GauntletPartTask(of=tasks.GauntletTask(candidate=net))
+            | tasks.CanaryTask(model=net)
+        ):
             return net
-        case SelfplayTask(model=net):
-            return None if net in NET_FREE_EVALUATORS else net
+        case tasks.SelfplayTask(model=net):
+            return None if net in tasks.NET_FREE_EVALUATORS else net
         case _:
-            return job.outcome.candidate if isinstance(job.outcome, TrainingOutcome) else None
+            return job.outcome.candidate if isinstance(job.outcome, tasks.TrainingOutcome) else None
 
 
-def build_daemon_row(service: ServiceStatus) -> DaemonRow:
+def build_daemon_row(service: ServiceStatus) -> status_records.DaemonRow:
     """The row of a service in `daemons`."""
-    return DaemonRow(
+    return status_records.DaemonRow(
         state=service.state.value,
         critical=service.critical,
         stalled=service.stalled,
@@ -481,10 +456,10 @@ def _consensus_role(inputs: StatusInputs, leader: RoleLease | None) -> str:
     return "leader" if mine else "follower"
 
 
-def _summarize_work_queue(state: ClusterState) -> WorkQueue:
+def _summarize_work_queue(state: ClusterState) -> status_records.WorkQueue:
     jobs = state.jobs.active.values()
     found = Counter(job.status for job in jobs)
-    return WorkQueue(
+    return status_records.WorkQueue(
         queued=found[JobStatus.QUEUED],
         assigned=found[JobStatus.LEASED],
         running=found[JobStatus.RUNNING],
@@ -492,7 +467,7 @@ def _summarize_work_queue(state: ClusterState) -> WorkQueue:
     )
 
 
-def _build_loop_rows(inputs: StatusInputs) -> Iterator[tuple[str, LoopRow]]:
+def _build_loop_rows(inputs: StatusInputs) -> Iterator[tuple[str, status_records.LoopRow]]:
     """The rows of the documented loops whose service runs on this node."""
     services = {service.name: service for service in inputs.services}
     for name, daemon in LOOPS.items():
@@ -501,14 +476,19 @@ def _build_loop_rows(inputs: StatusInputs) -> Iterator[tuple[str, LoopRow]]:
             age_s = service.progress_age_s
             last = None if age_s is None else inputs.now - age_s
             interval_s = inputs.settings.rental.check_seconds if daemon == "AUTO_SCALING" else PASS_S
-            yield name, LoopRow(daemon=daemon, interval_s=interval_s, last_run_at=last, state=service.state.value)
+            yield (
+                name,
+                status_records.LoopRow(
+                    daemon=daemon, interval_s=interval_s, last_run_at=last, state=service.state.value
+                ),
+            )
 
 
-def _build_self_status(inputs: StatusInputs) -> SelfStatus:
+def _build_self_status(inputs: StatusInputs) -> status_records.SelfStatus:
     member, found = inputs.state.members.get(inputs.settings.node.node_id), inputs.resources
     cores, addresses = 0 if member is None else member.cores, inputs.addresses
     if found is None:
-        return SelfStatus(
+        return status_records.SelfStatus(
             cores=cores,
             addresses=addresses,
             disk_free_bytes=None,
@@ -517,7 +497,7 @@ def _build_self_status(inputs: StatusInputs) -> SelfStatus:
             memory_bytes=None,
             cpu_percent=None,
         )
-    return SelfStatus(
+    return status_records.SelfStatus(
         cores=cores,
         addresses=addresses,
         disk_free_bytes=found.disk_free_bytes,

@@ -19,37 +19,10 @@ from managers.log.replica import Listener, Replica, ReplicatedMachine
 from managers.runtime.cancellation import exit_task_group
 from managers.state.ports import Consensus
 from p2p.consensus.diverged_nodes import DivergedNodes
+from p2p.consensus.process import pipe_messages
 from p2p.consensus.process.child_process import RaftChildProcess
 from p2p.consensus.process.pending_requests import TAG_PREFIX_BYTES, PendingRequests
-from p2p.consensus.process.pipe_messages import (
-    ControlHeartbeat,
-    ForwardedLogLine,
-    InitialSnapshotChunk,
-    InstallSnapshotChunk,
-    PipeError,
-    RaftPeer,
-    RaftProcessFailed,
-    RaftProcessHeartbeat,
-    RequestedSnapshotChunk,
-    ResyncFromLeader,
-    SetRaftPeers,
-    SnapshotAssembler,
-    SnapshotUnavailable,
-    StartRaft,
-    ToControl,
-    ToRaft,
-    VoterChangeAction,
-    VoterChangeResponse,
-    split_snapshot,
-)
-from p2p.consensus.raft.effects import (
-    PayloadsCommitted,
-    ProposalFailed,
-    RaftRole,
-    SnapshotRequested,
-    VoterDiverged,
-    VoterStatus,
-)
+from p2p.consensus.raft import effects
 from p2p.consensus.raft.log_codec import TAG_BYTES
 from p2p.consensus.raft.snapshot import STATE_BYTES_MAX
 from ringrift_core.backoff import backoff_s
@@ -69,7 +42,7 @@ STATUS_LISTENERS_MAX = 16
 logger = logging.getLogger(__name__)
 raft_log = logging.getLogger("p2p.consensus.process.runner")  # log lines of the raft process
 
-StatusListener = Callable[[VoterStatus | None], None]
+StatusListener = Callable[[effects.VoterStatus | None], None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,9 +64,9 @@ class _RaftReports:
     at_s: float  # time of its last message, on the loop's clock
     leaderless_s: float  # since when the voters have had no leader, if they have none
     connected: tuple[str, ...] = ()
-    status: VoterStatus | None = None
-    failed: RaftProcessFailed | None = None
-    installing: SnapshotAssembler = field(default_factory=SnapshotAssembler)
+    status: effects.VoterStatus | None = None
+    failed: pipe_messages.RaftProcessFailed | None = None
+    installing: pipe_messages.SnapshotAssembler = field(default_factory=pipe_messages.SnapshotAssembler)
 
 
 class RaftConsensus(Replica[S, R], Consensus[S, R]):
@@ -123,7 +96,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         self._reading_back = True
         self.outdated = DivergedNodes()
         self.may_lead = True  # False: another voter takes over the leadership, if it can
-        self._peers = SetRaftPeers(())
+        self._peers = pipe_messages.SetRaftPeers(())
         self._child: RaftChildProcess | None = None
         self._reports: _RaftReports | None = None
         self._ended = ""  # how the previous raft process ended, until the next one has reported its status
@@ -140,7 +113,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
     # ---- status ----
 
     @property
-    def voter_status(self) -> VoterStatus | None:
+    def voter_status(self) -> effects.VoterStatus | None:
         """The voter's view of its group as last reported by the raft process; None before its first report."""
         return None if self._reports is None else self._reports.status
 
@@ -148,7 +121,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
     def leader_term(self) -> int | None:
         """The term in which this voter leads; None while it does not."""
         status = self.voter_status
-        return status.term if status is not None and status.role is RaftRole.LEADER else None
+        return status.term if status is not None and status.role is effects.RaftRole.LEADER else None
 
     @property
     def pid(self) -> int | None:
@@ -188,9 +161,9 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
 
     # ---- requests ----
 
-    def set_peers(self, peers: tuple[RaftPeer, ...]) -> None:
+    def set_peers(self, peers: tuple[pipe_messages.RaftPeer, ...]) -> None:
         """Replace the list of nodes that may connect and their addresses; anyone who is to vote must be in it."""
-        self._peers = SetRaftPeers(peers)
+        self._peers = pipe_messages.SetRaftPeers(peers)
         self._send(self._peers)
 
     def accept_connection(self, connection: socket.socket) -> None:
@@ -214,19 +187,19 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
 
         RulesError when it is impossible now, StorageError without an answer; the same holds for the two methods below.
         """
-        await self._requests.change_voters(VoterChangeAction.ADD, node)
+        await self._requests.change_voters(pipe_messages.VoterChangeAction.ADD, node)
 
     async def remove_voter(self, node: str) -> None:
         """Remove a node from the voters."""
-        await self._requests.change_voters(VoterChangeAction.REMOVE, node)
+        await self._requests.change_voters(pipe_messages.VoterChangeAction.REMOVE, node)
 
     async def transfer_leadership(self, node: str | None = None) -> None:
         """Transfer the leadership to another voter, the most up-to-date one if none is named."""
-        await self._requests.change_voters(VoterChangeAction.TRANSFER, node)
+        await self._requests.change_voters(pipe_messages.VoterChangeAction.TRANSFER, node)
 
     def renew(self) -> None:
         """Replace the log and the state by those of the leader: the state here is not that of the other voters."""
-        self._send(ResyncFromLeader())
+        self._send(pipe_messages.ResyncFromLeader())
 
     # ---- start and end ----
 
@@ -293,7 +266,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
                 async for message in messages:
                     reports.at_s = loop.time()
                     await self._handle_message(message, reports)
-        except (PipeError, StorageError) as error:
+        except (pipe_messages.PipeError, StorageError) as error:
             return f"sent invalid data: {error}", False
         finally:
             self._child = self._reports = None
@@ -309,54 +282,56 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         """Send a new raft process its configuration, the base of a new group and the peers."""
         it, founded = self._voter, self._base is not None
         paths = str(it.key_path.absolute()), str(it.store.absolute())
-        child.send(StartRaft(it.cluster_id, it.node, *paths, it.voters, it.profile, founded=founded))
+        child.send(pipe_messages.StartRaft(it.cluster_id, it.node, *paths, it.voters, it.profile, founded=founded))
         if self._base is not None:
             version, snapshot = self._base
-            for part in split_snapshot(InitialSnapshotChunk, version, await asyncio.to_thread(snapshot)):
+            for part in pipe_messages.split_snapshot(
+                pipe_messages.InitialSnapshotChunk, version, await asyncio.to_thread(snapshot)
+            ):
                 await child.send_and_drain(part)
         child.send(self._peers)
 
-    def _send(self, message: ToRaft) -> bool:
+    def _send(self, message: pipe_messages.ToRaft) -> bool:
         return self._child is not None and self._child.send(message)
 
     # ---- messages of the raft process ----
 
-    async def _handle_message(self, message: ToControl, reports: _RaftReports) -> None:
+    async def _handle_message(self, message: pipe_messages.ToControl, reports: _RaftReports) -> None:
         match message:
-            case PayloadsCommitted():
+            case effects.PayloadsCommitted():
                 await self._apply_committed(message)
-            case InstallSnapshotChunk(version):
+            case pipe_messages.InstallSnapshotChunk(version):
                 snapshot = reports.installing.feed(message)
                 if snapshot is not None and (version > self._version or message.takes_back):
                     await self._load_snapshot(version, snapshot)
-            case VoterStatus():
+            case effects.VoterStatus():
                 self._handle_status(message, reports)
-            case ProposalFailed():
+            case effects.ProposalFailed():
                 self._requests.on_proposal_failed(message)
-            case VoterChangeResponse():
+            case pipe_messages.VoterChangeResponse():
                 self._requests.on_change_response(message)
-            case SnapshotRequested(version):
+            case effects.SnapshotRequested(version):
                 self._start_snapshot(version)
-            case RaftProcessHeartbeat(connected):
+            case pipe_messages.RaftProcessHeartbeat(connected):
                 reports.connected = connected
-                self._send(ControlHeartbeat(self.may_lead))
-            case RaftProcessFailed():
+                self._send(pipe_messages.ControlHeartbeat(self.may_lead))
+            case pipe_messages.RaftProcessFailed():
                 reports.failed = message
-            case VoterDiverged(node, kind):
+            case effects.VoterDiverged(node, kind):
                 self.outdated.record(node, kind)
-            case ForwardedLogLine(level, text):
+            case pipe_messages.ForwardedLogLine(level, text):
                 raft_log.log(level, "%s", text)
             case _:
                 assert_never(message)
 
-    async def _apply_committed(self, applied: PayloadsCommitted) -> None:
+    async def _apply_committed(self, applied: effects.PayloadsCommitted) -> None:
         """Apply the bodies that are not applied yet; other tasks get their turn in between."""
         read_back = self._read_back if self._reading_back else None
         for version, body in enumerate(applied.bodies, applied.version):
             if version <= self._version:
                 continue
             if version != self._version + 1:
-                raise PipeError(f"version {version} after {self._version}")
+                raise pipe_messages.PipeError(f"version {version} after {self._version}")
             self._requests.on_applied(body, self._apply(body[TAG_BYTES:], read_back))
             if version % APPLY_BATCH == 0:
                 self._wake_waiters()
@@ -376,7 +351,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         self._requests.fail_all("this node's copy of the cluster state was replaced by a newer snapshot")
         self._wake_waiters()
 
-    def _handle_status(self, status: VoterStatus, reports: _RaftReports) -> None:
+    def _handle_status(self, status: effects.VoterStatus, reports: _RaftReports) -> None:
         if status.leader is None and (reports.status is None or reports.status.leader is not None):
             reports.leaderless_s = asyncio.get_running_loop().time()
         reports.status = status
@@ -387,7 +362,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         self._requests.retry_now()
         self._notify_status(status)
 
-    def _notify_status(self, status: VoterStatus | None) -> None:
+    def _notify_status(self, status: effects.VoterStatus | None) -> None:
         for listener in self._status_listeners:
             listener(status)
 
@@ -396,7 +371,7 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
         child = self._child
         assert child is not None
         if version != self._version or (self._snapshot_task is not None and not self._snapshot_task.done()):
-            child.send(SnapshotUnavailable(version))
+            child.send(pipe_messages.SnapshotUnavailable(version))
             return
         self._snapshot_task = self._tasks.create_task(
             self._send_snapshot(child, version, self._state), name="raft dump"
@@ -407,13 +382,13 @@ class RaftConsensus(Replica[S, R], Consensus[S, R]):
             snapshot = await asyncio.to_thread(self._machine.dump, state)
         except (StorageError, RulesError):
             logger.exception("could not create a snapshot; the voters' log will keep growing")
-            child.send(SnapshotUnavailable(version))
+            child.send(pipe_messages.SnapshotUnavailable(version))
             return
         if len(snapshot) > STATE_BYTES_MAX:
             logger.error(
                 "a state of %d bytes is too large for a snapshot; the maximum is %d", len(snapshot), STATE_BYTES_MAX
             )
-            child.send(SnapshotUnavailable(version))
+            child.send(pipe_messages.SnapshotUnavailable(version))
             return
-        for part in split_snapshot(RequestedSnapshotChunk, version, snapshot):
+        for part in pipe_messages.split_snapshot(pipe_messages.RequestedSnapshotChunk, version, snapshot):
             await child.send_and_drain(part)

@@ -10,23 +10,9 @@ from dataclasses import dataclass
 from random import Random  # noqa: TID251 - as a type; the driver gives a seeded one
 from types import MappingProxyType
 
+from p2p.gossip import events, messages
 from p2p.gossip.anti_entropy import AntiEntropy
 from p2p.gossip.connections import GossipLink, GossipLinks
-from p2p.gossip.events import (
-    DialFailed,
-    FrameReceived,
-    FrameRejected,
-    GossipEffect,
-    GossipEvent,
-    IsolationChanged,
-    LeaveRequested,
-    MemberChanged,
-    MetadataChanged,
-    PeerConnected,
-    PeerDisconnected,
-    SessionSuperseded,
-    TimerTick,
-)
 from p2p.gossip.failure_detector import IsolationDetector, Prober
 from p2p.gossip.hash_rings import ring_key
 from p2p.gossip.member_record import (
@@ -42,19 +28,6 @@ from p2p.gossip.member_record import (
     sign_record,
 )
 from p2p.gossip.member_table import MEMBERS_MAX, RETENTION_S, MemberState, MemberTable
-from p2p.gossip.messages import (
-    Ack,
-    BucketDigests,
-    MemberUpdate,
-    Message,
-    Ping,
-    PingReq,
-    PingReqResult,
-    UpdateBatch,
-    VersionRange,
-    decode_frame,
-    encode_probe,
-)
 from p2p.gossip.suspicion import SuspicionTimer
 from p2p.gossip.timer_queue import TimerQueue
 from p2p.gossip.timing_profile import LAN, GossipProfile
@@ -91,7 +64,7 @@ class GossipProtocol:
         A node that starts with the profile LAN uses INTERNET while its round trips are long.
         """
         self._own, self._keys, self._is_adaptive = own, keys, profile is LAN
-        self._effects: list[GossipEffect] = []
+        self._effects: list[events.GossipEffect] = []
         self._timers = TimerQueue(now, profile.lag_s)
         self._view = MemberTable() if known is None else known
         self._view.upsert(MemberState(own, MemberStatus.ALIVE, now))
@@ -128,27 +101,27 @@ class GossipProtocol:
         """Whether this node takes itself for cut off."""
         return self._isolation.is_isolated
 
-    def step(self, now: float, event: GossipEvent) -> list[GossipEffect]:
+    def step(self, now: float, event: events.GossipEvent) -> list[events.GossipEffect]:
         """Take an event; return what to do, in this order. `now` never decreases."""
         if not self._timers.advance_clock(now):
             self._prober.adjust_health_score(1)
         match event:
-            case FrameReceived(peer, frame):
+            case events.FrameReceived(peer, frame):
                 self._handle_frame(peer, frame)
-            case TimerTick():
+            case events.TimerTick():
                 pass
-            case PeerConnected(peer):
+            case events.PeerConnected(peer):
                 self._handle_connected(peer)
-            case PeerDisconnected(peer):
+            case events.PeerDisconnected(peer):
                 if self._links.on_disconnected(peer) and peer in self._links.neighbours:
                     self._prober.start_probe(peer)  # a reason to look, no verdict
-            case DialFailed(peer):
+            case events.DialFailed(peer):
                 self._links.on_dial_failed(peer)
                 self._prober.on_dial_failed(peer)
-            case MetadataChanged(metadata):
+            case events.MetadataChanged(metadata):
                 if metadata != self._own.metadata and not self._own.left:
                     self._broadcast_own_record(metadata)
-            case LeaveRequested():
+            case events.LeaveRequested():
                 self._broadcast_own_record(self._own.metadata, left=True)
                 self._links.flush_updates()
         self._timers.run_due()
@@ -163,16 +136,16 @@ class GossipProtocol:
         self._prober.on_connected(peer)
         self._links.queue_update(peer, self._own.node, with_record=True)
         if self._own.node < peer:  # one of the two begins to compare
-            self._links.send(peer, encode_probe(Ping(0, self._view.digest)))
+            self._links.send(peer, messages.encode_probe(messages.Ping(0, self._view.digest)))
 
     def _handle_frame(self, peer: str, frame: bytes) -> None:
         link = self._links.open.get(peer)
         if link is None:
             return  # it came when this node had hung up
         try:
-            message = decode_frame(frame)
+            message = messages.decode_frame(frame)
         except FrameError as error:
-            self._effects.append(FrameRejected(peer, str(error)))
+            self._effects.append(events.FrameRejected(peer, str(error)))
             return
         self._links.on_frame_received(peer, link)
         self._isolation.heard_at = self._timers.now
@@ -183,28 +156,28 @@ class GossipProtocol:
         if member is not None and member.status in SUSPECT_OR_DEAD:  # so it can refute that
             self._links.queue_update(peer, peer, with_record=False)
 
-    def _handle_message(self, peer: str, link: GossipLink, message: Message) -> None:
+    def _handle_message(self, peer: str, link: GossipLink, message: messages.Message) -> None:
         match message:
-            case Ping(number, digest):
-                self._links.send(peer, encode_probe(Ack(number, self._view.digest)))
-            case Ack(_, digest):
+            case messages.Ping(number, digest):
+                self._links.send(peer, messages.encode_probe(messages.Ack(number, self._view.digest)))
+            case messages.Ack(_, digest):
                 self._prober.handle_ack(peer, message)
                 self._anti_entropy.handle_digest(peer, link, digest)
-            case UpdateBatch(updates):
+            case messages.UpdateBatch(updates):
                 for update in updates:
                     self._handle_update(peer, link, update)
-            case PingReq():
+            case messages.PingReq():
                 self._prober.handle_ping_req(peer, message)
-            case PingReqResult():
+            case messages.PingReqResult():
                 self._prober.handle_ping_req_result(peer, message)
-            case BucketDigests():
+            case messages.BucketDigests():
                 self._anti_entropy.handle_summary(peer, link, message)
-            case VersionRange():
+            case messages.VersionRange():
                 self._anti_entropy.handle_versions(peer, message)
 
     # -- what others say
 
-    def _handle_update(self, peer: str, link: GossipLink, update: MemberUpdate) -> None:
+    def _handle_update(self, peer: str, link: GossipLink, update: messages.MemberUpdate) -> None:
         """Take what a peer thinks of a member."""
         known, own = self._view.members.get(update.node), update.node == self._own.node
         if known is None or update.identity > known.record.identity:
@@ -213,10 +186,10 @@ class GossipProtocol:
             try:
                 record = self._verify_record(update)
             except FrameError as error:
-                self._effects.append(FrameRejected(peer, str(error)))
+                self._effects.append(events.FrameRejected(peer, str(error)))
                 return
             if own:
-                self._effects.append(SessionSuperseded(record.identity.epoch))
+                self._effects.append(events.SessionSuperseded(record.identity.epoch))
                 return
             self._merge_record(record, update, but=peer)
         elif update.identity < known.record.identity:
@@ -234,7 +207,7 @@ class GossipProtocol:
         if suspicion is None or set(suspicion.accusers) <= set(update.suspecters):
             link.pending.pop(update.node, None)  # the peer knows all that this node knows
 
-    def _verify_record(self, update: MemberUpdate) -> SignedRecord:
+    def _verify_record(self, update: messages.MemberUpdate) -> SignedRecord:
         """The record in a rumour; FrameError unless the member has signed it."""
         record = parse_record(update.record)
         if (record.node, record.identity) != (update.node, update.identity):
@@ -248,7 +221,7 @@ class GossipProtocol:
             raise FrameError(f"the cluster already has the maximum of {MEMBERS_MAX} members")
         return record
 
-    def _merge_record(self, record: SignedRecord, update: MemberUpdate, but: str) -> None:
+    def _merge_record(self, record: SignedRecord, update: messages.MemberUpdate, but: str) -> None:
         """Take over a newer record."""
         status = MemberStatus.LEFT if record.left else MemberStatus.ALIVE
         if update.status is MemberStatus.DEAD and record.node not in self._view.members:
@@ -260,7 +233,7 @@ class GossipProtocol:
         """Change what is known of a member."""
         if self._view.upsert(member):
             self._links.refresh_neighbours()
-        self._effects.append(MemberChanged(member.record.node, member.status, member.record))
+        self._effects.append(events.MemberChanged(member.record.node, member.status, member.record))
 
     # -- suspicions and verdicts
 
@@ -368,7 +341,7 @@ class GossipProtocol:
 
     def _check_isolation(self) -> None:
         if self._isolation.update_status():
-            self._effects.append(IsolationChanged(self._isolation.is_isolated))
+            self._effects.append(events.IsolationChanged(self._isolation.is_isolated))
             if not self._isolation.is_isolated:  # lets other nodes refute before this node judges again
                 for node in self._view.suspicions:
                     self._links.broadcast(node, with_record=False)
@@ -382,7 +355,7 @@ class GossipProtocol:
             if now - member.since >= RETENTION_S[member.status] and node != self._own.node:
                 self._view.remove(node)
                 self._isolation.presumed_dead.pop(node, None)
-                self._effects.append(MemberChanged(node, None, member.record))
+                self._effects.append(events.MemberChanged(node, None, member.record))
         self._dial_lost_member()
 
     def _dial_lost_member(self) -> None:

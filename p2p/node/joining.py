@@ -30,38 +30,12 @@ from p2p.api.server import ServerDependencies, open_listeners
 from p2p.auth.envelope import NONCE_BYTES
 from p2p.auth.node_key import NodeKey
 from p2p.consensus.nonvoter.replica import NoVoterError
-from p2p.membership.addresses.advertised import (
-    advertised_addresses,
-    candidate_addresses,
-    configured_address,
-    exclude_own_addresses,
-    own_addresses,
-    own_raft_address,
-)
+from p2p.membership.addresses import advertised
 from p2p.membership.addresses.monitor import unreachable_condition
 from p2p.membership.addresses.reachability import DialBackRequest, DialBackService, gather_reached_addresses
-from p2p.membership.join.bootstrap import (
-    PROCESS_ID_BYTES,
-    AdoptedClusterId,
-    BootstrapInput,
-    BootstrapResult,
-    BootstrapRole,
-    ClusterBootstrap,
-    NodeContact,
-)
+from p2p.membership.join import bootstrap, stored_membership
 from p2p.membership.join.peer_client import KeyProofClient, PreJoinClient
 from p2p.membership.join.service import JoiningNode, JoinService
-from p2p.membership.join.stored_membership import (
-    CLUSTER_ID_FACT,
-    FactStore,
-    load_adoption,
-    load_contacts,
-    load_last_session,
-    load_own_addresses,
-    save_adoption,
-    save_contacts,
-    save_own_addresses,
-)
 from p2p.membership.liveness.removal_detector import UNKNOWN, describe_removed_guest
 from p2p.membership.repair.stopped_node import NON_VOTER_FACT
 from p2p.node.cluster_link import ClusterEngine, ClusterLink
@@ -77,7 +51,7 @@ PEERS_QUERIED_MAX = 8  # peers that are asked at which addresses they reach this
 PAUSES_S = (0.0, 0.5, 1.0)  # before each round of asking; the first success ends it
 ID_BYTES = 16  # of the random id of a new cluster
 JoinCluster = Callable[
-    [NodeSettings, StateManager, NodeKey, Callable[[int], Awaitable[Join]], str], Awaitable[BootstrapResult]
+    [NodeSettings, StateManager, NodeKey, Callable[[int], Awaitable[Join]], str], Awaitable[bootstrap.BootstrapResult]
 ]
 ENGINE_FACTORIES: dict[ConsensusMode, Callable[[ClusterLink], ClusterEngine]] = {
     ConsensusMode.ALONE: ClusterLink.create_single_node,
@@ -92,7 +66,7 @@ class JoinContext:
 
     node: NodeSettings
     access: ListenerSecurity
-    facts: FactStore
+    facts: stored_membership.FactStore
     key: NodeKey
     record: Callable[[int], Awaitable[Join]]  # makes the node's member record for a session number
     wall: Callable[[], float]  # unix seconds
@@ -109,14 +83,14 @@ async def connect_to_cluster(
 
     If a member admits the node, but no voter then sends it the state, it joins again.
     """
-    contacts = await load_contacts(basics.store) if basics.is_guest else ()
+    contacts = await stored_membership.load_contacts(basics.store) if basics.is_guest else ()
     last_failure = ""
     async with AsyncExitStack() as stack:
         while True:
             joins = arrive if await asyncio.to_thread(must_join, basics, kind, cluster_id) else None
             if joins is not None:
                 entry = await _join_and_record(basics, joins, last_failure)
-                kind = ConsensusMode.ALONE if entry.kind is BootstrapRole.FOUNDER else ConsensusMode.FOLLOWER
+                kind = ConsensusMode.ALONE if entry.kind is bootstrap.BootstrapRole.FOUNDER else ConsensusMode.FOLLOWER
                 cluster_id, contacts = entry.cluster_id, entry.contacts
             if basics.settings.node.non_voter and kind is not ConsensusMode.FOLLOWER:
                 raise ConfigError(
@@ -143,10 +117,10 @@ def must_join(basics: NodeContext, kind: ConsensusMode, cluster_id: str) -> bool
     node = basics.settings.node
     new = kind is ConsensusMode.ALONE and not cluster_id and not has_single_node_log(basics.folder)
     follows = kind is ConsensusMode.FOLLOWER and not basics.is_guest
-    return follows or (new and bool(exclude_own_addresses(node.peers, own_addresses(node))))
+    return follows or (new and bool(advertised.exclude_own_addresses(node.peers, advertised.own_addresses(node))))
 
 
-async def _join_and_record(basics: NodeContext, arrive: JoinCluster, last_failure: str) -> BootstrapResult:
+async def _join_and_record(basics: NodeContext, arrive: JoinCluster, last_failure: str) -> bootstrap.BootstrapResult:
     """Join or found a cluster; `last_failure`: why the last attempt failed."""
     settings, store = basics.settings, basics.store
     resources = ResourceMonitor(settings, basics.folder.root, create_gpu_probe())
@@ -155,20 +129,20 @@ async def _join_and_record(basics: NodeContext, arrive: JoinCluster, last_failur
         return await asyncio.to_thread(build_join_command, settings, resources, await build_own_record(basics, session))
 
     entry = await arrive(settings.node, store, basics.key, record, last_failure)
-    if entry.kind is not BootstrapRole.FOUNDER:
-        await store.save_state({CLUSTER_ID_FACT: entry.cluster_id, NON_VOTER_FACT: True})
+    if entry.kind is not bootstrap.BootstrapRole.FOUNDER:
+        await store.save_state({stored_membership.CLUSTER_ID_FACT: entry.cluster_id, NON_VOTER_FACT: True})
     return entry
 
 
 async def build_own_record(basics: NodeContext, session: int, *, is_known_guest: bool = False) -> OwnMemberFields:
     """What this node says of itself in a session; its addresses are those at which others have reached it."""
     node = basics.settings.node
-    addresses = advertised_addresses(node, await load_own_addresses(basics.store))
+    addresses = advertised.advertised_addresses(node, await stored_membership.load_own_addresses(basics.store))
     return OwnMemberFields(
         session=session,
         public_key=basics.key.text,
         addresses=addresses,
-        raft_address="" if basics.is_guest else own_raft_address(node, addresses),
+        raft_address="" if basics.is_guest else advertised.own_raft_address(node, addresses),
         spot=node.spot or basics.is_guest,
         protocol=OWN_VERSIONS.protocol,
         rules=OWN_VERSIONS.rules,
@@ -176,7 +150,7 @@ async def build_own_record(basics: NodeContext, session: int, *, is_known_guest:
     )
 
 
-async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None]) -> BootstrapResult:
+async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None]) -> bootstrap.BootstrapResult:
     """Wait until the node has joined or founded a cluster; `note` is called with what it waits for.
 
     A node without peers, and without contacts from an earlier run, founds a single-node cluster at once. Raises what
@@ -189,7 +163,10 @@ async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None
     async with PreJoinClient(access.credentials, arrival.tls) as peers:
         newcomer = await _build_join_callbacks(arrival, peers, note)
         service = JoinService(
-            ClusterBootstrap(inputs, await load_adoption(facts)), peers, newcomer, arrival.last_failure
+            bootstrap.ClusterBootstrap(inputs, await stored_membership.load_adoption(facts)),
+            peers,
+            newcomer,
+            arrival.last_failure,
         )
         if not (inputs.peers or inputs.contacts):
             return await service.run()
@@ -204,17 +181,17 @@ async def join_or_found_cluster(arrival: JoinContext, note: Callable[[str], None
             ServerDependencies(handlers, access, gate, metrics), node, note, must_listen=arrival.must_listen
         ):
             entry = await service.run()
-    note(f"{'founded' if entry.kind is BootstrapRole.FOUNDER else 'joined'} the cluster {entry.cluster_id}")
+    note(f"{'founded' if entry.kind is bootstrap.BootstrapRole.FOUNDER else 'joined'} the cluster {entry.cluster_id}")
     return entry
 
 
-async def _build_bootstrap_input(context: JoinContext) -> BootstrapInput:
-    node, contacts = context.node, await load_contacts(context.facts)
-    own = own_addresses(node)
-    return BootstrapInput(
+async def _build_bootstrap_input(context: JoinContext) -> bootstrap.BootstrapInput:
+    node, contacts = context.node, await stored_membership.load_contacts(context.facts)
+    own = advertised.own_addresses(node)
+    return bootstrap.BootstrapInput(
         node=node.node_id,
-        process_id=secrets.token_hex(PROCESS_ID_BYTES),
-        peers=tuple(exclude_own_addresses(node.peers, own)),
+        process_id=secrets.token_hex(bootstrap.PROCESS_ID_BYTES),
+        peers=tuple(advertised.exclude_own_addresses(node.peers, own)),
         expect=0 if node.non_voter else node.bootstrap_expect,
         new_id=secrets.token_hex(ID_BYTES),
         jitter=secrets.randbelow(1 << 20) / (1 << 20),
@@ -228,21 +205,23 @@ async def _build_join_callbacks(
 ) -> JoiningNode:
     node, facts, key = context.node, context.facts, context.key
 
-    async def keep(adoption: AdoptedClusterId) -> None:
-        await save_adoption(facts, adoption)
+    async def keep(adoption: bootstrap.AdoptedClusterId) -> None:
+        await stored_membership.save_adoption(facts, adoption)
 
-    async def admitted(found: tuple[NodeContact, ...], session: int) -> None:
-        await save_contacts(facts, found, session)
+    async def admitted(found: tuple[bootstrap.NodeContact, ...], session: int) -> None:
+        await stored_membership.save_contacts(facts, found, session)
 
     async def locate(own: Iterable[str], responsive: Sequence[str]) -> bool:
-        request = DialBackRequest(public_key=key.text, port=node.port or 1, addresses=candidate_addresses(node, own))
+        request = DialBackRequest(
+            public_key=key.text, port=node.port or 1, addresses=advertised.candidate_addresses(node, own)
+        )
         queried, reached = responsive[:PEERS_QUERIED_MAX] if node.port else (), None
         for pause_s in PAUSES_S:  # a peer may be too busy to try at first
             await asyncio.sleep(pause_s)
             reached = await gather_reached_addresses(peers.check_reachability(address, request) for address in queried)
-            if reached or not queried or configured_address(node) is not None:
+            if reached or not queried or advertised.configured_address(node) is not None:
                 break
-        await save_own_addresses(facts, reached)
+        await stored_membership.save_own_addresses(facts, reached)
         if reached == ():
             notify(unreachable_condition(node, request.addresses).summary)
         return reached != ()
@@ -250,7 +229,9 @@ async def _build_join_callbacks(
     return JoiningNode(
         key=key,
         build_record=context.record,
-        session=max(await load_last_session(facts) + 1, int(1000 * context.wall())),  # its record may be newer
+        session=max(
+            await stored_membership.load_last_session(facts) + 1, int(1000 * context.wall())
+        ),  # its record may be newer
         save_adoption=keep,
         save_admission=admitted,
         check_reachability=locate,

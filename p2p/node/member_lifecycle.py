@@ -18,13 +18,7 @@ from managers.runtime.every import every
 from managers.runtime.service import Beat, Service
 from managers.state.cluster_state import ClusterState
 from p2p.file_services.file_exchange import PeerFileExchange
-from p2p.membership.addresses.clone_check import (
-    ADDRESSES_FACT,
-    CLONE_ADVICE,
-    CLONE_CODE,
-    last_run_addresses,
-    require_no_running_clone,
-)
+from p2p.membership.addresses import clone_check
 from p2p.membership.addresses.monitor import AddressMonitor
 from p2p.membership.join.peer_client import KeyProofClient
 from p2p.membership.liveness.heartbeat import HeartbeatSender
@@ -67,7 +61,7 @@ class MemberLifecycle:
         self._store = basics.store
         self._describe_removal = describe_removed_guest if basics.is_guest else describe_removed_node
         self._refuse_twin = partial(
-            require_no_running_clone,
+            clone_check.require_no_running_clone,
             public_key=basics.key.text,
             prover=KeyProofClient(basics.tls, find_pin=KeyPin),
             data_dir=basics.folder.root,
@@ -165,8 +159,8 @@ class MemberLifecycle:
         facts = await self._store.load_state()
         stored_at = time.monotonic()
         silence = SilenceAccumulator(self._local.live_settings, stored_at, _parse_stored_silences(facts.get(SILENCES)))
-        former = last_run_addresses(facts)
-        await self._store.save_state({ADDRESSES_FACT: [*self._local.own_record.addresses]})
+        former = clone_check.last_run_addresses(facts)
+        await self._store.save_state({clone_check.ADDRESSES_FACT: [*self._local.own_record.addresses]})
 
         async def poll() -> None:
             nonlocal stored_at
@@ -201,8 +195,8 @@ class MemberLifecycle:
         except RingriftError as error:
             self._request_exit(str(error))
         member, membership = state.members.get(self.node), self._local.membership
-        if CLONE_CODE in self._heartbeat.refusals:
-            self._request_exit(f"{self._heartbeat.trouble}; {CLONE_ADVICE}")
+        if clone_check.CLONE_CODE in self._heartbeat.refusals:
+            self._request_exit(f"{self._heartbeat.trouble}; {clone_check.CLONE_ADVICE}")
         elif member is not None and membership.is_replaced(member, self._local.session):
             self._addresses.moved.set()  # it joins again, in a new session
 

@@ -62,15 +62,8 @@ from p2p.membership.voters.demotion_detector import DemotionDetector
 from p2p.membership.voters.divergence_check import DivergenceChecker
 from p2p.membership.voters.monitor import VoterMonitor
 from p2p.membership.voters.state_risks import find_state_risks
+from p2p.node import data_folder
 from p2p.node.cluster_link import ClusterLink, wall_clock
-from p2p.node.data_folder import (
-    NEEDS_RUNNING_NODE,
-    ConsensusMode,
-    NodeContext,
-    apply_stored_node_id,
-    detect_consensus_mode,
-    lock_data_folder,
-)
 from p2p.node.joining import ID_BYTES, JoinCluster, build_own_record, connect_to_cluster
 from p2p.node.member_lifecycle import MemberLifecycle
 from p2p.node.monitoring.path_mtu import PathMtuMonitor
@@ -128,24 +121,24 @@ async def open_node(
 @asynccontextmanager
 async def open_data_folder(
     settings: Settings, duty: frozenset[str], tls: ssl.SSLContext | None
-) -> AsyncIterator[tuple[NodeContext, ConsensusMode, str]]:
+) -> AsyncIterator[tuple[data_folder.NodeContext, data_folder.ConsensusMode, str]]:
     """Lock the data folder until the block ends; also yields how the node last took part, and in which cluster."""
     folder = NodeFolder(settings.node.data_dir.absolute())
     await asyncio.to_thread(make_writable_folder, folder.root)
-    async with lock_data_folder(folder), StateManager(folder.node_state, SteadyClock()) as state_manager:
+    async with data_folder.lock_data_folder(folder), StateManager(folder.node_state, SteadyClock()) as state_manager:
         known = await state_manager.load_state()
         require_not_removed(known, folder.root)
-        kind = await asyncio.to_thread(detect_consensus_mode, folder, known)
-        if kind is not ConsensusMode.ALONE and duty != EVERYTHING:
-            raise StorageError(f"{folder.root}: {NEEDS_RUNNING_NODE}")
-        settings = apply_stored_node_id(settings, known.get(NAME_FACT))
+        kind = await asyncio.to_thread(data_folder.detect_consensus_mode, folder, known)
+        if kind is not data_folder.ConsensusMode.ALONE and duty != EVERYTHING:
+            raise StorageError(f"{folder.root}: {data_folder.NEEDS_RUNNING_NODE}")
+        settings = data_folder.apply_stored_node_id(settings, known.get(NAME_FACT))
         key, is_guest = await asyncio.to_thread(load_or_create_key, folder.root), bool(known.get(GUEST_FACT))
         await require_no_running_clone(
             last_run_addresses(known), key.text, KeyProofClient(tls, find_pin=KeyPin), folder.root
         )
         pins = await asyncio.to_thread(load_pins, folder.root)
         schema = stored if isinstance(stored := known.get(SCHEMA_FACT), int) else 1
-        basics = NodeContext(settings, folder, state_manager, key, tls, is_guest, pins, schema)
+        basics = data_folder.NodeContext(settings, folder, state_manager, key, tls, is_guest, pins, schema)
         yield basics, kind, str(known.get(CLUSTER_ID_FACT) or "")
 
 

@@ -27,14 +27,7 @@ from p2p.consensus.nonvoter.replica import NodeRequester
 from p2p.node.settings_sync import SettingsSync
 from p2p.transport.client.signed_calls import CallError
 from ringrift_core.backoff import backoff_s
-from ringrift_core.config.cluster_patch import (
-    Values,
-    cluster_values,
-    describe_differences,
-    find_differences,
-    find_ignored_values,
-    flatten_cluster_values,
-)
+from ringrift_core.config import cluster_patch
 from ringrift_core.config.loading import DEFAULT
 
 POLL_S = 5.0
@@ -58,8 +51,8 @@ _VALUES = TypeAdapter(SettingValues)
 class NodeSettingValues:
     """The cluster-wide settings as one node has them locally."""
 
-    explicit: Values
-    with_defaults: Values
+    explicit: cluster_patch.Values
+    with_defaults: cluster_patch.Values
 
 
 @dataclass(slots=True)
@@ -127,7 +120,7 @@ class SettingsConflictMonitor:
 
     def _find_conflicts(self, others: dict[str, NodeSettingValues], *, is_seeded: bool) -> Iterator[Condition]:
         """One condition for all nodes with the same differences."""
-        local, in_force = self._local, cluster_values(self._local.settings)
+        local, in_force = self._local, cluster_patch.cluster_values(self._local.settings)
         if is_seeded:
             ignored = self._sync.ignored or {}
             compared = {local.name: NodeSettingValues(ignored, ignored), **others}
@@ -140,10 +133,12 @@ class SettingsConflictMonitor:
         groups: dict[str, list[str]] = defaultdict(list)
         for node, values in compared.items():
             relevant = (
-                values.with_defaults if node in local.state.voters else find_ignored_values(values.explicit, in_force)
+                values.with_defaults
+                if node in local.state.voters
+                else cluster_patch.find_ignored_values(values.explicit, in_force)
             )
-            if differences := find_differences(relevant, in_force):
-                groups[describe_differences(differences, in_force, owner)].append(node)
+            if differences := cluster_patch.find_differences(relevant, in_force):
+                groups[cluster_patch.describe_differences(differences, in_force, owner)].append(node)
         for details, nodes in groups.items():
             text = f"the settings of {join_names(nodes)} differ from the {owner}'s: {details}"
             yield Condition(type=ConditionType.SETTINGS_CONFLICT, message=text, remedy=remedy, node=nodes[0])
@@ -152,7 +147,7 @@ class SettingsConflictMonitor:
 def parse_config_response(content: bytes) -> NodeSettingValues:
     """The cluster-wide values in a response of `/config`, of any release; ValidationError if it is none."""
     response = ConfigResponse.model_validate_json(content, extra="ignore")
-    values = _VALUES.validate_python(flatten_cluster_values(response.settings))
+    values = _VALUES.validate_python(cluster_patch.flatten_cluster_values(response.settings))
     explicit = {key: value for key, value in values.items() if response.provenance.get(key, DEFAULT) != DEFAULT}
     return NodeSettingValues(explicit, values)
 

@@ -11,29 +11,12 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Protocol
 
+from managers.rental import ledger_updates, pending_actions
 from managers.rental.auto_scaling import CLOSED_S, AutoScaler, MatchedOffer, count_useful_machines
 from managers.rental.budget_limits import enforce_limits
 from managers.rental.cluster_view import ClusterView
 from managers.rental.ledger import Ledger, Rental
-from managers.rental.ledger_updates import (
-    apply_charges,
-    apply_machine_list,
-    record_listing_error,
-    record_order_accepted,
-    record_order_refused,
-    record_order_unconfirmed,
-    record_planned_order,
-)
 from managers.rental.machine_health import extend_deadlines, update_rental_phases
-from managers.rental.pending_actions import (
-    machines_to_destroy,
-    machines_to_drain,
-    machines_to_extend,
-    mark_drained,
-    mark_resumed,
-    record_destroy_call,
-    record_expiry,
-)
 from managers.rental.provider import (
     AccountBlockedError,
     BulkDestroyer,
@@ -124,7 +107,7 @@ class Renter:
         self._scaling = AutoScaler(settings)
         named = {*(it.provider for it in ledger.rentals.values()), *(it.provider for it in ledger.plan.machines)}
         for name in named - providers.keys():
-            ledger = record_listing_error(ledger, name, "this node has no API key for this provider")
+            ledger = ledger_updates.record_listing_error(ledger, name, "this node has no API key for this provider")
         self.ledger = ledger
         self._watched_at = ledger.charged_at or clock()
         self._refusals = 0  # in a row, in this check
@@ -217,7 +200,9 @@ class Renter:
         node, token = await self._cluster.invite(INVITED_S + 60 * self._settings.start_minutes)
         name = self.ledger.machine_name(node)
         order = self._build_order(choice.request, name, token)
-        self.ledger = record_planned_order(self.ledger, choice.offer, choice.request, name, self._clock())
+        self.ledger = ledger_updates.record_planned_order(
+            self.ledger, choice.offer, choice.request, name, self._clock()
+        )
         try:
             machine_id = await self._send_order(choice, order)
         except (OrderRefusedError, StorageError) as error:
@@ -226,16 +211,16 @@ class Renter:
             if not isinstance(error, OrderRefusedError):  # offers are often taken by others
                 self._error = self.waits
             closed = one_line(str(error)) if isinstance(error, AccountBlockedError) else ""
-            self.ledger = record_order_refused(self.ledger, name, self._clock(), closed)
+            self.ledger = ledger_updates.record_order_refused(self.ledger, name, self._clock(), closed)
             await self._remove_node(node)
             return False
         except ProviderError as error:
             logger.warning("%s may or may not have been rented: %s", name, error)
-            self.ledger = record_order_unconfirmed(self.ledger, name, self._clock())
+            self.ledger = ledger_updates.record_order_unconfirmed(self.ledger, name, self._clock())
         else:
             logger.info("rented %s: %s at %s, %.3f dollars per hour", name, choice.offer.gpu or "no GPU",
                         choice.offer.provider, choice.offer.dollars_per_hour)  # fmt: skip
-            self.ledger = record_order_accepted(self.ledger, name, machine_id, self._clock())
+            self.ledger = ledger_updates.record_order_accepted(self.ledger, name, machine_id, self._clock())
         await self.save_ledger()
         return True
 
@@ -252,7 +237,7 @@ class Renter:
         except RingriftError as error:
             logger.warning("rented machine %s could not be put back to work yet: %s", rental.node_name, error)
         else:
-            self.ledger = mark_resumed(self.ledger, rental, self._clock())
+            self.ledger = pending_actions.mark_resumed(self.ledger, rental, self._clock())
 
     def conditions(self) -> Iterator[Condition]:
         """Why machines cannot be rented. The rental duty watches machines that are already rented."""
@@ -287,7 +272,7 @@ class Renter:
         await self._refresh_machine_lists()
         before, now = self.ledger, self._clock()
         pause_s = now - self._watched_at - 2 * poll_interval_s(self._settings) - before.listing_time_s
-        ledger, self._watched_at = extend_deadlines(apply_charges(before, now), pause_s, now), now
+        ledger, self._watched_at = extend_deadlines(ledger_updates.apply_charges(before, now), pause_s, now), now
         ledger = update_rental_phases(ledger, self._cluster.view(), self._settings, now)
         self.ledger = enforce_limits(ledger, self._settings, now)
         self._log_phase_changes(before)
@@ -298,8 +283,8 @@ class Renter:
         if not self._cluster.may_rent():
             return
         gone = [rental.node_name for name, rental in before.rentals.items() if name not in self.ledger.rentals]
-        ending = machines_to_destroy(self.ledger, now, self._settings.proof_seconds)
-        keeping, until = machines_to_extend(self.ledger, now)
+        ending = pending_actions.machines_to_destroy(self.ledger, now, self._settings.proof_seconds)
+        keeping, until = pending_actions.machines_to_extend(self.ledger, now)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(run_concurrently(gone, self._remove_node, NODE_CALLS, UPKEEP_S))
             for name, provider in self._providers.items():
@@ -328,9 +313,11 @@ class Renter:
             machines = await provider.list_machines()
         except ProviderError as error:
             logger.warning("cannot list the machines at %s: %s", name, error)
-            self.ledger = record_listing_error(self.ledger, name, one_line(str(error)))
+            self.ledger = ledger_updates.record_listing_error(self.ledger, name, one_line(str(error)))
         else:
-            self.ledger = apply_machine_list(self.ledger, name, machines, now, self._settings.lag_seconds)
+            self.ledger = ledger_updates.apply_machine_list(
+                self.ledger, name, machines, now, self._settings.lag_seconds
+            )
 
     async def _destroy_all(self, provider: Provider, rentals: Sequence[Rental]) -> None:
         """Destroy machines in bulk where possible; those that survive it are also destroyed one by one."""
@@ -341,12 +328,12 @@ class Renter:
                 logger.warning("could not destroy %d machines at once; trying one by one: %s", len(rentals), error)
             else:
                 for rental in rentals:
-                    self.ledger = record_destroy_call(self.ledger, rental, self._clock())
+                    self.ledger = pending_actions.record_destroy_call(self.ledger, rental, self._clock())
                 rentals = [rental for rental in rentals if rental.called_at and not rental.absent_at]
         await run_concurrently(rentals, self._destroy, PROVIDER_CALLS, UPKEEP_S)
 
     async def _destroy(self, rental: Rental) -> None:
-        self.ledger = record_destroy_call(self.ledger, rental, self._clock())
+        self.ledger = pending_actions.record_destroy_call(self.ledger, rental, self._clock())
         try:
             await self._providers[rental.provider].destroy(rental.machine_id)
         except ProviderError as error:
@@ -357,7 +344,7 @@ class Renter:
 
         That takes time, during which `check` keeps running: it destroys them when their time is up.
         """
-        await run_concurrently(machines_to_drain(self.ledger), self._drain, NODE_CALLS)
+        await run_concurrently(pending_actions.machines_to_drain(self.ledger), self._drain, NODE_CALLS)
 
     async def _drain(self, rental: Rental) -> None:
         current = self.ledger.rentals.get(rental.name)
@@ -365,7 +352,7 @@ class Renter:
             return
         try:
             if self._cluster.may_rent() and await self._cluster.drain(rental.node_name):
-                self.ledger = mark_drained(self.ledger, rental, self._clock())
+                self.ledger = pending_actions.mark_drained(self.ledger, rental, self._clock())
         except RingriftError as error:
             logger.warning("could not start draining rented machine %s yet: %s", rental.node_name, error)
 
@@ -375,7 +362,7 @@ class Renter:
         except ProviderError as error:
             logger.warning("could not postpone the shutdown of %s: %s", rental.name, error)
         else:
-            self.ledger = record_expiry(self.ledger, rental, until)
+            self.ledger = pending_actions.record_expiry(self.ledger, rental, until)
 
     async def _remove_node(self, node: str) -> None:
         try:

@@ -16,26 +16,8 @@ from managers.runtime.every import wait_for_tick
 from managers.state.cluster_state import ClusterState
 from managers.state.ports import BusyError, StateSource
 from p2p.auth.traffic_lanes import Lane
-from p2p.transport.client.signed_calls import (
-    CallerIdentity,
-    CallError,
-    CallRefusedError,
-    NodeRequest,
-    SignedClient,
-    UnreachableError,
-    VerifyAddress,
-    trust_any_address,
-)
-from p2p.transport.relay_server import (
-    NOT_PARKED,
-    READY,
-    RelayServer,
-    Throttle,
-    detach_socket,
-    enable_keepalive,
-    find_own_relays,
-    find_rented_relays,
-)
+from p2p.transport import relay_server
+from p2p.transport.client import signed_calls
 from p2p.transport.server.acceptor import peek_first_byte
 from p2p.transport.server.error_responses import RequestError
 from p2p.transport.tls.contexts import RelayedNodeVerifier
@@ -59,24 +41,26 @@ class RelayClient:
 
     def __init__(
         self,
-        caller: CallerIdentity,
+        caller: signed_calls.CallerIdentity,
         addresses_of: Callable[[str], Sequence[str]],
         source: StateSource,
         trust: RelayedNodeVerifier | None = None,
-        pace: Throttle | None = None,
-        is_there: VerifyAddress = trust_any_address,
+        pace: relay_server.Throttle | None = None,
+        is_there: signed_calls.VerifyAddress = signed_calls.trust_any_address,
     ) -> None:
         """`trust` verifies the certificates of nodes that are called through relays; None: plain HTTP.
 
         `pace` limits what this node copies for others; `is_there` is that of SignedClient.
         """
-        self.relay = RelayServer(pace)
+        self.relay = relay_server.RelayServer(pace)
         self.trust = trust
         self.serve: Serve | None = None  # the server of this node, which gets the connections that others use
         self._node = caller.node
         self._source = source
         self._calls = {
-            lane: SignedClient(caller, addresses_of, CircuitBreaker(reset_timeout_seconds=BUSY_S), is_there=is_there)
+            lane: signed_calls.SignedClient(
+                caller, addresses_of, CircuitBreaker(reset_timeout_seconds=BUSY_S), is_there=is_there
+            )
             for lane in Lane
         }
         self._refused: dict[tuple[str, Lane], float] = {}  # until when a relay is not asked, in the event loop's time
@@ -99,8 +83,8 @@ class RelayClient:
         File traffic prefers rented relays, and control traffic the owner's.
         """
         relays = [
-            *self._list_usable_relays(find_own_relays, node, lane),
-            *self._list_usable_relays(find_rented_relays, node, lane),
+            *self._list_usable_relays(relay_server.find_own_relays, node, lane),
+            *self._list_usable_relays(relay_server.find_rented_relays, node, lane),
         ]
         good, prefers_rented = self._last_good_relay.get((node, lane)), lane is Lane.FILE
         is_guest = self._source.state.is_guest
@@ -111,7 +95,7 @@ class RelayClient:
                     connection = await self.relay.claim_connection(node, lane)
                 else:
                     connection = await self._open_tunnel(relay, f"/cluster/relay/{node}?lane={lane}", lane)
-            except (CallError, RequestError, BusyError):
+            except (signed_calls.CallError, RequestError, BusyError):
                 continue
             self._last_good_relay[node, lane] = relay
             return connection
@@ -123,9 +107,9 @@ class RelayClient:
             tasks.create_task(self.relay.run())
             tasks.create_task(self._drop_non_members_loop())
             for _ in range(PARKED_AT * PARKED_EACH):
-                tasks.create_task(self._keep_connection_parked(find_own_relays, is_needed))
+                tasks.create_task(self._keep_connection_parked(relay_server.find_own_relays, is_needed))
                 if self._source.state.is_guest(self._node):
-                    tasks.create_task(self._keep_connection_parked(find_rented_relays, is_needed))
+                    tasks.create_task(self._keep_connection_parked(relay_server.find_rented_relays, is_needed))
 
     async def _drop_non_members_loop(self) -> None:
         while True:
@@ -148,13 +132,13 @@ class RelayClient:
         self._parked_by_relay[relay] += 1
         try:
             with await self._open_tunnel(relay, "/cluster/relay") as connection:
-                enable_keepalive(connection)
-                await asyncio.get_running_loop().sock_sendall(connection, READY)
+                relay_server.enable_keepalive(connection)
+                await asyncio.get_running_loop().sock_sendall(connection, relay_server.READY)
                 is_used = await self._wait_until_used(connection, find, relay)
                 if is_used:
                     serve(connection, relay)  # detaches it
                 return is_used
-        except (CallError, OSError):
+        except (signed_calls.CallError, OSError):
             return False
         finally:
             self._parked_by_relay[relay] -= 1
@@ -179,14 +163,14 @@ class RelayClient:
 
     async def _open_tunnel(self, relay: str, path: str, lane: Lane = Lane.CONTROL) -> socket.socket:
         """Send a request that a relay answers with 101, and take over the connection; CallError."""
-        request = NodeRequest(relay, "GET", path, headers=UPGRADE, timeout_s=REQUEST_S)
+        request = signed_calls.NodeRequest(relay, "GET", path, headers=UPGRADE, timeout_s=REQUEST_S)
         try:
             async with self._calls[lane].open_response(request) as response:
                 if response.connection is None or response.connection.transport is None:
-                    raise UnreachableError(relay, "it responded without opening a relay connection")
-                return detach_socket(response.connection.transport)
-        except CallError as error:
-            if not (isinstance(error, CallRefusedError) and error.code == NOT_PARKED):
-                pause_s = OLD_S if isinstance(error, CallRefusedError) and error.status < 500 else BUSY_S
+                    raise signed_calls.UnreachableError(relay, "it responded without opening a relay connection")
+                return relay_server.detach_socket(response.connection.transport)
+        except signed_calls.CallError as error:
+            if not (isinstance(error, signed_calls.CallRefusedError) and error.code == relay_server.NOT_PARKED):
+                pause_s = OLD_S if isinstance(error, signed_calls.CallRefusedError) and error.status < 500 else BUSY_S
                 self._refused[relay, lane] = asyncio.get_running_loop().time() + pause_s
             raise

@@ -5,16 +5,7 @@ from pathlib import Path
 from ringrift_core.commands.progress import progress_display
 from ringrift_core.config.environment import promotion_win_rates
 from ringrift_core.errors import InvalidArgumentError
-from ringrift_core.evaluation.gate.ci_regression import (
-    CI_GAMES,
-    NIGHTLY_GAMES,
-    GateMode,
-    GateReport,
-    built_in_matches,
-    load_model_agent,
-    model_matches,
-    run_gate,
-)
+from ringrift_core.evaluation.gate import ci_regression
 from ringrift_core.evaluation.gate.thresholds import GateThresholds
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.storage import fsync_folder, make_writable_folder, write_atomic
@@ -24,21 +15,27 @@ from ringrift_core.text_normalization import normalize_keyword
 def run_gate_command(mode: str, game: str | None, model: Path | None, seed: int, output: Path | None) -> int:
     """Run the command; returns its exit code: 0 passed, 1 not passed. The report is written either way."""
     mode = normalize_keyword(mode)
-    if mode not in list(GateMode):
-        raise InvalidArgumentError(f"unknown mode {mode!r}; choose from {', '.join(GateMode)}")
-    how = GateMode(mode)
+    if mode not in list(ci_regression.GateMode):
+        raise InvalidArgumentError(f"unknown mode {mode!r}; choose from {', '.join(ci_regression.GateMode)}")
+    how = ci_regression.GateMode(mode)
     if output is not None:
         make_writable_folder(output.parent)
     agent = None
     if model is not None and game is not None:
         key = ConfigKey.parse(game)
-        agent = load_model_agent(str(model), key)
-        matches = model_matches(key, agent.identity.name, how, GateThresholds(**promotion_win_rates()))
+        agent = ci_regression.load_model_agent(str(model), key)
+        matches = ci_regression.model_matches(key, agent.identity.name, how, GateThresholds(**promotion_win_rates()))
     else:
-        names = (game,) if game else CI_GAMES if how is GateMode.CI else NIGHTLY_GAMES
-        matches = [match for name in names for match in built_in_matches(ConfigKey.parse(name), how)]
+        names = (
+            (game,)
+            if game
+            else ci_regression.CI_GAMES
+            if how is ci_regression.GateMode.CI
+            else ci_regression.NIGHTLY_GAMES
+        )
+        matches = [match for name in names for match in ci_regression.built_in_matches(ConfigKey.parse(name), how)]
     with progress_display() as line:
-        report = run_gate(matches, how, seed, agent, line.show)
+        report = ci_regression.run_gate(matches, how, seed, agent, line.show)
     if output is not None:
         write_atomic(output, (report.model_dump_json(indent=1) + "\n").encode())
         fsync_folder(output.parent)
@@ -46,7 +43,7 @@ def run_gate_command(mode: str, game: str | None, model: Path | None, seed: int,
     return 0 if report.passes else 1
 
 
-def format_gate_report(report: GateReport) -> str:
+def format_gate_report(report: ci_regression.GateReport) -> str:
     """One line per match, and the verdict."""
     lines = []
     for match in report.matches:

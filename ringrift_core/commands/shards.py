@@ -11,15 +11,9 @@ import numpy as np
 from ringrift_core.errors import StorageError
 from ringrift_core.game import Game
 from ringrift_core.original_service_data import reject_original_data
+from ringrift_core.selfplay import shard_check
 from ringrift_core.selfplay.played_game import EXPLORED, FULL, OPENING
 from ringrift_core.selfplay.shard import Shard, read_manifest, read_shard
-from ringrift_core.selfplay.shard_check import (
-    FolderCheckResult,
-    ShardVerdict,
-    check_folder,
-    check_shard,
-    quarantine_shard,
-)
 from ringrift_core.selfplay.shard_folder import list_abandoned_files, list_shard_paths
 from ringrift_core.selfplay.shard_manifest import ShardManifest
 
@@ -94,7 +88,7 @@ def check_shards(paths: list[Path], now_s: float, write: Write, *, move: bool, a
     moved = {}
     for verdict in verdicts:
         if move and verdict.fault is not None and not verdict.is_unreadable:
-            moved[verdict.path] = str(quarantine_shard(verdict.path, verdict.reason))
+            moved[verdict.path] = str(shard_check.quarantine_shard(verdict.path, verdict.reason))
     report = {
         "shards": [{**_verdict_to_dict(verdict), "quarantined": moved.get(verdict.path)} for verdict in verdicts],
         "leftovers": [str(path) for check in checks for path in check.leftovers],
@@ -107,16 +101,16 @@ def check_shards(paths: list[Path], now_s: float, write: Write, *, move: bool, a
     return 1 if report["wrong"] else 0
 
 
-def _check_path(path: Path, now_s: float) -> FolderCheckResult:
+def _check_path(path: Path, now_s: float) -> shard_check.FolderCheckResult:
     if path.is_dir():
-        return check_folder(path, now_s)
+        return shard_check.check_folder(path, now_s)
     reject_original_data([path, path.with_suffix(".npz")])
     if path.suffix not in {".npz", ".json"} or not path.exists():
         raise StorageError(f"{path}: no such folder or shard (.npz or .json) exists")
-    return FolderCheckResult((check_shard(path),), ())
+    return shard_check.FolderCheckResult((shard_check.check_shard(path),), ())
 
 
-def _verdict_to_dict(verdict: ShardVerdict) -> dict[str, Any]:
+def _verdict_to_dict(verdict: shard_check.ShardVerdict) -> dict[str, Any]:
     return {
         "path": str(verdict.path),
         "fault": None if verdict.fault is None else verdict.fault.value,

@@ -9,13 +9,7 @@ from pathlib import Path
 
 from ringrift_core.commands.play import parse_agent_names
 from ringrift_core.evaluation.matches.tournament import Tournament, play_tournament
-from ringrift_core.evaluation.ratings.leaderboard import (
-    NAME_COLUMNS_MAX,
-    build_leaderboard,
-    format_leaderboard,
-    leaderboard_to_json,
-    read_tally,
-)
+from ringrift_core.evaluation.ratings import leaderboard
 from ringrift_core.evaluation.result_file import replace_unprintable
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import Agent, load_agent
@@ -66,7 +60,7 @@ def _disambiguate_names(entrants: dict[str, Agent], typed: dict[str, str]) -> li
     agents = dict(entrants)
     for key, agent in entrants.items():
         if counts[agent.identity.name] > 1:
-            name = replace_unprintable(typed[key])[-NAME_COLUMNS_MAX:]
+            name = replace_unprintable(typed[key])[-leaderboard.NAME_COLUMNS_MAX :]
             agents[key] = replace(agent, identity=agent.identity.model_copy(update={"name": name}))
     return list(agents.values())
 
@@ -82,5 +76,5 @@ def newest_nets(models: Path, game: str) -> tuple[str, ...]:
 
 def format_standings(game: str, out: Path, *, as_json: bool) -> str:
     """The leaderboard of all stored games; StorageError if there are none."""
-    board = build_leaderboard(read_tally([out], ConfigKey.parse(game)))
-    return json.dumps(leaderboard_to_json(board)) if as_json else format_leaderboard(board)
+    board = leaderboard.build_leaderboard(leaderboard.read_tally([out], ConfigKey.parse(game)))
+    return json.dumps(leaderboard.leaderboard_to_json(board)) if as_json else leaderboard.format_leaderboard(board)

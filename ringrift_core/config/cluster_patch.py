@@ -6,18 +6,8 @@ from functools import cache
 from pathlib import Path
 from typing import cast
 
+from ringrift_core.config import cluster_scope
 from ringrift_core.config.catalog import all_sections, all_settings, format_yaml, get_setting
-from ringrift_core.config.cluster_scope import (
-    CLUSTER_SOURCE,
-    MACHINE_OVERRIDES,
-    SettingScope,
-    cluster_keys,
-    explicit_cluster_values,
-    flatten_sections,
-    get_scope,
-    split_valid_values,
-    validate_cluster_values,
-)
 from ringrift_core.config.environment import ConfigError
 from ringrift_core.config.loading import read_file_with_profile
 from ringrift_core.config.readers.yaml_file import ConfigEntry, parse_yaml
@@ -57,12 +47,12 @@ def validate_patch(current: Values, patch: SettingsPatch) -> SettingsPatch:
 
     Current values that this release cannot use do not block a change of others.
     """
-    usable, _ = split_valid_values(current)
+    usable, _ = cluster_scope.split_valid_values(current)
     remaining = {key: value for key, value in usable.items() if key not in patch.unset}
     try:
-        normalized = cluster_values(validate_cluster_values({**remaining, **patch.values}))
+        normalized = cluster_values(cluster_scope.validate_cluster_values({**remaining, **patch.values}))
     except ConfigError as error:
-        lines = (line.removeprefix(f"{CLUSTER_SOURCE}: ") for line in str(error).split("\n"))
+        lines = (line.removeprefix(f"{cluster_scope.CLUSTER_SOURCE}: ") for line in str(error).split("\n"))
         raise ConfigError(". ".join(lines)) from None
     return SettingsPatch({key: normalized[key] for key in patch.values}, patch.unset)
 
@@ -71,7 +61,7 @@ def reject_per_node_key(key: str) -> None:
     """ConfigError, with what to do instead, if the key is that of a per-node setting."""
     if key == "profile":
         raise ConfigError("profile is a per-node setting; to use its values, `config apply` a file that names it")
-    if key in all_settings() and get_scope(key) is SettingScope.NODE:
+    if key in all_settings() and cluster_scope.get_scope(key) is cluster_scope.SettingScope.NODE:
         raise ConfigError(
             f"{key} is a per-node setting; restart that node with --set {key}=VALUE, or with the value in its file"
         )
@@ -80,7 +70,7 @@ def reject_per_node_key(key: str) -> None:
 def read_cluster_file(file: Path) -> tuple[Values, tuple[str, ...]]:
     """The cluster-wide values of a settings file and its profile, and warnings about the others; ConfigError."""
     entries, migration = read_file_with_profile(file)
-    values = {key: _entry_to_value(key, entry) for key, entry in entries.items() if key in cluster_keys()}
+    values = {key: _entry_to_value(key, entry) for key, entry in entries.items() if key in cluster_scope.cluster_keys()}
     if not values and "profile" not in entries:
         raise ConfigError(f"{file} has no cluster-wide settings; {UNCHANGED}")
     skipped = ", ".join(key for key in entries if key not in values and key != "profile")
@@ -90,12 +80,12 @@ def read_cluster_file(file: Path) -> tuple[Values, tuple[str, ...]]:
 
 def cluster_values(settings: Settings) -> Values:
     """All cluster-wide values of some settings."""
-    return {key: cast("Value", get_setting(settings, key)) for key in cluster_keys()}
+    return {key: cast("Value", get_setting(settings, key)) for key in cluster_scope.cluster_keys()}
 
 
 def explicit_values(settings: Settings) -> Values:
     """The cluster-wide values that any source has set."""
-    return cast("Values", explicit_cluster_values(settings))
+    return cast("Values", cluster_scope.explicit_cluster_values(settings))
 
 
 def effective_values(explicit: Values) -> Values:
@@ -105,7 +95,9 @@ def effective_values(explicit: Values) -> Values:
 
 def flatten_cluster_values(tree: Mapping[str, object]) -> dict[str, object]:
     """The cluster-wide values in nested sections, unchecked."""
-    return {key: value for key, value in flatten_sections(tree, "") if key in cluster_keys()}
+    return {
+        key: value for key, value in cluster_scope.flatten_sections(tree, "") if key in cluster_scope.cluster_keys()
+    }
 
 
 def find_differences(local: Values, in_force: Values) -> Values:
@@ -115,7 +107,11 @@ def find_differences(local: Values, in_force: Values) -> Values:
 
 def find_ignored_values(explicit: Values, in_force: Values) -> Values:
     """The explicit values of a node that have no effect, not even on its own jobs."""
-    return {key: value for key, value in find_differences(explicit, in_force).items() if key not in MACHINE_OVERRIDES}
+    return {
+        key: value
+        for key, value in find_differences(explicit, in_force).items()
+        if key not in cluster_scope.MACHINE_OVERRIDES
+    }
 
 
 def describe_differences(local: Values, in_force: Values, owner: str) -> str:
@@ -127,14 +123,14 @@ def describe_differences(local: Values, in_force: Values, owner: str) -> str:
 
 @cache
 def _cluster_defaults() -> Values:
-    return cluster_values(validate_cluster_values({}))
+    return cluster_values(cluster_scope.validate_cluster_values({}))
 
 
 def _resolve_key(typed: str) -> str:
     key = ALIASES.get(typed, typed)
     if key in all_sections():
         raise ConfigError(f"{key} is a section; name one of its settings, which `ringrift-p2p config {key}` lists")
-    if get_scope(key) is SettingScope.NODE:
+    if cluster_scope.get_scope(key) is cluster_scope.SettingScope.NODE:
         reject_per_node_key(key)
     return key
 

@@ -4,25 +4,10 @@ from typing import Annotated, Literal
 
 from pydantic import AfterValidator, BeforeValidator, Field
 
+from ringrift_core.config import sections
 from ringrift_core.config.node_section import NodeSettings
 from ringrift_core.config.rental_section import RentalSettings
 from ringrift_core.config.section_base import SettingsSection, parse_list
-from ringrift_core.config.sections import (
-    CurriculumSettings,
-    EvaluationSettings,
-    ExchangeSettings,
-    JobSettings,
-    LogSettings,
-    MonitoringSettings,
-    NotifySettings,
-    PromotionSettings,
-    RollbackSettings,
-    SafetySettings,
-    SchedulerSettings,
-    SelfplaySettings,
-    SlurmSettings,
-    TrainingSettings,
-)
 
 BOARD_TYPES = ("square8", "hex8", "square19", "hexagonal")
 
@@ -105,20 +90,20 @@ class Settings(SettingsSection):
         default="auto", description="where jobs run: on this machine or through Slurm; auto: follow slurm.enabled"
     )
     node: NodeSettings = Field(default_factory=NodeSettings)
-    selfplay: SelfplaySettings = SelfplaySettings()
-    training: TrainingSettings = TrainingSettings()
-    evaluation: EvaluationSettings = EvaluationSettings()
-    promotion: PromotionSettings = PromotionSettings()
-    rollback: RollbackSettings = RollbackSettings()
-    curriculum: CurriculumSettings = CurriculumSettings()
-    scheduler: SchedulerSettings = SchedulerSettings()
-    jobs: JobSettings = JobSettings()
-    slurm: SlurmSettings = SlurmSettings()
-    safety: SafetySettings = SafetySettings()
-    exchange: ExchangeSettings = ExchangeSettings()
-    log: LogSettings = LogSettings()
-    notify: NotifySettings = NotifySettings()
-    monitoring: MonitoringSettings = MonitoringSettings()
+    selfplay: sections.SelfplaySettings = sections.SelfplaySettings()
+    training: sections.TrainingSettings = sections.TrainingSettings()
+    evaluation: sections.EvaluationSettings = sections.EvaluationSettings()
+    promotion: sections.PromotionSettings = sections.PromotionSettings()
+    rollback: sections.RollbackSettings = sections.RollbackSettings()
+    curriculum: sections.CurriculumSettings = sections.CurriculumSettings()
+    scheduler: sections.SchedulerSettings = sections.SchedulerSettings()
+    jobs: sections.JobSettings = sections.JobSettings()
+    slurm: sections.SlurmSettings = sections.SlurmSettings()
+    safety: sections.SafetySettings = sections.SafetySettings()
+    exchange: sections.ExchangeSettings = sections.ExchangeSettings()
+    log: sections.LogSettings = sections.LogSettings()
+    notify: sections.NotifySettings = sections.NotifySettings()
+    monitoring: sections.MonitoringSettings = sections.MonitoringSettings()
     rental: RentalSettings = RentalSettings()
 
     @property

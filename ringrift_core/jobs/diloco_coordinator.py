@@ -16,15 +16,8 @@ import torch
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.ddp.process_group import broadcast_tensor
 from ringrift_core.storage import make_folder, read_bounded
+from ringrift_core.training import diloco_files
 from ringrift_core.training.diloco_deltas import DeltaMerger, DeltaValidator, WeightDelta, read_weights, write_weights
-from ringrift_core.training.diloco_files import (
-    CLOSED_BYTES_MAX,
-    CLOSED_FILE,
-    DILOCO_ROUNDS,
-    START_FILE,
-    ClosedRound,
-    RoundHeader,
-)
 from ringrift_core.training.process_rank import Rank
 from ringrift_core.training.trainer import Trainer
 
@@ -43,7 +36,7 @@ class DilocoCoordinator:
         self._trainer, self._rank, self._report = trainer, rank, report
         self._merger = DeltaMerger()
         self._validators = defaultdict[str, DeltaValidator](DeltaValidator)  # by helper
-        self._open_round: RoundHeader | None = None
+        self._open_round: diloco_files.RoundHeader | None = None
         self._start = torch.zeros(0)  # the weights from which the open round began
         self._steps_made, self._timed_from = 0, 0.0
 
@@ -57,7 +50,7 @@ class DilocoCoordinator:
             make_folder(self._folder)
             self._report("pace", size=self._folder.name, alone_s=round(self._steps_left * self._step_s, 1))
         elif self._steps_made > TIMED_STEPS and broadcast_tensor(
-            torch.tensor(int((self._folder / CLOSED_FILE).exists()))
+            torch.tensor(int((self._folder / diloco_files.CLOSED_FILE).exists()))
         ):
             self._merge_and_advance()
 
@@ -72,10 +65,10 @@ class DilocoCoordinator:
     def _merge_and_advance(self) -> None:
         weights, steps, helpers = self._trainer.flat_weights(), 0, 0
         if self._rank.is_main:
-            taken = (self._folder / CLOSED_FILE).replace(
+            taken = (self._folder / diloco_files.CLOSED_FILE).replace(
                 self._folder / CLAIMED_FILE
             )  # the node may write the next one at any time
-            closed = ClosedRound.model_validate_json(read_bounded(taken, CLOSED_BYTES_MAX))
+            closed = diloco_files.ClosedRound.model_validate_json(read_bounded(taken, diloco_files.CLOSED_BYTES_MAX))
             helpers = closed.helpers
             if self._open_round is not None:
                 own = WeightDelta(weights - self._start, self._trainer.step_number - self._open_round.step)
@@ -91,7 +84,9 @@ class DilocoCoordinator:
         if helpers and self._steps_left:
             self._start_round(weights, helpers + 1)
 
-    def _read_valid_deltas(self, closed: ClosedRound, expected: RoundHeader, own: WeightDelta) -> Iterator[WeightDelta]:
+    def _read_valid_deltas(
+        self, closed: diloco_files.ClosedRound, expected: diloco_files.RoundHeader, own: WeightDelta
+    ) -> Iterator[WeightDelta]:
         """The changes that can be used; reports each helper."""
         for helper, path in closed.changes.items():
             try:
@@ -109,17 +104,17 @@ class DilocoCoordinator:
         steps = ceil(
             min(
                 self._steps_left / machines,
-                max(ROUND_STEPS_MIN, self._trainer.settings.steps / DILOCO_ROUNDS / machines),
+                max(ROUND_STEPS_MIN, self._trainer.settings.steps / diloco_files.DILOCO_ROUNDS / machines),
             )
         )
         seconds, rate = HELPER_SLOWDOWN_MAX * steps * self._step_s, self._trainer.learning_rate_at(step + steps // 2)
-        self._open_round = RoundHeader(step=step, steps=steps, seconds=seconds, learning_rate=rate)
+        self._open_round = diloco_files.RoundHeader(step=step, steps=steps, seconds=seconds, learning_rate=rate)
         self._start = weights
-        write_weights(self._folder / START_FILE, self._open_round, weights)
+        write_weights(self._folder / diloco_files.START_FILE, self._open_round, weights)
         self._report("round", machines=machines)
 
 
-def _read_helper_delta(path: Path, expected: RoundHeader, own: WeightDelta) -> WeightDelta:
+def _read_helper_delta(path: Path, expected: diloco_files.RoundHeader, own: WeightDelta) -> WeightDelta:
     """Read a helper's change; StorageError unless it belongs to this round and net."""
     header, weights = read_weights(path, len(own.weights))
     if header.step != expected.step or header.steps > expected.steps:

@@ -58,19 +58,7 @@ from ringrift_core.training.replay_window.window import (
     build_replay_window,
     read_window,
 )
-from ringrift_core.training.run_files.folder import (
-    CANDIDATE_FILE,
-    CHANGEABLE_FIELDS,
-    RUN_BYTES_MAX,
-    RUN_FILE,
-    STATE_FILE,
-    TUNED_FILE,
-    WINDOW_FILE,
-    default_net_version,
-    lock_run_folder,
-    parse_fixed_settings,
-    write_saved_step,
-)
+from ringrift_core.training.run_files import folder
 from ringrift_core.training.run_files.metrics_writer import MetricsWriter
 from ringrift_core.training.run_files.train_state import TrainState, read_train_state, write_train_state
 from ringrift_core.training.step_budget import plan_training_steps, spent_sample_budget
@@ -93,7 +81,7 @@ def train_on_rank(
 ) -> None:
     """Do this rank's part of a run; if a window is `given`, a new run learns from it instead of the newest games."""
     run = TrainingSession(spec, rank, emit, given)
-    with lock_run_folder(spec.out) if rank.is_main else nullcontext():
+    with folder.lock_run_folder(spec.out) if rank.is_main else nullcontext():
         run.prepare()
         run.train_to_end(stopped)
 
@@ -132,8 +120,8 @@ class TrainingSession:
             loss_weight=rank.loss_weight(spec.batch),
         )
         if rank.local is not None:
-            broadcast_file(spec.out / STATE_FILE, rank)
-        if exists(spec.out / STATE_FILE):
+            broadcast_file(spec.out / folder.STATE_FILE, rank)
+        if exists(spec.out / folder.STATE_FILE):
             self._load_state()
 
     def check_resumable(self) -> None:
@@ -144,7 +132,7 @@ class TrainingSession:
         self.trainer = Trainer(self._net, TrainerSettings(steps=self._steps), self._device)
         self._load_state()
         if self.trainer.step_number > self._steps or not self.trainer.has_finite_weights():
-            raise StorageError(f"{self._spec.out / STATE_FILE}: not a resumable training state")
+            raise StorageError(f"{self._spec.out / folder.STATE_FILE}: not a resumable training state")
 
     def _autotune(self) -> RunSettings:
         """The fastest precision and number of threads here; one rank per machine measures while the others wait."""
@@ -154,7 +142,7 @@ class TrainingSession:
         sample = make_benchmark_batches(self._make_stream(self._window), self._builder)
         steps = StepTimer(self._net, self._device, spec.batch // rank.world_size, sample, pause_other_gpu_jobs)
         threads = self._cores if self._device.type == "cpu" else 1  # with a GPU, cores are for loaders
-        tuned = tune_training_settings(steps, TuningOptions(spec.precision, threads), spec.out / TUNED_FILE)
+        tuned = tune_training_settings(steps, TuningOptions(spec.precision, threads), spec.out / folder.TUNED_FILE)
         if rank.is_main:
             self._barrier()
         return tuned
@@ -162,8 +150,8 @@ class TrainingSession:
     def train_to_end(self, stopped: Callable[[], bool]) -> None:
         """Make the remaining steps, then write the candidate."""
         out = self._spec.out
-        if self.trainer.step_number >= self._steps and (out / CANDIDATE_FILE).exists():
-            made = load_checkpoint(out / CANDIDATE_FILE, self._key)
+        if self.trainer.step_number >= self._steps and (out / folder.CANDIDATE_FILE).exists():
+            made = load_checkpoint(out / folder.CANDIDATE_FILE, self._key)
             self._publish_candidate(made.head, made.net.arch.name, made.sha256)
             return
         journal = MetricsWriter(out, self.trainer.step_number) if self._rank.is_main else None
@@ -242,7 +230,7 @@ class TrainingSession:
         assert journal is not None
         if validation:
             journal.write(self._steps, "validation", validation)
-        path = self._spec.out / CANDIDATE_FILE
+        path = self._spec.out / folder.CANDIDATE_FILE
         metadata = self._candidate_metadata(validation)
         self._publish_candidate(
             metadata, self.trainer.average.arch.name, save_checkpoint(path, self.trainer.average, metadata)
@@ -252,7 +240,7 @@ class TrainingSession:
         """Register the finished candidate if the spec names a registry, then report it."""
         if not self._rank.is_main:
             return
-        path = self._spec.out / CANDIDATE_FILE
+        path = self._spec.out / folder.CANDIDATE_FILE
         if self._spec.registry is not None:
             ModelRegistry(self._spec.registry).register(path, datetime.now(UTC))
         self.report(
@@ -297,7 +285,9 @@ class TrainingSession:
         """TrainingError when a loss or a weight is not finite."""
         if all(map(isfinite, losses.values())) and self.trainer.has_finite_weights():
             return
-        saved = "the last good state is saved" if (self._spec.out / STATE_FILE).exists() else "no state was saved"
+        saved = (
+            "the last good state is saved" if (self._spec.out / folder.STATE_FILE).exists() else "no state was saved"
+        )
         advice = "start again with a lower learning rate, and check the training data (`ringrift shards check`)"
         if self._spec.parent is not None:
             try:  # training has changed the weights in memory
@@ -310,8 +300,8 @@ class TrainingSession:
 
     def _load_or_create_window(self, given: ReplayWindow | None) -> ReplayWindow:
         """The window in the run's folder, or a new one, which is written only if it has enough rows to train on."""
-        path = self._spec.out / WINDOW_FILE
-        if self._rank.is_main and not exists(self._spec.out / RUN_FILE):
+        path = self._spec.out / folder.WINDOW_FILE
+        if self._rank.is_main and not exists(self._spec.out / folder.RUN_FILE):
             hours, choice = self._spec.max_age_hours, ShardSelector.from_run(self._spec)
             age_max = timedelta(hours=hours) if hours > 0 else None
             past, cores = parent_data_totals(self._parent), self._spec.threads
@@ -359,7 +349,7 @@ class TrainingSession:
 
     def _claim_run_folder(self) -> str:
         """Write `run.json`, or compare it with this run; returns its digest. StorageError when it is another run."""
-        settings = self._spec.model_dump(mode="json", exclude={*CHANGEABLE_FIELDS, "net_version"})
+        settings = self._spec.model_dump(mode="json", exclude={*folder.CHANGEABLE_FIELDS, "net_version"})
         if self._net.arch.version > 1:  # earlier releases can continue a run without this field
             settings["net_version"] = self._net.arch.version
         fields = {
@@ -368,14 +358,14 @@ class TrainingSession:
             "parent": None if self._parent is None else self._parent.sha256,
             "window": self._window.sha256,
         }
-        path = self._spec.out / RUN_FILE
+        path = self._spec.out / folder.RUN_FILE
         content = (json.dumps(fields, indent=1) + "\n").encode()
         if self._rank.is_main and not path.exists():
             write_atomic(path, content)
             fsync_folder(path.parent)
         self._barrier()
-        begun = read_bounded(path, RUN_BYTES_MAX)
-        if parse_fixed_settings(begun) != parse_fixed_settings(content):
+        begun = read_bounded(path, folder.RUN_BYTES_MAX)
+        if folder.parse_fixed_settings(begun) != folder.parse_fixed_settings(content):
             raise StorageError(
                 f"{path}: the run in this folder has different settings, a different parent or a different data "
                 "window; continue with the command that started it, or choose another folder"
@@ -387,12 +377,12 @@ class TrainingSession:
     def _save_state(self) -> None:
         if self._rank.is_main:
             state = TrainState(self._identity, self._stream.cursor, self.trainer.state_dict())
-            write_train_state(self._spec.out / STATE_FILE, state)
-            write_saved_step(self._spec.out, self.trainer.step_number)
+            write_train_state(self._spec.out / folder.STATE_FILE, state)
+            folder.write_saved_step(self._spec.out, self.trainer.step_number)
             self.report("saved")
 
     def _load_state(self) -> None:
-        path = self._spec.out / STATE_FILE
+        path = self._spec.out / folder.STATE_FILE
         state = read_train_state(path)
         if self._rank.is_main and state.run != self._identity:
             raise StorageError(f"{path} belongs to another run; choose another folder")
@@ -409,7 +399,7 @@ class TrainingSession:
     def _build_initial_net(self) -> Net:
         """The parent's net, in the spec's size and version, or a new one; the same on all ranks and after a stop."""
         size, parent = self._spec.size, self._parent
-        version = self._spec.net_version or default_net_version(self._spec.out)
+        version = self._spec.net_version or folder.default_net_version(self._spec.out)
         with torch.random.fork_rng(devices=[]):
             torch.manual_seed(self._spec.seed)
             if parent is None:

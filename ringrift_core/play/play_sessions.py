@@ -16,16 +16,7 @@ from ringrift_core.game import Board
 from ringrift_core.game.ply_descriptions import describe_ply, turn_prompt
 from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state_vector import StateVector
-from ringrift_core.play.api_records import (
-    RESIGNED,
-    GameMetadata,
-    GameRow,
-    HintResponse,
-    LegalPly,
-    PlayState,
-    PlyKind,
-    SeatInfo,
-)
+from ringrift_core.play import api_records
 from ringrift_core.play.engine import PlayEngine, PositionSnapshot, compute_hint
 from ringrift_core.play.game_file import GAME_FORMAT, game_file_path, new_game_id, prune_oldest_games, write_game
 from ringrift_core.play.replay import (
@@ -41,7 +32,7 @@ from ringrift_core.play.replay import (
 SESSIONS_MAX = 32
 IDLE_TIMEOUT_S = 1800.0  # without a request after which a game may be ended for a new one
 PERSON = "person"
-PLY_KINDS: dict[str, PlyKind] = {
+PLY_KINDS: dict[str, api_records.PlyKind] = {
     "P": "place",
     "SW": "swap",
     "M": "move",
@@ -70,7 +61,7 @@ class SessionPlayer(NamedTuple):
     """Who plays for an agent."""
 
     who: str  # PERSON, a built-in player, or the path of a net
-    info: SeatInfo
+    info: api_records.SeatInfo
 
 
 @dataclass(slots=True)
@@ -85,7 +76,7 @@ class PlaySession:
     chosen: list[int] = field(default_factory=list)  # numbers of the plies that people have chosen
     changes: int = 0  # counts them
     error: str = ""  # why a computer player cannot continue
-    saved: GameRow | None = None
+    saved: api_records.GameRow | None = None
     resigned: int | None = None  # the seat that gave up
 
     @property
@@ -96,7 +87,7 @@ class PlaySession:
             return None if (outcome := game.outcome) is None else (outcome.winner, outcome.reason)
         counts = {seat: (it.territory, it.eliminated) for seat, it in enumerate(seat_scores(game.row), 1)}
         del counts[self.resigned]
-        return max(counts, key=counts.__getitem__), RESIGNED
+        return max(counts, key=counts.__getitem__), api_records.RESIGNED
 
     @property
     def player_to_move(self) -> SessionPlayer:
@@ -136,7 +127,9 @@ class PlaySessions:
 
     # ---- requests ----
 
-    def start_game(self, game: str, agents: Sequence[SessionPlayer], plies: Sequence[str], hints_by: str) -> PlayState:
+    def start_game(
+        self, game: str, agents: Sequence[SessionPlayer], plies: Sequence[str], hints_by: str
+    ) -> api_records.PlayState:
         """Begin a game, after the given plies if it continues a recorded one; `agents` by seat in the position then."""
         replay = GameReplay(game)
         if len(agents) != replay.game.variant.players:
@@ -152,12 +145,12 @@ class PlaySessions:
             self._sessions[session.id] = session
             return self._commit_change(session, 0)
 
-    def state(self, session_id: str, first: int) -> PlayState:
+    def state(self, session_id: str, first: int) -> api_records.PlayState:
         """The game now, with its plies from `first` on."""
         with self._lock:
             return self._build_play_state(self._get_session(session_id), first)
 
-    def play(self, session_id: str, text: str) -> PlayState:
+    def play(self, session_id: str, text: str) -> api_records.PlayState:
         """Play a person's ply, and the forced ones after it."""
         with self._lock:
             session = self._require_human_turn(session_id)
@@ -167,7 +160,7 @@ class PlaySessions:
             session.chosen.append(number)
             return self._commit_change(session, number)
 
-    def undo(self, session_id: str) -> PlayState:
+    def undo(self, session_id: str) -> api_records.PlayState:
         """Undo a person's last choice in this turn, and everything that followed."""
         with self._lock:
             session = self._get_session(session_id)
@@ -177,7 +170,7 @@ class PlaySessions:
             session.replay.rewind_to_ply(number)
             return self._commit_change(session, number)
 
-    def takeback(self, session_id: str) -> PlayState:
+    def takeback(self, session_id: str) -> api_records.PlayState:
         """Undo all choices of the latest turn in which a person made one, and everything that followed."""
         with self._lock:
             session = self._get_session(session_id)
@@ -189,21 +182,21 @@ class PlaySessions:
             session.replay.rewind_to_ply(number)
             return self._commit_change(session, number)
 
-    def resign(self, session_id: str) -> PlayState:
+    def resign(self, session_id: str) -> api_records.PlayState:
         """End the game as a loss for the person to move."""
         with self._lock:
             session = self._require_human_turn(session_id)
             session.resigned = session.replay.game.player
             return self._commit_change(session, len(session.replay.plies))
 
-    def hint(self, session_id: str) -> HintResponse:
+    def hint(self, session_id: str) -> api_records.HintResponse:
         """What a search finds in the present position."""
         with self._lock:
             session = self._require_human_turn(session_id)
             game = GameReplay(session.replay.game).game
         return compute_hint(game, self._engine, session.hints_by)
 
-    def save(self, session_id: str) -> GameRow:
+    def save(self, session_id: str) -> api_records.GameRow:
         """Keep a finished game among the recorded ones; once saved, it stays the same one."""
         with self._lock:
             session = self._get_session(session_id)
@@ -215,7 +208,7 @@ class PlaySessions:
                 write_game(path, session_to_game_file(session))
                 prune_oldest_games(path.parent, self._bytes_max)
                 meta = self._build_metadata(session).model_copy(update={"id": f"{name}~{self._node}"})
-                session.saved = GameRow(**dict(meta), plies=len(session.replay.plies))
+                session.saved = api_records.GameRow(**dict(meta), plies=len(session.replay.plies))
             return session.saved
 
     def end_game(self, session_id: str) -> bool:
@@ -278,7 +271,7 @@ class PlaySessions:
             raise PlayBusyError(f"this node has reached its limit of {SESSIONS_MAX} games; use another node")
         del self._sessions[oldest.id]
 
-    def _commit_change(self, session: PlaySession, first: int) -> PlayState:
+    def _commit_change(self, session: PlaySession, first: int) -> api_records.PlayState:
         self._queue_computer_move(session)
         return self._build_play_state(session, first)
 
@@ -287,13 +280,13 @@ class PlaySessions:
         if session.is_computer_turn:
             self._waiting.put(session)
 
-    def _build_play_state(self, session: PlaySession, first: int) -> PlayState:
+    def _build_play_state(self, session: PlaySession, first: int) -> api_records.PlayState:
         game = session.replay.game
         is_thinking = session.is_computer_turn
         end = session.result
         legal = [] if end or is_thinking else game.legal_plies()
         state = game.row
-        return PlayState(
+        return api_records.PlayState(
             **dict(self._build_metadata(session)),
             board=build_board_shape(game.board),
             limits=game_limits(game),
@@ -310,10 +303,10 @@ class PlaySessions:
             changes=session.changes,
         )
 
-    def _build_metadata(self, session: PlaySession) -> GameMetadata:
+    def _build_metadata(self, session: PlaySession) -> api_records.GameMetadata:
         game = session.replay.game
         winner, reason = session.result or (None, None)
-        return GameMetadata(
+        return api_records.GameMetadata(
             id=session.id,
             game=str(game.config_key),
             kind="person",
@@ -344,7 +337,7 @@ def session_to_game_file(session: PlaySession) -> dict[str, object]:
     }
 
 
-def build_legal_ply(board: Board, state: StateVector, text: str) -> LegalPly:
+def build_legal_ply(board: Board, state: StateVector, text: str) -> api_records.LegalPly:
     """A legal ply with its cells by what they are for."""
     cells = parse_ply_cells(board, text)
     kind = PLY_KINDS.get(text.partition(" ")[0], "pass")
@@ -362,4 +355,6 @@ def build_legal_ply(board: Board, state: StateVector, text: str) -> LegalPly:
             fields["from"] = cells[0]
         case "line" | "region":
             fields["cells"] = cells
-    return LegalPly.model_validate({"text": text, "says": describe_ply(board, state, text), "kind": kind, **fields})
+    return api_records.LegalPly.model_validate(
+        {"text": text, "says": describe_ply(board, state, text), "kind": kind, **fields}
+    )

@@ -16,21 +16,11 @@ import numpy as np
 from ringrift_core.blob_digest import BlobRef
 from ringrift_core.errors import InvariantError, StorageError
 from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.selfplay import shard_manifest
 from ringrift_core.selfplay.played_game import PlayedGame, check_game
 from ringrift_core.selfplay.samples import Samples, build_samples
 from ringrift_core.selfplay.shard_columns import ShardColumns
 from ringrift_core.selfplay.shard_errors import ShardError, ShardFault
-from ringrift_core.selfplay.shard_manifest import (
-    ARRAYS_SUFFIX,
-    MANIFEST_BYTES_MAX,
-    MANIFEST_SUFFIX,
-    PLAYERS_MAX,
-    SHARD_BYTES_MAX,
-    STEM_DIGITS,
-    ShardHeader,
-    ShardManifest,
-    ShardPart,
-)
 from ringrift_core.selfplay.shard_replay import ShardReplayer
 from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write_atomic
 
@@ -39,7 +29,7 @@ from ringrift_core.storage import fsync_folder, make_folder, read_bounded, write
 class Shard:
     """The games of one file and its manifest. The arrays have been checked; the games have not been replayed yet."""
 
-    manifest: ShardManifest
+    manifest: shard_manifest.ShardManifest
     columns: ShardColumns
 
     def __len__(self) -> int:
@@ -49,7 +39,7 @@ class Shard:
         """The id of each game: the first 16 hex digits of a SHA-256 over config, swap option and choices."""
         header = f"{self.manifest.header.config_key} {int(self.manifest.header.swap)}\n".encode()
         games = np.split(self.columns.choices.astype("<u2"), np.cumsum(self.columns.counts[:-1], dtype=np.int64))
-        return [hashlib.sha256(header + game.tobytes()).hexdigest()[:STEM_DIGITS] for game in games]
+        return [hashlib.sha256(header + game.tobytes()).hexdigest()[: shard_manifest.STEM_DIGITS] for game in games]
 
     def replayer(self) -> ShardReplayer:
         """A replayer for the games of this shard."""
@@ -76,15 +66,15 @@ class Shard:
             raise ShardError(ShardFault.REPLAY, f"shard {self.manifest.stem}: {error}") from error
 
 
-def write_shard(folder: Path, games: Sequence[PlayedGame], head: ShardHeader) -> Path:
+def write_shard(folder: Path, games: Sequence[PlayedGame], head: shard_manifest.ShardHeader) -> Path:
     """Write games as a shard and return the path of its `.npz`; after that the shard survives a power cut.
 
     InvariantError when a game is inconsistent or does not replay, StorageError when the files cannot be written.
     """
     if not games:
         raise InvariantError("a shard needs at least one game")
-    if not 0 < len(head.players) <= PLAYERS_MAX:
-        raise InvariantError(f"a shard needs a table of 1 to {PLAYERS_MAX} players")
+    if not 0 < len(head.players) <= shard_manifest.PLAYERS_MAX:
+        raise InvariantError(f"a shard needs a table of 1 to {shard_manifest.PLAYERS_MAX} players")
     for game in games:
         check_game(game, head.config_key, len(head.players))
     columns = ShardColumns.from_games(games)
@@ -99,28 +89,28 @@ def write_shard(folder: Path, games: Sequence[PlayedGame], head: ShardHeader) ->
 def write_columns(
     folder: Path,
     columns: ShardColumns,
-    header: ShardHeader,
-    parts: tuple[ShardPart, ...] = (),
+    header: shard_manifest.ShardHeader,
+    parts: tuple[shard_manifest.ShardPart, ...] = (),
     takeovers: tuple[int, ...] | None = None,
 ) -> Path:
     """Write columns without checking them: first the arrays, then the manifest. `parts`: of a merged shard."""
     content = columns.to_npz()
-    manifest = ShardManifest(
+    manifest = shard_manifest.ShardManifest(
         BlobRef.from_bytes(content), header, RULES_DIGEST, columns.count_totals(), parts, takeovers
     )
     manifest_json = manifest.to_json()
     make_folder(folder)
-    path = folder / f"{manifest.stem}{ARRAYS_SUFFIX}"
+    path = folder / f"{manifest.stem}{shard_manifest.ARRAYS_SUFFIX}"
     if _is_already_written(path, manifest):
         return path
     write_atomic(path, content)
     fsync_folder(folder)  # so that no power cut leaves a manifest without its arrays
-    write_atomic(path.with_suffix(MANIFEST_SUFFIX), manifest_json)
+    write_atomic(path.with_suffix(shard_manifest.MANIFEST_SUFFIX), manifest_json)
     fsync_folder(folder)
     return path
 
 
-def _is_already_written(path: Path, manifest: ShardManifest) -> bool:
+def _is_already_written(path: Path, manifest: shard_manifest.ShardManifest) -> bool:
     """True when the folder has the same shard already; games played again from the same seed keep their first date."""
     try:
         return read_shard(path).manifest.blob == manifest.blob
@@ -128,11 +118,11 @@ def _is_already_written(path: Path, manifest: ShardManifest) -> bool:
         return False
 
 
-def read_manifest(path: Path | str) -> ShardManifest:
+def read_manifest(path: Path | str) -> shard_manifest.ShardManifest:
     """Read a shard's manifest; `path` is either of its files. ShardError when it is missing or invalid."""
-    manifest = Path(path).with_suffix(MANIFEST_SUFFIX)
+    manifest = Path(path).with_suffix(shard_manifest.MANIFEST_SUFFIX)
     try:
-        return ShardManifest.parse(read_bounded(manifest, MANIFEST_BYTES_MAX))
+        return shard_manifest.ShardManifest.parse(read_bounded(manifest, shard_manifest.MANIFEST_BYTES_MAX))
     except StorageError as error:
         text = str(error)
         raise ShardError(ShardFault.MANIFEST, text if str(manifest) in text else f"{manifest}: {text}") from error
@@ -140,10 +130,10 @@ def read_manifest(path: Path | str) -> ShardManifest:
 
 def read_shard(path: Path | str) -> Shard:
     """Read a shard; `path` is either of its files. ShardError, a StorageError, says what is wrong with it."""
-    arrays = Path(path).with_suffix(ARRAYS_SUFFIX)
+    arrays = Path(path).with_suffix(shard_manifest.ARRAYS_SUFFIX)
     manifest = read_manifest(arrays)
     try:
-        content = read_bounded(arrays, SHARD_BYTES_MAX)
+        content = read_bounded(arrays, shard_manifest.SHARD_BYTES_MAX)
     except StorageError as error:
         raise ShardError(ShardFault.MISSING, str(error)) from error
     found, named = BlobRef.from_bytes(content), manifest.blob

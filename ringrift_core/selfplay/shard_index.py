@@ -21,15 +21,7 @@ from ringrift_core.database import DatabaseFormat, SqliteDatabase
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.game.rules_digest import RULES_DIGEST
-from ringrift_core.selfplay.shard_manifest import (
-    MANIFEST_BYTES_MAX,
-    MANIFEST_SUFFIX,
-    QUARANTINE,
-    STEM,
-    STEM_DIGITS,
-    TIME_FORMAT,
-    ShardManifest,
-)
+from ringrift_core.selfplay import shard_manifest
 from ringrift_core.storage import UnreadableError, read_bounded, stat_if_exists
 
 APPLICATION_ID = 0x52525348  # "RRSH"
@@ -111,7 +103,7 @@ class _IndexedShards:
 class _FolderDiff:
     """The differences between a folder and its entries in the index."""
 
-    found: tuple[ShardManifest, ...]
+    found: tuple[shard_manifest.ShardManifest, ...]
     refused: Mapping[str, tuple[str, str]]  # all that are refused now, as in _IndexedShards
     gone: Set[str]
     quarantined: Set[str]  # those of `gone` that are in quarantine
@@ -146,7 +138,8 @@ class ShardIndex:
                 _write_diff(connection, place, change)
                 totals = _query_totals(connection)
         refused = tuple(
-            RefusedShard(f"{stem}{MANIFEST_SUFFIX}", change.refused[stem][1]) for stem in sorted(change.refused)
+            RefusedShard(f"{stem}{shard_manifest.MANIFEST_SUFFIX}", change.refused[stem][1])
+            for stem in sorted(change.refused)
         )
         return ShardScan(totals, len(change.found), len(change.gone), refused, is_complete=len(change.found) != most)
 
@@ -173,11 +166,11 @@ def _load_indexed(connection: sqlite3.Connection, place: str) -> _IndexedShards:
 
 def _diff_folder(folder: Path, there: Set[str], known: _IndexedShards, most: int | None) -> _FolderDiff:
     """Compare a folder with its entries in the index; reads only the manifests that are new, `most` valid ones."""
-    found, refused = list[ShardManifest](), dict[str, tuple[str, str]]()
+    found, refused = list[shard_manifest.ShardManifest](), dict[str, tuple[str, str]]()
     for stem in sorted(there - known.stems):
         if len(found) == most:
             break
-        path = folder / f"{stem}{MANIFEST_SUFFIX}"
+        path = folder / f"{stem}{shard_manifest.MANIFEST_SUFFIX}"
         version = _file_fingerprint(path)
         if version is None:  # deleted since it was listed
             continue
@@ -192,23 +185,23 @@ def _diff_folder(folder: Path, there: Set[str], known: _IndexedShards, most: int
             if _file_fingerprint(path) is not None:
                 refused[stem] = version, str(error).removeprefix(f"{path}: ")
     gone = known.stems - there
-    quarantined = gone & set(_list_quarantined(folder / QUARANTINE)) if gone else set()
+    quarantined = gone & set(_list_quarantined(folder / shard_manifest.QUARANTINE)) if gone else set()
     return _FolderDiff(tuple(found), refused, gone, quarantined)
 
 
 def _list_shard_stems(folder: Path) -> Iterator[str]:
     """The names of the shards that have a manifest in a folder; other JSON files are left out."""
     for name in _list_file_names(folder):
-        stem = name.removesuffix(MANIFEST_SUFFIX)
-        if stem != name and STEM.fullmatch(stem):
+        stem = name.removesuffix(shard_manifest.MANIFEST_SUFFIX)
+        if stem != name and shard_manifest.STEM.fullmatch(stem):
             yield stem
 
 
 def _list_quarantined(folder: Path) -> Iterator[str]:
     """The names of the shards in a quarantine, whose files may have a number or `.reason` after the name."""
     for name in _list_file_names(folder) if folder.is_dir() else []:
-        if STEM.fullmatch(name[:STEM_DIGITS]):
-            yield name[:STEM_DIGITS]
+        if shard_manifest.STEM.fullmatch(name[: shard_manifest.STEM_DIGITS]):
+            yield name[: shard_manifest.STEM_DIGITS]
 
 
 def _list_file_names(folder: Path) -> list[str]:
@@ -226,9 +219,9 @@ def _file_fingerprint(path: Path) -> str | None:
     return f"{state.st_size} {state.st_mtime_ns} {state.st_ino}"
 
 
-def _read_valid_manifest(path: Path) -> ShardManifest:
+def _read_valid_manifest(path: Path) -> shard_manifest.ShardManifest:
     """Read the manifest of a shard; StorageError when the shard does not count, with the reason."""
-    manifest = ShardManifest.parse(read_bounded(path, MANIFEST_BYTES_MAX))
+    manifest = shard_manifest.ShardManifest.parse(read_bounded(path, shard_manifest.MANIFEST_BYTES_MAX))
     if manifest.stem != path.stem:
         raise StorageError(f"{path}: its name does not match its content; expected {manifest.stem}")
     if manifest.rules_digest != RULES_DIGEST:
@@ -261,22 +254,24 @@ def _write_diff(connection: sqlite3.Connection, place: str, change: _FolderDiff)
     connection.executemany("INSERT INTO refused VALUES (?, ?, ?, ?)", rows)
 
 
-def _shard_row(manifest: ShardManifest) -> ShardIndexRow:
+def _shard_row(manifest: shard_manifest.ShardManifest) -> ShardIndexRow:
     """The entry of a shard; a merged one adds nothing to the totals, since its parts have entries."""
     counts, evaluations = manifest.counts, manifest.header.evaluations
     made = (0, 0, 0) if manifest.parts else (counts.games, counts.samples, evaluations)
     return _build_row(manifest, manifest.stem, made, ShardState.KEPT)
 
 
-def _part_rows(manifest: ShardManifest) -> Iterator[ShardIndexRow]:
+def _part_rows(manifest: shard_manifest.ShardManifest) -> Iterator[ShardIndexRow]:
     """The entries of the parts of a merged shard, for an index that has never seen them."""
     for part in manifest.parts:
         yield _build_row(manifest, part.stem, (part.games, part.samples, part.evaluations), ShardState.DELETED)
 
 
-def _build_row(manifest: ShardManifest, stem: str, made: tuple[int, int, int], state: ShardState) -> ShardIndexRow:
+def _build_row(
+    manifest: shard_manifest.ShardManifest, stem: str, made: tuple[int, int, int], state: ShardState
+) -> ShardIndexRow:
     games, samples, evaluations = made
-    created_at = manifest.header.created_at.astimezone(UTC).strftime(TIME_FORMAT)
+    created_at = manifest.header.created_at.astimezone(UTC).strftime(shard_manifest.TIME_FORMAT)
     evaluated = evaluations if manifest.searched_by_net else 0
     return stem, str(manifest.header.config_key), games, samples, evaluated, created_at, state
 

@@ -23,17 +23,9 @@ from ringrift_core.players.factory import NamedEvaluator
 from ringrift_core.players.level_player import sample_plausible
 from ringrift_core.search.search_limit import FIRST_SIMS
 from ringrift_core.search.settings import AnySettings, GumbelSettings, PuctSettings
+from ringrift_core.serving import schemas
 from ringrift_core.serving.move_spec import MoveSpec
 from ringrift_core.serving.position_cache import copy_position
-from ringrift_core.serving.schemas import (
-    SIMS_MAX,
-    ConsideredPly,
-    GameResult,
-    MoveResponse,
-    Ply,
-    PositionResponse,
-    UnplayableError,
-)
 from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult
 
 CONSIDERED = {"move": 3, "analysis": 16}  # plies in an answer, at most
@@ -43,16 +35,16 @@ GROWTH_MAX = 8  # of the simulations from one search by time to the next: cached
 DIGITS = 4  # of chances
 
 Clock = Callable[[], float]
-MoveSteps = Generator[SearchQuery, SearchResult | None, MoveResponse]
+MoveSteps = Generator[SearchQuery, SearchResult | None, schemas.MoveResponse]
 SearchSteps = Generator[SearchQuery, SearchResult | None, SearchResult]
 
 
-def describe_position(start: Game) -> PositionResponse:
+def describe_position(start: Game) -> schemas.PositionResponse:
     """Describe the position of a game after its forced plies."""
     game = copy_position(start)
     game.advance()
     legal, state = game.legal_plies(), game.row
-    return PositionResponse(
+    return schemas.PositionResponse(
         **_continuation_fields(game, game.plies),
         game=str(game.config_key),
         board=build_board_shape(game.board),
@@ -67,7 +59,7 @@ def describe_position(start: Game) -> PositionResponse:
 def compute_move(start: Game, spec: MoveSpec, evaluator: NamedEvaluator, task: str, clock: Clock) -> MoveSteps:
     """Choose a ply in the position of `start`; UnplayableError if that game is over."""
     if start.outcome is not None:
-        raise UnplayableError(
+        raise schemas.UnplayableError(
             "game_over", f"the game is over: seat {start.outcome.winner} has won {describe_victory(start)}"
         )
     game = copy_position(start)
@@ -101,7 +93,7 @@ def _continuation_fields(game: Game, forced: Iterable[str]) -> dict[str, Any]:
         "forced": forced,
         "to_move": None if game.over else game.player,
         "agents": game.agent_of_seat,
-        "end": outcome and GameResult(winner=outcome.winner, reason=outcome.reason, ranks=tuple(outcome.ranks)),
+        "end": outcome and schemas.GameResult(winner=outcome.winner, reason=outcome.reason, ranks=tuple(outcome.ranks)),
     }
 
 
@@ -121,7 +113,7 @@ def _search_within_limit(
         is_proven = found is not None and found.sims < planned and max(found.values) == 1
         if found is not None and (best is None or found.sims > best.sims or is_proven):
             best = found
-        more = min(SIMS_MAX, GROWTH_MAX * planned, int(planned * (until - now) / max(now - begun, 1e-6)))
+        more = min(schemas.SIMS_MAX, GROWTH_MAX * planned, int(planned * (until - now) / max(now - begun, 1e-6)))
         planned = more if sims is None and more >= 2 * planned and not is_proven else 0
     best = best or (yield SearchQuery(game, evaluator, 0, inf, settings=settings))
     assert best is not None, "a question without an end waits for its slot"
@@ -143,7 +135,9 @@ def _top_decisions(found: SearchResult, count: int) -> list[int]:
     return [found.ids[it] for it in np.lexsort((-found.priors, -np.array(visits)))[:count]]
 
 
-def _build_considered_ply(start: Game, found: SearchResult, decision: int, played: Game | None = None) -> ConsideredPly:
+def _build_considered_ply(
+    start: Game, found: SearchResult, decision: int, played: Game | None = None
+) -> schemas.ConsideredPly:
     """A decision as a ply with its line; `played` is the game after that ply, if it was chosen."""
     branch, game = found.branches.get(decision), copy_position(start)
     for action_id in [decision] if branch is None else extend_winning_line(GameBatch.of(start, 1), branch):
@@ -155,7 +149,7 @@ def _build_considered_ply(start: Game, found: SearchResult, decision: int, playe
     if played is not None and played.record[0] != game.record[0]:
         game = played
     text, ids = game.record[0]
-    return ConsideredPly(
+    return schemas.ConsideredPly(
         text=text,
         ids=ids,
         prior=round(float(found.priors[found.ids.index(decision)]), DIGITS),
@@ -165,21 +159,21 @@ def _build_considered_ply(start: Game, found: SearchResult, decision: int, playe
     )
 
 
-def _build_forced_ply(start: Game, game: Game, values: list[float]) -> ConsideredPly:
+def _build_forced_ply(start: Game, game: Game, values: list[float]) -> schemas.ConsideredPly:
     text, ids = game.record[0]
     chances = _win_probs_by_seat(start, values)
-    return ConsideredPly(text=text, ids=ids, prior=1.0, visits=0, chances=chances, line=tuple(game.plies))
+    return schemas.ConsideredPly(text=text, ids=ids, prior=1.0, visits=0, chances=chances, line=tuple(game.plies))
 
 
 def _build_response(
-    spec: MoveSpec, start: Game, game: Game, values: list[float], plies: list[ConsideredPly], sims: int
-) -> MoveResponse:
+    spec: MoveSpec, start: Game, game: Game, values: list[float], plies: list[schemas.ConsideredPly], sims: int
+) -> schemas.MoveResponse:
     chosen = plies[0]
-    return MoveResponse(
+    return schemas.MoveResponse(
         **_continuation_fields(game, game.plies[1:]),
         game=str(start.config_key),
         seat=start.player,
-        ply=Ply(text=chosen.text, ids=chosen.ids),
+        ply=schemas.Ply(text=chosen.text, ids=chosen.ids),
         says=describe_ply(start.board, start.row, chosen.text),
         chances=_win_probs_by_seat(start, values),
         considered=tuple(plies),

@@ -8,16 +8,8 @@ net has a gauntlet (`evaluation.time_share` is 1) the next run waits for the las
 from collections.abc import Collection
 
 from managers.deciders.decision import Decision, build_wait, failure_backoff, failure_streak
+from managers.deciders.learning import net_growth
 from managers.deciders.learning.gpu_requirement import decide_without_gpu
-from managers.deciders.learning.net_growth import (
-    FIRST_SIZE,
-    NetSizes,
-    choose_net_sizes,
-    find_rival,
-    relative_step_cost,
-    require_known_size,
-    validate_larger_size,
-)
 from managers.deciders.learning.pace import BATCH_MIN, FULL_TIME_SHARE, LearningPace, RunSize
 from managers.deciders.scheduling.training_machines import concurrent_runs_max, exclude_silent, gpu_trainers
 from managers.runtime.condition import Condition
@@ -108,16 +100,18 @@ class TrainingCoordinator:
         has_gpu = has_gpu and bool(gpu_trainers(state, self._settings))
         training, learner = self._settings.training, state.learner(game)
         parent = learner.nets.get(learner.player or "")
-        sizes = NetSizes(grown or (FIRST_SIZE if training.size == "auto" else training.size))
+        sizes = net_growth.NetSizes(grown or (net_growth.FIRST_SIZE if training.size == "auto" else training.size))
         if parent is None:
             run = self._first_run_size(training.bootstrap_steps)
         else:
             if grown is None:
                 sizes = self._choose_sizes(state, learner, parent)
             else:
-                sizes = NetSizes(validate_larger_size(game, parent, grown))
-            run = self._pace.choose_run_size(state, game, relative_step_cost(game, parent, *sizes), has_gpu=has_gpu)
-        require_known_size(state, sizes.size)
+                sizes = net_growth.NetSizes(net_growth.validate_larger_size(game, parent, grown))
+            run = self._pace.choose_run_size(
+                state, game, net_growth.relative_step_cost(game, parent, *sizes), has_gpu=has_gpu
+            )
+        net_growth.require_known_size(state, sizes.size)
         seed = derive_seed(f"{self._settings.seed}/training/{game}", len(learner.nets))
         gate = gate_options(self._settings) if self._tests_every_net else None
         task = _downgrade_for_schema(state, self.build_task(learner, parent, sizes.size, run, seed))
@@ -126,20 +120,20 @@ class TrainingCoordinator:
             task = task.model_copy(update={"sized_for": "gpu" if has_gpu else "cpu"})
         return task.model_copy(update={"gate": gate, "rival_size": sizes.rival_size})
 
-    def _choose_sizes(self, state: ClusterState, learner: Learner, net: NetRecord) -> NetSizes:
+    def _choose_sizes(self, state: ClusterState, learner: Learner, net: NetRecord) -> net_growth.NetSizes:
         """As `choose_net_sizes`; after a failure the net stays as it is, because a larger one needs more memory."""
         if failure_streak(state, learner.game, "training").count:
-            return NetSizes()
-        return choose_net_sizes(state, learner.game, net, self._settings)
+            return net_growth.NetSizes()
+        return net_growth.choose_net_sizes(state, learner.game, net, self._settings)
 
     def rival_task(self, state: ClusterState, job: Job) -> RivalTask | None:
         """A run of the loop, for the larger net beside it: as many of its steps as one machine has time for."""
         game, task = job.game, job.task
-        rival, learner = find_rival(state, game, self._settings), state.learner(game)
+        rival, learner = net_growth.find_rival(state, game, self._settings), state.learner(game)
         if rival is None or not isinstance(task, TrainingTask):
             return None
         run = self._pace.choose_run_size(
-            state, game, relative_step_cost(game, learner.nets[learner.player or ""], rival.size)
+            state, game, net_growth.relative_step_cost(game, learner.nets[learner.player or ""], rival.size)
         )
         steps = int(run.steps * run.batch / task.batch / self._pace.helper_speedup(state, game))
         changes = {"parent": None, "gate": None, "size": rival.size, "steps": min(task.steps, max(1, steps))}

@@ -17,20 +17,9 @@ from managers.deciders.audit.trust import TRUST_SETTINGS, TrustPolicy, trainer_n
 from managers.deciders.scheduling.job_resources import uses_gpu
 from managers.state.bounds import bounded_sum
 from managers.state.cluster_state import ClusterState
+from managers.state.records import tasks
 from managers.state.records.jobs import Job, JobStatus
 from managers.state.records.members import Member, NodeOrigin, describe_implausible
-from managers.state.records.tasks import (
-    CanaryTask,
-    GauntletOutcome,
-    GauntletPartOutcome,
-    GauntletPartTask,
-    GauntletTask,
-    SelfplayOutcome,
-    TrainingOutcome,
-    TrainingTask,
-    is_size_contest,
-    required_nets,
-)
 
 WEIGHTS = {"throughput": 0.45, "reliability": 0.3, "free": 0.1, "locality": 0.15}  # a GPU outweighs free and locality
 WITHOUT_GPU = 0.1  # throughput of a net on cores, where that on a GPU is 1 and neither was measured
@@ -84,7 +73,7 @@ class NodeSelector:
                 self._busy[job.node] = self._busy.get(job.node, 0) + job.cores
         latest = list(islice(reversed(state.jobs.finished.values()), LATEST_JOBS))
         for job in latest:
-            if isinstance(job.task, GauntletPartTask) and isinstance(job.outcome, GauntletPartOutcome):
+            if isinstance(job.task, tasks.GauntletPartTask) and isinstance(job.outcome, tasks.GauntletPartOutcome):
                 whole = job.task.gauntlet
                 self._helped[whole] = self._helped.get(whole, 0) + job.outcome.games
         for job in latest:
@@ -135,7 +124,7 @@ class NodeSelector:
 
     def _interested_node(self, job: Job) -> tuple[str | None, str]:
         """The node whose work a job is to confirm, if there is one, and why another node should do the job."""
-        if isinstance(job.task, GauntletTask):
+        if isinstance(job.task, tasks.GauntletTask):
             trainer = trainer_node(self._state, job.game, job.task.candidate)
             return trainer, "it trained the net, so another machine will test it"
         played = self._state.learner(job.game).job_games if job.kind == "canary" else ()
@@ -207,12 +196,12 @@ class NodeSelector:
 
     def _locality_score(self, node: str, job: Job) -> float:
         """The share of a training run's games, or of another job's nets, that the node produced itself."""
-        if isinstance(job.task, TrainingTask):
+        if isinstance(job.task, tasks.TrainingTask):
             learner = self._state.learner(job.game)
             if job.game not in self._games:
                 self._games[job.game] = learner.total_data.games
             return learner.data[node].games / max(1, self._games[job.game]) if node in learner.data else 0.0
-        nets = [self._trainers.get(net) for net in required_nets(job.task)]
+        nets = [self._trainers.get(net) for net in tasks.required_nets(job.task)]
         return sum(trainer == node for trainer in nets) / len(nets) if nets else 1.0
 
     def _record_finished_job(self, job: Job) -> None:
@@ -235,10 +224,10 @@ class NodeSelector:
 def rival_holder(state: ClusterState, job: Job) -> str | None:
     """The node on which the larger net of a contest was trained last; None if it has no GPU while others have."""
     task = job.task
-    if not is_size_contest(task):
+    if not tasks.is_size_contest(task):
         return None
     for past in reversed(state.jobs.finished.values()):
-        is_same = is_size_contest(past.task) and (past.game, past.task.rival_size) == (job.game, task.rival_size)
+        is_same = tasks.is_size_contest(past.task) and (past.game, past.task.rival_size) == (job.game, task.rival_size)
         if is_same and past.status is JobStatus.SUCCEEDED:
             with_gpus = {it.node for it in state.members.values() if it.gpus}
             return past.node if past.node in with_gpus or not with_gpus else None
@@ -272,10 +261,10 @@ def job_throughput(job: Job, helped: int = 0) -> float | None:
 def _work_done(job: Job) -> int:
     """The amount of work in a job: games, or steps of a training run."""
     match job.outcome:
-        case TrainingOutcome() as found:
+        case tasks.TrainingOutcome() as found:
             return found.steps
-        case SelfplayOutcome() | GauntletPartOutcome() as found:
+        case tasks.SelfplayOutcome() | tasks.GauntletPartOutcome() as found:
             return bounded_sum((found.games,), "games")
-        case GauntletOutcome() as found:
+        case tasks.GauntletOutcome() as found:
             return bounded_sum((row.games for row in found.rows), "games")
-    return job.task.games if isinstance(job.task, CanaryTask) else 0
+    return job.task.games if isinstance(job.task, tasks.CanaryTask) else 0

@@ -14,16 +14,7 @@ from math import inf
 
 from managers.jobs.gpu.allocator import POLL_S, GpuAllocator, cuda_visible_devices
 from managers.jobs.selfplay_team import SUMMED_EVENTS
-from managers.state.ports import (
-    ExitCause,
-    JobExit,
-    JobMessage,
-    JobProcess,
-    JobUsage,
-    Launcher,
-    LaunchError,
-    LaunchRequest,
-)
+from managers.state import ports
 from managers.state.reducers.apply import derive_seed
 from ringrift_core.errors import StorageError
 from ringrift_core.jobs.spec import SelfplaySpec
@@ -37,7 +28,7 @@ logger = logging.getLogger(__name__)
 class SelfplayPool:
     """Divides the GPUs among the open-ended selfplay of one node."""
 
-    def __init__(self, grants: GpuAllocator, launcher: Launcher, stop_s: Callable[[], float]) -> None:
+    def __init__(self, grants: GpuAllocator, launcher: ports.Launcher, stop_s: Callable[[], float]) -> None:
         """`stop_s()` is how long a process may take to save its games and exit."""
         self.grants, self.launcher, self.stop_s = grants, launcher, stop_s
         self._games: dict[str, str] = {}  # by process, in the order in which they began to wait
@@ -45,7 +36,7 @@ class SelfplayPool:
         self._rotated_at: float | None = None
         self._uses_cores = False
 
-    async def start(self, request: LaunchRequest, game: str) -> JobProcess:
+    async def start(self, request: ports.LaunchRequest, game: str) -> ports.JobProcess:
         """As `Launcher.start`, but the pool chooses the GPU, and the process may begin on standby.
 
         The caller reads the child's reports to their end, and passes them to `GpuAllocator.handle_job_report`.
@@ -106,15 +97,17 @@ class SelfplayPool:
 class PooledProcess:
     """Implements Child for a process that is launched and stopped as its placement changes; totals span launches."""
 
-    def __init__(self, pool: SelfplayPool, request: LaunchRequest) -> None:
+    def __init__(self, pool: SelfplayPool, request: ports.LaunchRequest) -> None:
         self._pool, self._request = pool, request
-        self._child: JobProcess | None = None
+        self._child: ports.JobProcess | None = None
         self._gpu = ""  # of the latest launch
         self._launches = 0
         self._launching = asyncio.Lock()
         self._is_moving = False  # the child was told to exit because its placement has changed
         self._is_stopped = False
-        self._ending = JobExit(ExitCause.STOPPED, 0, None, "", 0.0)  # without a child; has the CPU time of earlier ones
+        self._ending = ports.JobExit(
+            ports.ExitCause.STOPPED, 0, None, "", 0.0
+        )  # without a child; has the CPU time of earlier ones
         self._totals = {"games": 0}
 
     @property
@@ -143,7 +136,7 @@ class PooledProcess:
             self._gpu, self._launches, self._is_moving = gpu, self._launches + 1, False
             self._child = await self._pool.launcher.start(request)
 
-    async def reports(self) -> AsyncIterator[JobMessage]:
+    async def reports(self) -> AsyncIterator[ports.JobMessage]:
         """Yield the reports of each launch, and progress with `standby` 1 in between."""
         reported_at, clock = -inf, asyncio.get_running_loop().time
         try:
@@ -161,12 +154,12 @@ class PooledProcess:
                     yield {"event": "progress", **self._totals, "standby": 1}
                 await asyncio.sleep(POLL_S)
                 await self.launch()
-        except (LaunchError, StorageError) as error:
-            self._ending = replace(self._ending, cause=ExitCause.FAILED, code=None, error=str(error))
+        except (ports.LaunchError, StorageError) as error:
+            self._ending = replace(self._ending, cause=ports.ExitCause.FAILED, code=None, error=str(error))
         finally:
             self._pool.remove(self.name)
 
-    async def wait(self) -> JobExit:
+    async def wait(self) -> ports.JobExit:
         """How the process has ended; call this after the last report."""
         if self._child is None:
             return self._ending
@@ -183,12 +176,12 @@ class PooledProcess:
         else:
             await child.stop(grace_s)
 
-    def usage(self) -> JobUsage:
+    def usage(self) -> ports.JobUsage:
         """The resources that it uses; standby does not count as silence."""
-        usage = JobUsage(0, 0.0, 0.0) if self._child is None else self._child.usage()
+        usage = ports.JobUsage(0, 0.0, 0.0) if self._child is None else self._child.usage()
         return replace(usage, cpu_s=usage.cpu_s + self._ending.cpu_s)
 
-    async def _relay_reports(self, child: JobProcess) -> AsyncIterator[JobMessage]:
+    async def _relay_reports(self, child: ports.JobProcess) -> AsyncIterator[ports.JobMessage]:
         earlier, watching = self._totals, asyncio.ensure_future(self._stop_when_reassigned(child))
         try:
             async for report in child.reports():
@@ -204,7 +197,7 @@ class PooledProcess:
     def _has_same_placement(self) -> bool:
         return self._pool.placement(self.name) == self._gpu
 
-    async def _stop_when_reassigned(self, child: JobProcess) -> None:
+    async def _stop_when_reassigned(self, child: ports.JobProcess) -> None:
         while self._has_same_placement():  # noqa: ASYNC110 - placements follow probes and the clock, which have no event
             await asyncio.sleep(POLL_S)
         if not self._is_stopped:

@@ -8,16 +8,9 @@ from contextlib import aclosing
 from datetime import UTC, datetime
 from typing import IO
 
+from managers.jobs import report_stream
 from managers.jobs.local.exit_cause import StderrTail, classify_exit
 from managers.jobs.local.process_group import ProcessExit, ProcessGroup, ProcessUsage
-from managers.jobs.report_stream import (
-    REPORT_BYTES_MAX,
-    ActivityTracker,
-    LineSplitter,
-    ReportLogFormatter,
-    ReportQueue,
-    parse_report,
-)
 from managers.state.ports import ExitCause, JobExit, JobMessage, JobUsage, LaunchRequest
 from ringrift_core.jobs.runtime.job_control import OUT_OF_MEMORY_EVENT
 
@@ -47,10 +40,10 @@ class LocalChild:
         self._ended: asyncio.Future[JobExit] = asyncio.get_running_loop().create_future()
         self._write = write
         self._monotonic = monotonic
-        self._queue = ReportQueue()
+        self._queue = report_stream.ReportQueue()
         self._tail = StderrTail()
-        self._formatter = ReportLogFormatter(request.kind)
-        self._activity = ActivityTracker(monotonic())
+        self._formatter = report_stream.ReportLogFormatter(request.kind)
+        self._activity = report_stream.ActivityTracker(monotonic())
         self._end_cause: tuple[ExitCause, str] | None = None  # why the node ended it, if it did
         self._load = ProcessUsage(0, 0.0)
         self._reported_out_of_memory = False
@@ -135,12 +128,12 @@ class LocalChild:
 
     async def _read_stdout(self) -> None:
         """Read standard output: reports go to their reader and in words to the log, everything else to the log."""
-        lines = LineSplitter(REPORT_BYTES_MAX)
+        lines = report_stream.LineSplitter(report_stream.REPORT_BYTES_MAX)
         async with aclosing(_read_pipe_chunks(self.group.stdout)) as chunks:
             async for chunk in chunks:
                 other = bytearray()
                 for line in lines.feed(chunk) if chunk else lines.flush():
-                    if (report := parse_report(line)) is not None:
+                    if (report := report_stream.parse_report(line)) is not None:
                         await self._enqueue_report(report)
                         other += self._formatter.format_line(report, self._monotonic(), datetime.now(UTC))
                     elif line.whole:

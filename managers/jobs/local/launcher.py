@@ -23,17 +23,10 @@ from types import TracebackType
 from typing import Self, TypeVar
 
 from managers.jobs.job_log import RotatingJobLog, prune_old_logs
+from managers.jobs.local import orphan_sweeper
 from managers.jobs.local.child import LocalChild
 from managers.jobs.local.environment import build_job_environment
 from managers.jobs.local.exit_cause import hang_message, memory_limit_message
-from managers.jobs.local.orphan_sweeper import (
-    SPEC_FILE,
-    JobPidRecord,
-    add_pid_to_record,
-    kill_orphaned_jobs,
-    remove_pid_record,
-    write_pid_record,
-)
 from managers.jobs.local.process_group import OomKillDetector, ProcessGroup, ProcessUsage, sample_job_usage
 from managers.machine.hardware import read_boot_id
 from managers.state.ports import ExitCause, LaunchError, LaunchRequest, LeftoverJob
@@ -158,7 +151,7 @@ class LocalLauncher:
             return []
         except OSError as error:
             raise StorageError(f"{self._jobs_folder}: cannot be read ({error.strerror})") from error
-        return kill_orphaned_jobs(folders, self._settings.stop_s)
+        return orphan_sweeper.kill_orphaned_jobs(folders, self._settings.stop_s)
 
     async def _spawn_in_writer(self, spawn: Callable[[], ProcessGroup]) -> ProcessGroup:
         """Start a process in the writer thread; it is killed again when the caller is cancelled meanwhile."""
@@ -181,24 +174,26 @@ class LocalLauncher:
         mark = secrets.token_hex(16)
         environment = build_job_environment(self._environment, request, mark)
         make_folder(request.folder)
-        for leftover in kill_orphaned_jobs([request.folder], self._settings.stop_s):
+        for leftover in orphan_sweeper.kill_orphaned_jobs([request.folder], self._settings.stop_s):
             if not leftover.ended:
                 raise LaunchError(
                     f"job {request.name}: processes {leftover.pids} of an earlier attempt cannot be stopped"
                 )
-        spec = request.folder / SPEC_FILE
-        record = JobPidRecord(name=request.name, fence=request.fence, mark=mark, spec=str(spec), boot_id=read_boot_id())
+        spec = request.folder / orphan_sweeper.SPEC_FILE
+        record = orphan_sweeper.JobPidRecord(
+            name=request.name, fence=request.fence, mark=mark, spec=str(spec), boot_id=read_boot_id()
+        )
         write_atomic(spec, request.spec)
-        write_pid_record(request.folder, record)
+        orphan_sweeper.write_pid_record(request.folder, record)
         prune_old_logs(self._log_folder, self._settings.logs_max)
         job_log.write(f"[fence {request.fence}]\n".encode())
         try:
             group = ProcessGroup([*self._command, str(spec)], environment)
         except LaunchError:
-            remove_pid_record(request.folder)
+            orphan_sweeper.remove_pid_record(request.folder)
             raise
         with suppress(StorageError):  # the disk is full: the process can still be found by its mark
-            write_pid_record(request.folder, add_pid_to_record(record, group.pid))
+            orphan_sweeper.write_pid_record(request.folder, orphan_sweeper.add_pid_to_record(record, group.pid))
         return group
 
     def _register_child(self, request: LaunchRequest, group: ProcessGroup, job_log: RotatingJobLog) -> LocalChild:
@@ -227,7 +222,7 @@ class LocalLauncher:
     async def _monitor_child(self, child: LocalChild) -> None:
         try:
             await child.monitor_until_exit(
-                partial(self._run_in_writer, partial(remove_pid_record, child.request.folder))
+                partial(self._run_in_writer, partial(orphan_sweeper.remove_pid_record, child.request.folder))
             )
         finally:
             child.mark_abandoned()

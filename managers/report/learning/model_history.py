@@ -7,17 +7,10 @@ from typing import Literal
 from managers.machine.node_folder import NodeFolder
 from managers.state.cluster_state import ClusterState
 from managers.state.printable_line import Line
+from managers.state.records import tasks
 from managers.state.records.base import StateRecord
 from managers.state.records.jobs import Job
 from managers.state.records.learners import NetRecord
-from managers.state.records.tasks import (
-    GateOptions,
-    GauntletOutcome,
-    GauntletTask,
-    OpponentResult,
-    TrainingOutcome,
-    TrainingTask,
-)
 from ringrift_core.errors import RulesError
 from ringrift_core.evaluation.gate.gauntlet_result import GauntletResult, read_gauntlet
 from ringrift_core.evaluation.gate.thresholds import GateThresholds, OpponentRole, matchup_rules
@@ -28,7 +21,7 @@ from ringrift_core.registry.model_version import ModelVersion
 ANCESTORS_MAX = 500
 
 
-class GateMatchup(OpponentResult):
+class GateMatchup(tasks.OpponentResult):
     """The games of a candidate against one opponent, and the share of first places that it had to exceed."""
 
     threshold: float | None  # None: the gauntlet was played with settings that are not a valid gate
@@ -66,7 +59,11 @@ def gate_report_from_state(state: ClusterState, game: str, sha256: str) -> GateR
     net = state.learner(game).nets.get(sha256)
     for job in reversed(state.jobs.finished.values()):
         task, outcome = job.task, job.outcome
-        if isinstance(task, GauntletTask) and task.candidate == sha256 and isinstance(outcome, GauntletOutcome):
+        if (
+            isinstance(task, tasks.GauntletTask)
+            and task.candidate == sha256
+            and isinstance(outcome, tasks.GauntletOutcome)
+        ):
             limits = win_rate_thresholds(game, task.form)
             matchups = tuple(
                 GateMatchup(threshold=limits.get(matchup.opponent), **matchup.model_dump(exclude={"blocks"}))
@@ -108,7 +105,7 @@ def gate_report_from_file(folder: NodeFolder, game: str, stem: str) -> GateRepor
     )
 
 
-def win_rate_thresholds(game: str, gate: GateOptions) -> dict[str, float]:
+def win_rate_thresholds(game: str, gate: tasks.GateOptions) -> dict[str, float]:
     """The share of first places that a candidate must exceed, by opponent; {} for an invalid gate."""
     try:
         thresholds = GateThresholds(random=gate.random, heuristic=gate.heuristic, champion=gate.champion)
@@ -152,9 +149,9 @@ def _build_ancestor(
 
 
 def _training_metadata(job: Job | None) -> Iterator[tuple[str, object]]:
-    if job is not None and isinstance(job.task, TrainingTask):
+    if job is not None and isinstance(job.task, tasks.TrainingTask):
         yield "seed", job.task.seed
-        if isinstance(job.outcome, TrainingOutcome):
+        if isinstance(job.outcome, tasks.TrainingOutcome):
             yield "steps", job.outcome.steps
             yield "rows", job.outcome.rows
 

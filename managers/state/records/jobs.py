@@ -14,23 +14,8 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
+from managers.state.records import tasks
 from managers.state.records.base import Count, Name, StateRecord, Text, Time, append_bounded
-from managers.state.records.tasks import (
-    ChildTask,
-    GauntletOutcome,
-    GauntletPartTask,
-    GauntletTask,
-    HelperTask,
-    JobOutcome,
-    RivalTask,
-    SelfplayTask,
-    Task,
-    TrainingTask,
-    TrialTask,
-    effective_task,
-    is_child_task,
-    is_size_contest,
-)
 from managers.state.refusal import CommandRefused, RefusalCode
 from managers.state.schema import added_in
 from ringrift_core.config.field_types import NetSize
@@ -82,7 +67,7 @@ class Job(StateRecord):
     """A job: its task, its present assignment, and how often it failed or lost its node."""
 
     id: Name
-    task: Task
+    task: tasks.Task
     priority: int
     cores: int
     attempts_max: int
@@ -96,7 +81,7 @@ class Job(StateRecord):
     session: Count = 0  # of the node, at the assignment
     started_at: Time | None = None
     ended_at: Time | None = None
-    outcome: JobOutcome | None = None
+    outcome: tasks.JobOutcome | None = None
     reason: Text = ""  # the message of the command that requeued or ended it; show it with `wording.job_reason`
     cause: JobEndCause | None = added_in(2, None)
     exhausted_node: Name | None = added_in(2, None)  # while it is queued: where its latest attempt ran out of memory
@@ -111,7 +96,7 @@ class Job(StateRecord):
     @property
     def process_kind(self) -> str:
         """The kind of process that it runs: helpers, rivals and trials with runs count as training."""
-        return effective_task(self.task).kind
+        return tasks.effective_task(self.task).kind
 
     @property
     def game(self) -> str:
@@ -147,7 +132,7 @@ class JobTable(StateRecord):
         """The finished gauntlet in which a net got this stored result; None if the state has forgotten it."""
         for job in reversed(self.finished.values()):
             match job.task, job.outcome:
-                case GauntletTask() as task, GauntletOutcome() as outcome:
+                case tasks.GauntletTask() as task, tasks.GauntletOutcome() as outcome:
                     if (task.candidate, outcome.result) == (candidate, result):
                         return job
         return None
@@ -169,29 +154,29 @@ def enqueue(jobs: JobTable, job: Job) -> JobTable:
     """Add a new job; Refused when another job that has not ended does the same work."""
     if len(jobs.active) >= QUEUED_MAX:
         raise CommandRefused(RefusalCode.QUEUE_FULL, limit=QUEUED_MAX)
-    others = () if isinstance(job.task, SelfplayTask) else jobs.for_game(job.game, job.kind)  # thousands play
+    others = () if isinstance(job.task, tasks.SelfplayTask) else jobs.for_game(job.game, job.kind)  # thousands play
     twin = next((other for other in others if is_same_work(other.task, job.task)), None)
     if twin is not None:
         raise CommandRefused(RefusalCode.DUPLICATE_JOB, job=twin.id)
     return _update_job(jobs, job)
 
 
-def is_same_work(one: Task, other: Task) -> bool:
+def is_same_work(one: tasks.Task, other: tasks.Task) -> bool:
     """Whether two jobs of the same kind and configuration do the same work, so that only one may exist."""
-    if isinstance(one, SelfplayTask):
+    if isinstance(one, tasks.SelfplayTask):
         return False
-    if isinstance(one, GauntletTask) and isinstance(other, GauntletTask):
+    if isinstance(one, tasks.GauntletTask) and isinstance(other, tasks.GauntletTask):
         return one.candidate == other.candidate
-    if isinstance(one, GauntletPartTask) and isinstance(other, GauntletPartTask):
+    if isinstance(one, tasks.GauntletPartTask) and isinstance(other, tasks.GauntletPartTask):
         return (one.gauntlet, one.row, one.first) == (other.gauntlet, other.row, other.first)
-    if isinstance(one, HelperTask) and isinstance(other, HelperTask):
+    if isinstance(one, tasks.HelperTask) and isinstance(other, tasks.HelperTask):
         return one.rank == other.rank
-    if isinstance(one, TrialTask) and isinstance(other, TrialTask):
+    if isinstance(one, tasks.TrialTask) and isinstance(other, tasks.TrialTask):
         return (one.experiment, one.number) == (other.experiment, other.number)
     return True
 
 
-def validate_part(jobs: JobTable, task: GauntletPartTask) -> None:
+def validate_part(jobs: JobTable, task: tasks.GauntletPartTask) -> None:
     """Refuse a part unless its gauntlet is assigned to a node and still has the task that the part names."""
     whole = jobs.active.get(task.gauntlet)
     if whole is None or whole.status not in ASSIGNED or whole.task != task.of:
@@ -221,14 +206,14 @@ def start(jobs: JobTable, job: str, fence: int, now: float) -> JobTable:
 def record_pace(jobs: JobTable, job: str, fence: int, pace: TrainingPace) -> JobTable:
     """Store the pace of a training run: once, and in a contest again for the larger net."""
     run = require_assigned(jobs, job, fence)
-    if not isinstance(run.task, TrainingTask):
+    if not isinstance(run.task, tasks.TrainingTask):
         raise CommandRefused(RefusalCode.TRAINING_NOT_RUNNING, job=job)
     if run.pace is not None and (pace.size == run.pace.size or pace.size != run.task.rival_size):
         raise CommandRefused(RefusalCode.NO_CHANGE)
     return _update_job(jobs, run, pace=pace)
 
 
-def complete(jobs: JobTable, job: str, fence: int, outcome: JobOutcome, now: float) -> JobTable:
+def complete(jobs: JobTable, job: str, fence: int, outcome: tasks.JobOutcome, now: float) -> JobTable:
     """End a job that has succeeded, and keep its outcome."""
     known = require_assigned(jobs, job, fence)
     if outcome.kind != known.kind:
@@ -264,7 +249,9 @@ def end_leases(
     gone = [job for job in jobs.on(node) if job.session < session]
     for job in gone:
         losses = job.losses + 1
-        if losses > LOSSES_MAX or isinstance(job.task, GauntletPartTask | ChildTask):  # their parents do without them
+        if losses > LOSSES_MAX or isinstance(
+            job.task, tasks.GauntletPartTask | tasks.ChildTask
+        ):  # their parents do without them
             jobs = _finish_job(jobs, job, JobStatus.LOST, now, losses=losses, cause=cause)
         else:
             jobs = _requeue(jobs, job, cause, losses=losses)
@@ -308,7 +295,7 @@ def _finish_job(jobs: JobTable, job: Job, status: JobStatus, now: float, **chang
     return jobs.model_copy(update={"active": active, "finished": finished})
 
 
-def require_parent(jobs: JobTable, task: ChildTask) -> None:
+def require_parent(jobs: JobTable, task: tasks.ChildTask) -> None:
     """Refuse a new child job unless its run can use it."""
     if _orphan_reason(jobs, task, is_assigned=False):
         raise CommandRefused(RefusalCode.TRAINING_NOT_RUNNING, job=task.run)
@@ -327,19 +314,21 @@ def assigned_helpers(jobs: JobTable, run: Job) -> list[Job]:
 def find_orphans(jobs: JobTable) -> Iterator[tuple[Job, str]]:
     """The child jobs that must end, each with the reason."""
     for job in jobs.active.values():
-        if is_child_task(job.task) and (reason := _orphan_reason(jobs, job.task, is_assigned=job.status in ASSIGNED)):
+        if tasks.is_child_task(job.task) and (
+            reason := _orphan_reason(jobs, job.task, is_assigned=job.status in ASSIGNED)
+        ):
             yield job, reason
 
 
-def _orphan_reason(jobs: JobTable, task: ChildTask, *, is_assigned: bool) -> str:
+def _orphan_reason(jobs: JobTable, task: tasks.ChildTask, *, is_assigned: bool) -> str:
     run = next(iter(jobs.for_game(task.game, "training")), None)
-    if isinstance(task, RivalTask) and run is not None and is_size_contest(run.task):
+    if isinstance(task, tasks.RivalTask) and run is not None and tasks.is_size_contest(run.task):
         return "a contest needs the larger net"
     if run is None or run.id != task.run:
         # A rival takes longer than a short run, and would never finish if it had to stop when that run succeeds.
         is_aborted = task.run in jobs.finished and jobs.finished[task.run].status is not JobStatus.SUCCEEDED
-        return "" if isinstance(task, RivalTask) and is_assigned and not is_aborted else f"{task.run} has ended"
-    if not isinstance(task, HelperTask):
+        return "" if isinstance(task, tasks.RivalTask) and is_assigned and not is_aborted else f"{task.run} has ended"
+    if not isinstance(task, tasks.HelperTask):
         return ""
     if run.pace is None or run.fence != task.run_fence:
         return f"{run.id} was interrupted"

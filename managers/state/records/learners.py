@@ -12,6 +12,7 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from managers.state.bounds import bounded_sum
+from managers.state.records import tasks
 from managers.state.records.base import (
     ELO_MAX,
     Count,
@@ -27,17 +28,6 @@ from managers.state.records.base import (
 )
 from managers.state.records.jobs import Job, JobEndCause, JobStatus
 from managers.state.records.run_history import RunHistory, apply_ratings
-from managers.state.records.tasks import (
-    AgentRating,
-    CanaryBlocks,
-    CanaryOutcome,
-    CanaryTask,
-    GateOptions,
-    GauntletOutcome,
-    GauntletTask,
-    TrainingOutcome,
-    TrainingTask,
-)
 from managers.state.refusal import CommandRefused, RefusalCode
 from managers.state.schema import added_in
 from ringrift_core.config.field_types import NetSize
@@ -132,7 +122,7 @@ class RollbackRecord(StateRecord):
     metrics: dict[Name, float | None] = Field(default_factory=dict)
 
 
-class ReportedCanaryBlocks(CanaryBlocks):
+class ReportedCanaryBlocks(tasks.CanaryBlocks):
     """Canary blocks and when they were reported."""
 
     at: Time
@@ -193,7 +183,7 @@ class Learner(StateRecord):
     canary_at: Time | None = None  # when the latest was queued
     rollbacks: tuple[RollbackRecord, ...] = ()
     held: Text = ""  # why automatic rollbacks are suspended until a person has looked; "": they are not
-    ratings: tuple[AgentRating, ...] = ()
+    ratings: tuple[tasks.AgentRating, ...] = ()
     rated_at: Time | None = None
     rated_search: SearchVersion = added_in(2, 1)  # of all nets in `ratings`
     search_gain: Elo = added_in(2, 0.0)  # what the champion gained when `rated_search` last changed
@@ -261,7 +251,7 @@ class Learner(StateRecord):
         net = self.nets.get(sha256)
         return None if net is None else net.version
 
-    def rating(self, sha256: str | None) -> AgentRating | None:
+    def rating(self, sha256: str | None) -> tasks.AgentRating | None:
         """A net's rating at its highest simulation count, the one that the gate plays with."""
         found = [rating for rating in self.ratings if rating.sha256 == sha256]
         return max(found, key=lambda rating: rating.sims or 0, default=None)
@@ -295,7 +285,7 @@ def update_data_count(learner: Learner, node: str, count: DataCount) -> Learner:
     return learner.model_copy(update={"data": {**learner.data, node: grown}})
 
 
-def record_lost_games(learner: Learner, task: TrainingTask, available: DataCount) -> Learner:
+def record_lost_games(learner: Learner, task: tasks.TrainingTask, available: DataCount) -> Learner:
     """Write off the new games that a run was queued for, except those that are `available`."""
     total = learner.total_data
     games = min(task.games_made, total.games) - learner.trained_games - available.games
@@ -303,7 +293,7 @@ def record_lost_games(learner: Learner, task: TrainingTask, available: DataCount
     return learner.model_copy(update={"lost_games": max(0, games), "lost_rows": max(0, rows)})
 
 
-def add_candidate(learner: Learner, made: TrainingOutcome, *, parent: str | None, job: str, at: float) -> Learner:
+def add_candidate(learner: Learner, made: tasks.TrainingOutcome, *, parent: str | None, job: str, at: float) -> Learner:
     """Add a trained net; it becomes the current net at once when there is no champion to test it against."""
     net = NetRecord(
         sha256=made.candidate,
@@ -322,13 +312,13 @@ def add_candidate(learner: Learner, made: TrainingOutcome, *, parent: str | None
 
 
 def build_gauntlet_task(
-    learner: Learner, candidate: str, gate: GateOptions, seed: int, search: int
-) -> tuple[Learner, GauntletTask]:
+    learner: Learner, candidate: str, gate: tasks.GateOptions, seed: int, search: int
+) -> tuple[Learner, tasks.GauntletTask]:
     """Make the task of this reign's next gauntlet, for a known candidate, and count it."""
     net = require_net(learner, candidate)
     if candidate == learner.champion:
         raise CommandRefused(RefusalCode.CANDIDATE_IS_CHAMPION, net=_short_id(candidate))
-    task = GauntletTask(
+    task = tasks.GauntletTask(
         game=learner.game,
         candidate=candidate,
         champion=learner.champion,
@@ -344,7 +334,7 @@ def build_gauntlet_task(
     return with_net(learner, waiting).model_copy(update={"judged": learner.judged + 1}), task
 
 
-def qualify_candidate(learner: Learner, task: GauntletTask, *, games: int, wins: int) -> Learner:
+def qualify_candidate(learner: Learner, task: tasks.GauntletTask, *, games: int, wins: int) -> Learner:
     """Make a candidate the current net after the first games of its gauntlet.
 
     Refused when they are a disaster (DISASTER_ELO), or when a newer net is the current one.
@@ -368,7 +358,7 @@ def qualify_candidate(learner: Learner, task: GauntletTask, *, games: int, wins:
     return learner.model_copy(update={"current": candidate})
 
 
-def record_verdict(learner: Learner, task: GauntletTask, outcome: GauntletOutcome, at: float) -> Learner:
+def record_verdict(learner: Learner, task: tasks.GauntletTask, outcome: tasks.GauntletOutcome, at: float) -> Learner:
     """Record a gauntlet's verdict on its candidate, and its ratings; of a dry run only the ratings."""
     if task.form.dry_run:
         return replace_ratings(learner, outcome.ratings, task.search, at)
@@ -457,7 +447,7 @@ def roll_back(learner: Learner, rollback: RollbackRecord, search: int) -> Learne
 
 
 def add_canary_blocks(
-    learner: Learner, task: CanaryTask, outcome: CanaryOutcome, node: str | None, at: float
+    learner: Learner, task: tasks.CanaryTask, outcome: tasks.CanaryOutcome, node: str | None, at: float
 ) -> Learner:
     """Add canary games of the champion; of a former champion only the ratings are taken."""
     players = ConfigKey.parse(learner.game).players
@@ -470,7 +460,7 @@ def add_canary_blocks(
     return learner.model_copy(update={"seen": (*learner.seen, *seen)[-BLOCKS_MAX:]})
 
 
-def add_canary_games(learner: Learner, task: CanaryTask, node: str | None, *, failed: bool, at: float) -> Learner:
+def add_canary_games(learner: Learner, task: tasks.CanaryTask, node: str | None, *, failed: bool, at: float) -> Learner:
     """Count the games of a canary job, all as failed if it failed.
 
     A champion that no node can load loses no game, so only failed games reveal it.
@@ -482,7 +472,7 @@ def add_canary_games(learner: Learner, task: CanaryTask, node: str | None, *, fa
     return learner.model_copy(update={"job_games": (*learner.job_games, job)[-BLOCKS_MAX:]})
 
 
-def replace_ratings(learner: Learner, ratings: tuple[AgentRating, ...], search: int, at: float) -> Learner:
+def replace_ratings(learner: Learner, ratings: tuple[tasks.AgentRating, ...], search: int, at: float) -> Learner:
     """Replace the ratings by newer ones, unless there are none or they are for an older search version."""
     if not ratings or search < learner.rated_search:
         return learner

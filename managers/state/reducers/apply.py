@@ -23,6 +23,7 @@ from managers.state.cluster_state import (
 from managers.state.records import jobs as queue
 from managers.state.records import learners as learn
 from managers.state.records import members as people
+from managers.state.records import tasks
 from managers.state.records.base import append_bounded
 from managers.state.records.experiments import require_open_trial
 from managers.state.records.jobs import Job, JobEndCause, JobStatus, find_orphans, require_parent
@@ -30,20 +31,6 @@ from managers.state.records.learners import Learner
 from managers.state.records.net_labels import label_net
 from managers.state.records.run_history import LossCurve, RunRecord, append_run, rebuild_history
 from managers.state.records.settings import ClusterSettings, Provenance, add_revision
-from managers.state.records.tasks import (
-    CanaryOutcome,
-    CanaryTask,
-    ChildTask,
-    GateOptions,
-    GauntletOutcome,
-    GauntletPartTask,
-    GauntletTask,
-    Task,
-    TrainingOutcome,
-    TrainingTask,
-    TrialOutcome,
-    TrialTask,
-)
 from managers.state.reducers import experiment_commands, membership
 from managers.state.reducers.lifetime_counts import count_transitions
 from managers.state.refusal import CommandRefusal, CommandRefused, RefusalCode
@@ -81,7 +68,7 @@ class WorkingState:
         self.transitions.append(StateTransition(what=what, **subjects))
 
     def queue_job(
-        self, task: Task, priority: int, cores: int, attempts_max: int, pinned_node: str | None = None
+        self, task: tasks.Task, priority: int, cores: int, attempts_max: int, pinned_node: str | None = None
     ) -> None:
         """Queue a new job, named after its kind, its configuration and the seq."""
         name = f"{task.kind}-{task.game}-{self.seq}"
@@ -152,15 +139,15 @@ def refusal_result(state: ClusterState, code: RefusalCode, **params: str | int) 
 
 def _enqueue_job(change: WorkingState, payload: asked.Enqueue) -> None:
     learner = change.state.learner(payload.task.game)
-    if isinstance(payload.task, GauntletTask):
+    if isinstance(payload.task, tasks.GauntletTask):
         raise CommandRefused(RefusalCode.GAUNTLET_NEEDS_JUDGE)
-    if isinstance(payload.task, GauntletPartTask):
+    if isinstance(payload.task, tasks.GauntletPartTask):
         queue.validate_part(change.state.jobs, payload.task)
-    if isinstance(payload.task, ChildTask):
+    if isinstance(payload.task, tasks.ChildTask):
         require_parent(change.state.jobs, payload.task)
-    if isinstance(payload.task, TrialTask):
+    if isinstance(payload.task, tasks.TrialTask):
         require_open_trial(change.state.experiments, payload.task)
-    if isinstance(payload.task, CanaryTask):
+    if isinstance(payload.task, tasks.CanaryTask):
         if payload.task.model != learner.champion:
             raise CommandRefused(RefusalCode.CANARY_NEEDS_CHAMPION)
         change.set_learner(learner.model_copy(update={"canaries": learner.canaries + 1, "canary_at": change.now}))
@@ -207,14 +194,14 @@ def _complete_job(change: WorkingState, payload: asked.Complete) -> None:
     job = change.state.jobs.finished[payload.job]
     learner = change.state.learner(job.game)
     match job.task, payload.outcome:
-        case TrainingTask() as task, TrainingOutcome() as outcome:
+        case tasks.TrainingTask() as task, tasks.TrainingOutcome() as outcome:
             _accept_candidate(change, _record_run(change.state, job, payload.curve), job, task, outcome)
-        case GauntletTask() as task, GauntletOutcome() as outcome:
+        case tasks.GauntletTask() as task, tasks.GauntletOutcome() as outcome:
             change.set_learner(learn.record_verdict(learner, task, outcome, change.now))
-        case CanaryTask() as task, CanaryOutcome() as outcome:
+        case tasks.CanaryTask() as task, tasks.CanaryOutcome() as outcome:
             learner = learn.add_canary_blocks(learner, task, outcome, job.node, change.now)
             change.set_learner(learn.add_canary_games(learner, task, job.node, failed=False, at=change.now))
-        case TrialTask() as task, TrialOutcome() as outcome:
+        case tasks.TrialTask() as task, tasks.TrialOutcome() as outcome:
             change.state = experiment_commands.complete_trial(change.state, job, task, outcome, change.now)
         case _:
             pass  # selfplay: its games are counted by `count_data`; a part: they count in its gauntlet
@@ -230,7 +217,7 @@ def _record_run(state: ClusterState, job: Job, curve: LossCurve) -> Learner:
 
 
 def _accept_candidate(
-    change: WorkingState, learner: Learner, job: Job, task: TrainingTask, outcome: TrainingOutcome
+    change: WorkingState, learner: Learner, job: Job, task: tasks.TrainingTask, outcome: tasks.TrainingOutcome
 ) -> None:
     """Add the trained candidate and queue its gauntlet, in the same step."""
     if outcome.candidate in learner.nets:
@@ -253,7 +240,7 @@ def _accept_candidate(
         _queue_next_gauntlet(change, job.game, outcome.candidate, task.gate, derive_seed(job.id, change.seq))
 
 
-def _queue_next_gauntlet(change: WorkingState, game: str, candidate: str, gate: GateOptions, seed: int) -> None:
+def _queue_next_gauntlet(change: WorkingState, game: str, candidate: str, gate: tasks.GateOptions, seed: int) -> None:
     learner, task = learn.build_gauntlet_task(
         change.state.learner(game), candidate, gate, seed, change.state.search_version
     )
@@ -264,7 +251,7 @@ def _queue_next_gauntlet(change: WorkingState, game: str, candidate: str, gate: 
 def _fail_job(change: WorkingState, payload: asked.Fail) -> None:
     retry_at = None if payload.retry_after_s is None else change.now + payload.retry_after_s
     job = queue.require_assigned(change.state.jobs, payload.job, payload.fence)
-    if isinstance(job.task, CanaryTask):
+    if isinstance(job.task, tasks.CanaryTask):
         learner = change.state.learner(job.game)
         change.set_learner(learn.add_canary_games(learner, job.task, job.node, failed=True, at=change.now))
     cause = JobEndCause.GAMES_LOST if payload.available is not None and job.kind == "training" else payload.cause
@@ -272,7 +259,7 @@ def _fail_job(change: WorkingState, payload: asked.Fail) -> None:
         change.state.jobs, payload.job, payload.fence, payload.reason, change.now, cause=cause, retry_at=retry_at
     )
     # Only after the last attempt: the nodes that hold the games may just be restarting.
-    if payload.available is not None and isinstance(job.task, TrainingTask) and job.id not in jobs.active:
+    if payload.available is not None and isinstance(job.task, tasks.TrainingTask) and job.id not in jobs.active:
         change.set_learner(learn.record_lost_games(change.state.learner(job.game), job.task, payload.available))
     change.update(jobs=jobs)
     _record_job_end(change, payload.job, TransitionKind.JOB_RETRIED, job.node)
@@ -309,7 +296,7 @@ def _record_job_end(change: WorkingState, name: str, what: TransitionKind, node:
     job = change.state.jobs.get(name)
     assert job is not None, "it was there a moment ago"
     _record_job(change, TransitionKind.JOB_FAILED if job.status is JobStatus.FAILED else what, name, node)
-    if job.status is not JobStatus.QUEUED and isinstance(job.task, GauntletTask):
+    if job.status is not JobStatus.QUEUED and isinstance(job.task, tasks.GauntletTask):
         learner = change.state.learner(job.game)
         change.set_learner(learn.abort_gauntlet(learner, job.task.candidate, job))
 
@@ -332,7 +319,7 @@ def _count_data(change: WorkingState, payload: asked.ReportDataCount) -> None:
 
 def _qualify_candidate(change: WorkingState, payload: asked.QualifyCandidate) -> None:
     job = queue.require_assigned(change.state.jobs, payload.job, payload.fence)
-    if not isinstance(job.task, GauntletTask) or job.task.champion is None:
+    if not isinstance(job.task, tasks.GauntletTask) or job.task.champion is None:
         raise CommandRefused(RefusalCode.NO_CHAMPION_TO_PLAY, job=payload.job)
     learner = change.state.learner(job.game)
     change.set_learner(learn.qualify_candidate(learner, job.task, games=payload.games, wins=payload.wins))
@@ -369,7 +356,7 @@ def _promote(change: WorkingState, payload: asked.Promote) -> None:
         replaced=payload.expected,
         evidence=payload.evidence,
         reason=payload.reason,
-        search=task.search if isinstance(task, GauntletTask) else change.state.search_version,
+        search=task.search if isinstance(task, tasks.GauntletTask) else change.state.search_version,
     )
     baselines = find_baselines(change.state, payload.game, payload.candidate, payload.evidence)
     change.set_learner(learn.promote(learner, reign, expected=payload.expected, baselines=baselines))
@@ -386,8 +373,8 @@ def find_baselines(
     players = ConfigKey.parse(game).players
     for job in reversed(state.jobs.finished.values()):
         if (
-            isinstance(job.task, GauntletTask)
-            and isinstance(job.outcome, GauntletOutcome)
+            isinstance(job.task, tasks.GauntletTask)
+            and isinstance(job.outcome, tasks.GauntletOutcome)
             and (job.game, job.task.candidate, job.outcome.result) == (game, candidate, evidence)
         ):
             return tuple(

@@ -2,13 +2,7 @@
 
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import AdoptVariant, DiscardTrials, EndExperiment, ReportExperimentUsage, StartExperiment
-from managers.state.records.experiments import (
-    AdoptedVariant,
-    Experiment,
-    add_experiment,
-    add_trial_result,
-    require_running,
-)
+from managers.state.records import experiments
 from managers.state.records.jobs import Job
 from managers.state.records.tasks import TrialOutcome, TrialTask
 from managers.state.refusal import CommandRefused, RefusalCode
@@ -16,32 +10,32 @@ from managers.state.refusal import CommandRefused, RefusalCode
 
 def start_experiment(state: ClusterState, payload: StartExperiment, now: float) -> ClusterState:
     """Add an experiment."""
-    return state.model_copy(update={"experiments": add_experiment(state.experiments, payload.plan, now)})
+    return state.model_copy(update={"experiments": experiments.add_experiment(state.experiments, payload.plan, now)})
 
 
 def record_usage(state: ClusterState, payload: ReportExperimentUsage, now: float) -> ClusterState:
     """Charge the time since the previous reading, and store the new one."""
-    experiment = require_running(state.experiments, payload.experiment)
+    experiment = experiments.require_running(state.experiments, payload.experiment)
     usage = experiment.usage.advance(now).model_copy(update={"busy": payload.busy, "slots": payload.slots})
     return _store_experiment(state, experiment, usage=usage)
 
 
 def complete_trial(state: ClusterState, job: Job, task: TrialTask, outcome: TrialOutcome, now: float) -> ClusterState:
     """Store the result of a trial job."""
-    experiment = require_running(state.experiments, task.experiment)
-    return _store_experiment(state, add_trial_result(experiment, job, task.number, outcome, now))
+    experiment = experiments.require_running(state.experiments, task.experiment)
+    return _store_experiment(state, experiments.add_trial_result(experiment, job, task.number, outcome, now))
 
 
 def discard_trials(state: ClusterState, payload: DiscardTrials, _now: float) -> ClusterState:
     """Forget the results of one node."""
-    experiment = require_running(state.experiments, payload.experiment)
+    experiment = experiments.require_running(state.experiments, payload.experiment)
     results = {number: result for number, result in experiment.results.items() if result.node != payload.node}
     return _store_experiment(state, experiment, results=results)
 
 
 def end_experiment(state: ClusterState, payload: EndExperiment, now: float) -> ClusterState:
     """End an experiment; its results stay."""
-    experiment = require_running(state.experiments, payload.experiment)
+    experiment = experiments.require_running(state.experiments, payload.experiment)
     usage = experiment.usage.advance(now)
     return _store_experiment(state, experiment, status=payload.status, reason=payload.reason, ended_at=now, usage=usage)
 
@@ -52,10 +46,12 @@ def record_adoption(state: ClusterState, payload: AdoptVariant) -> ClusterState:
     if experiment is None or not 0 < payload.variant < len(experiment.plan.arms):
         raise CommandRefused(RefusalCode.UNKNOWN_VARIANT, experiment=payload.experiment, variant=payload.variant)
     return _store_experiment(
-        state, experiment, adopted=AdoptedVariant(variant=payload.variant, revision=payload.change.expected + 1)
+        state,
+        experiment,
+        adopted=experiments.AdoptedVariant(variant=payload.variant, revision=payload.change.expected + 1),
     )
 
 
-def _store_experiment(state: ClusterState, experiment: Experiment, **changes: object) -> ClusterState:
+def _store_experiment(state: ClusterState, experiment: experiments.Experiment, **changes: object) -> ClusterState:
     changed = {**state.experiments, experiment.id: experiment.model_copy(update=changes)}
     return state.model_copy(update={"experiments": changed})

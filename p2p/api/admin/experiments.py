@@ -7,15 +7,9 @@ from functools import partial
 from aiohttp import web
 
 from managers.deciders.settings_changes import plan_undo
+from managers.experiments import records
 from managers.experiments.arms import TESTABLE
 from managers.experiments.planner import plan_experiment
-from managers.experiments.records import (
-    AdoptRequest,
-    ExperimentList,
-    ExperimentReport,
-    ExperimentRequest,
-    VariantReport,
-)
 from managers.state.cluster_state import ClusterState
 from managers.state.commands import AdoptVariant, CommandPayload, EndExperiment, StartExperiment
 from managers.state.records.experiments import Experiment, ExperimentStatus
@@ -55,13 +49,13 @@ class ExperimentsApi:
         state = self._node.state
         newest_first = list(reversed(state.experiments.values()))
         reports = await asyncio.to_thread(_build_reports, state, newest_first) if newest_first else ()
-        return json_response(ExperimentList(experiments=reports, testable=TESTABLE))
+        return json_response(records.ExperimentList(experiments=reports, testable=TESTABLE))
 
     async def _show(self, request: web.Request) -> web.Response:
         return json_response(await self._build_report(self._require_experiment(request)))
 
     async def _start(self, request: web.Request) -> web.Response:
-        body, node = await parse_request_body(request, ExperimentRequest), self._node
+        body, node = await parse_request_body(request, records.ExperimentRequest), self._node
         require_schema(node.state.schema_version, Experiment.SINCE, "an experiment")
         async with self._start_lock:
             try:
@@ -83,7 +77,7 @@ class ExperimentsApi:
         return await self._show(request)
 
     async def _adopt_variant(self, request: web.Request) -> web.Response:
-        body, experiment = await parse_request_body(request, AdoptRequest), self._require_experiment(request)
+        body, experiment = await parse_request_body(request, records.AdoptRequest), self._require_experiment(request)
         variant = _choose_variant(await self._build_report(experiment), body)
         return await self._settings.apply_change(
             request,
@@ -107,7 +101,7 @@ class ExperimentsApi:
             raise RequestError(f"unknown experiment {typed}; `ringrift experiment list` shows their numbers", 404)
         return experiment
 
-    async def _build_report(self, experiment: Experiment) -> ExperimentReport:
+    async def _build_report(self, experiment: Experiment) -> records.ExperimentReport:
         return (await asyncio.to_thread(_build_reports, self._node.state, [experiment]))[0]
 
     async def _write_command(self, command: CommandPayload) -> None:
@@ -116,13 +110,13 @@ class ExperimentsApi:
             raise RequestError(result.reason, 409)
 
 
-def _build_reports(state: ClusterState, experiments: Iterable[Experiment]) -> tuple[ExperimentReport, ...]:
+def _build_reports(state: ClusterState, experiments: Iterable[Experiment]) -> tuple[records.ExperimentReport, ...]:
     from managers.experiments.report import build_report  # noqa: PLC0415 - statistics take a second to import
 
     return tuple(build_report(state, experiment) for experiment in experiments)
 
 
-def _choose_variant(report: ExperimentReport, request: AdoptRequest) -> VariantReport:
+def _choose_variant(report: records.ExperimentReport, request: records.AdoptRequest) -> records.VariantReport:
     if report.kind == "match":
         raise RequestError("a match has no settings to adopt; to use its winning net, run `ringrift promote`", 409)
     default = report.winner or (1 if len(report.variants) == 1 else None)

@@ -23,14 +23,7 @@ from managers.state.records.jobs import Job
 from managers.state.schema import require_schema
 from p2p.api.node_facade import NodeFacade
 from p2p.api.public.elo_and_config import parse_choice, parse_game_param
-from p2p.api.schemas.manual_steps import (
-    CleanupResponse,
-    ExportRequest,
-    ExportResponse,
-    NodeSchedule,
-    SchedulingResponse,
-    SelfplayRequest,
-)
+from p2p.api.schemas import manual_steps
 from p2p.api.schemas.requests import EmptyBody, SyncRequest, TrainRequest
 from p2p.api.schemas.responses import QueuedJobResponse, SyncPlanResponse, SyncResponse
 from p2p.file_services.file_exchange import PeerFileExchange
@@ -53,7 +46,7 @@ def shard_export_handlers(node: NodeFacade, inputs: JobInputFetcher) -> Handlers
     lock = asyncio.Lock()
 
     async def export(request: web.Request) -> web.Response:
-        body = await parse_request_body(request, ExportRequest)
+        body = await parse_request_body(request, manual_steps.ExportRequest)
         game = str(ConfigKey(body.board_type, body.num_players))
         async with asyncio.timeout(READY_S), lock:
             window, problems = await inputs.fetch_replay_window(game)
@@ -63,7 +56,7 @@ def shard_export_handlers(node: NodeFacade, inputs: JobInputFetcher) -> Handlers
         elif len(shards) < len(window):
             problems.insert(0, f"{len(window) - len(shards)} of {len(window)} shards are missing; try again")
         return json_response(
-            ExportResponse(
+            manual_steps.ExportResponse(
                 output_path=str(node.folder.exports(game)),
                 shards=len(shards),
                 games=sum(shard.games for shard in shards),
@@ -95,7 +88,7 @@ def scheduling_handlers(node: NodeFacade) -> Handlers:
     """The handlers, by route."""
 
     async def selfplay(request: web.Request) -> web.Response:
-        body = await parse_request_body(request, SelfplayRequest)
+        body = await parse_request_body(request, manual_steps.SelfplayRequest)
         game = str(ConfigKey(body.board_type, body.num_players))
         if game not in node.settings.games:
             raise RequestError(f"this cluster does not train {game}; add it to the setting `games` first", 409)
@@ -115,7 +108,7 @@ def scheduling_handlers(node: NodeFacade) -> Handlers:
         if member is None or member.session != node.local.session:  # its state may still lack active jobs
             raise RequestError("this node is still joining the cluster; try again", 503)
         removed = await asyncio.to_thread(node.local.jobs.cleanup_completed_jobs, node.state)
-        return json_response(CleanupResponse(removed=removed))
+        return json_response(manual_steps.CleanupResponse(removed=removed))
 
     return {"POST /admin/selfplay": selfplay, "GET /admin/scheduling": scheduling, "POST /admin/jobs/cleanup": cleanup}
 
@@ -153,7 +146,7 @@ def _rank_nodes(node: NodeFacade, command: Enqueue) -> tuple[RankedNode, ...]:
     return NodeSelector(node.state, node.local.unfit_nodes, trust).rank_nodes(job, pinned)
 
 
-def _describe_schedule(node: NodeFacade, command: Enqueue) -> SchedulingResponse:
+def _describe_schedule(node: NodeFacade, command: Enqueue) -> manual_steps.SchedulingResponse:
     scheduler, machines, rows = SelfplayScheduler(node.settings), node.local.machines, []
     configs = (
         scheduler.pick_configs(node.state, node.clock(), node.local.unfit_nodes) if node.settings.active_games else {}
@@ -163,7 +156,7 @@ def _describe_schedule(node: NodeFacade, command: Enqueue) -> SchedulingResponse
         usable = {"gpus": usable_gpus(member, machines.get(member.node)), "cores": member.cores if ranked.parts else 0}
         targets = scheduler.get_hybrid_job_targets(member.model_copy(update=usable))
         rows.append(
-            NodeSchedule(
+            manual_steps.NodeSchedule(
                 node_id=ranked.node,
                 score=ranked.score,
                 parts=dict(ranked.parts),
@@ -173,7 +166,7 @@ def _describe_schedule(node: NodeFacade, command: Enqueue) -> SchedulingResponse
                 cpu_jobs=targets.cpu,
             )
         )
-    return SchedulingResponse(nodes=tuple(rows))
+    return manual_steps.SchedulingResponse(nodes=tuple(rows))
 
 
 def sync_handlers(exchange: PeerFileExchange) -> Handlers:

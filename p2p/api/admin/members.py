@@ -23,14 +23,8 @@ from managers.state.commands import AddViewToken
 from p2p.api.node_facade import NodeFacade
 from p2p.api.schemas.requests import EmptyBody
 from p2p.auth.cluster_tokens import make_view_token
+from p2p.membership.join import guest_tokens
 from p2p.membership.join.bootstrap import list_voter_contacts
-from p2p.membership.join.guest_tokens import (
-    CreateTokensRequest,
-    TokenRow,
-    TokensResponse,
-    create_join_token,
-    list_tokens,
-)
 from p2p.membership.member_admin import (
     MemberAdmin,
     MemberResponse,
@@ -115,20 +109,22 @@ def token_handlers(leader: NodeFacade) -> Handlers:
     """The handlers, by route."""
 
     async def create(request: web.Request) -> web.Response:
-        body, rows = await parse_request_body(request, CreateTokensRequest), []
+        body, rows = await parse_request_body(request, guest_tokens.CreateTokensRequest), []
         contacts, until = list_voter_contacts(leader.state)[:CONTACTS_MAX], leader.clock() + body.for_s
         if not (contacts or body.look):
             raise RequestError("no other machine can reach this cluster: start its nodes with --host", 409)
         for _ in range(body.uses):
-            record, token = make_view_token(until) if body.look else create_join_token(leader.state, contacts, until)
+            record, token = (
+                make_view_token(until) if body.look else guest_tokens.create_join_token(leader.state, contacts, until)
+            )
             result = await leader.local.write(record)
             if not result.accepted:
                 raise RequestError(f"no token was created: {result.reason}", 409)
             name = record.name if isinstance(record, AddViewToken) else record.node
-            rows.append(TokenRow(node=name, until=float(record.expires_at), token=token, look=body.look))
-        return json_response(TokensResponse(tokens=tuple(rows)))
+            rows.append(guest_tokens.TokenRow(node=name, until=float(record.expires_at), token=token, look=body.look))
+        return json_response(guest_tokens.TokensResponse(tokens=tuple(rows)))
 
     async def show(_request: web.Request) -> web.Response:
-        return json_response(list_tokens(leader.state))
+        return json_response(guest_tokens.list_tokens(leader.state))
 
     return {"POST /admin/tokens": create, "GET /admin/tokens": show}

@@ -38,15 +38,8 @@ from managers.state.records.learners import Learner, SyncOverride
 from managers.state.schema import require_schema
 from p2p.api.leader_forwarder import FORWARDED_BY
 from p2p.api.node_facade import NodeFacade
+from p2p.api.schemas import responses
 from p2p.api.schemas.requests import DEFAULT_REASON, BaselineRequest, DistributeRequest, PromoteRequest, RollbackRequest
-from p2p.api.schemas.responses import (
-    BaselineResponse,
-    DistributionResponse,
-    GatePlanResponse,
-    PromotionsResponse,
-    RollbacksResponse,
-    ShouldRollbackResponse,
-)
 from p2p.transport.server.error_responses import RequestError, parse_request_body
 from p2p.transport.server.json_io import Handlers, get_query_param, json_response
 from ringrift_core.errors import RulesError, StorageError
@@ -72,7 +65,7 @@ def _promote_handlers(node: NodeFacade) -> Handlers:
                 await require_net_exists(node, body)
             learner = node.state.learner(str(body.config_key))
             plan = plan_gauntlet(learner, node.settings, body.gauntlet_games, node.state.search_version)
-            return json_response(GatePlanResponse(dry_run=True, plan=plan))
+            return json_response(responses.GatePlanResponse(dry_run=True, plan=plan))
         promotion = PromotionRequest.model_validate(body.model_dump(exclude={"dry_run"}))
         return await submit_promotion(node, promotion, request)
 
@@ -81,7 +74,7 @@ def _promote_handlers(node: NodeFacade) -> Handlers:
         found = await asyncio.to_thread(
             list_tickets, state, REQUESTS_MAX, node.promotion.accepted_tickets(REQUESTS_MAX)
         )
-        return json_response(PromotionsResponse(requests=found, last_evaluation=last_evaluation(state)))
+        return json_response(responses.PromotionsResponse(requests=found, last_evaluation=last_evaluation(state)))
 
     async def get_ticket(request: web.Request) -> web.Response:
         text = request.match_info["number"]
@@ -142,20 +135,22 @@ def _rollback_handlers(node: NodeFacade) -> Handlers:
 
     async def history(_request: web.Request) -> web.Response:
         events = await node.rollback.get_rollback_history(limit=HISTORY_MAX)
-        return json_response(RollbacksResponse(rollbacks=events))
+        return json_response(responses.RollbacksResponse(rollbacks=events))
 
     async def should_rollback(request: web.Request) -> web.Response:
         game = str(ConfigKey.parse_typed(request.match_info["game"]))
         thresholds = _parse_thresholds(request, node.rollback.thresholds)
         is_due, reason = await asyncio.to_thread(node.rollback.should_rollback, game, thresholds)
         applied = asdict(thresholds) if request.query else None
-        return json_response(ShouldRollbackResponse(should_rollback=is_due, reason=reason, thresholds=applied))
+        return json_response(
+            responses.ShouldRollbackResponse(should_rollback=is_due, reason=reason, thresholds=applied)
+        )
 
     async def baseline(request: web.Request) -> web.Response:
         game = str(ConfigKey.parse_typed(request.match_info["game"]))
         body = await parse_request_body(request, BaselineRequest)
         await node.rollback.set_baseline(game, body.metrics)
-        return json_response(BaselineResponse(model_id=game, metrics=body.metrics))
+        return json_response(responses.BaselineResponse(model_id=game, metrics=body.metrics))
 
     return {
         "POST /admin/rollback": rollback,
@@ -256,4 +251,4 @@ def _distribution_response(node: NodeFacade, learner: Learner) -> web.Response:
     champion = learner.champion
     assert champion is not None, "it was compared with the file"
     found = champion_distribution(node.state, learner, champion, node.net_reports, node.settings)
-    return json_response(DistributionResponse(game=learner.game, sha256=champion, **dict(found)))
+    return json_response(responses.DistributionResponse(game=learner.game, sha256=champion, **dict(found)))

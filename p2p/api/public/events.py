@@ -20,22 +20,15 @@ from p2p.api.event_streams import EventStreams
 from p2p.api.public.elo_and_config import parse_game_param
 from p2p.api.schemas.requests import PublishEventRequest
 from p2p.api.schemas.responses import EventsResponse, PublishEventResponse
+from p2p.transport.server import json_io
 from p2p.transport.server.error_responses import RequestError, parse_request_body
-from p2p.transport.server.json_io import (
-    Handlers,
-    get_query_param,
-    json_response,
-    parse_int_param,
-    parse_limit_param,
-    raw_json_response,
-)
 
 SSE_CONTENT_TYPE = "text/event-stream"
 LAST_ID = "Last-Event-ID"
 TYPES_MAX = 100
 
 
-def event_handlers(journal: EventJournal, router: EventRouter, streams: EventStreams) -> Handlers:
+def event_handlers(journal: EventJournal, router: EventRouter, streams: EventStreams) -> json_io.Handlers:
     """The handlers, by route."""
 
     async def events(request: web.Request) -> web.StreamResponse:
@@ -44,15 +37,15 @@ def event_handlers(journal: EventJournal, router: EventRouter, streams: EventStr
             last = request.headers.get(LAST_ID)
             cursor = parse_cursor(last) if last else parse_since_param(request)
             return await streams.stream_journal(request, journal.end if cursor is None else cursor, wanted)
-        limit, is_newest = parse_limit_param(request), parse_int_param(request, "newest", 0, 1)
+        limit, is_newest = json_io.parse_limit_param(request), json_io.parse_int_param(request, "newest", 0, 1)
         page = journal.after(parse_since_param(request), sys.maxsize if is_newest else limit, wanted)
         page = replace(page, entries=page.entries[-limit:])
-        return raw_json_response(await asyncio.to_thread(encode_event_page, page))
+        return json_io.raw_json_response(await asyncio.to_thread(encode_event_page, page))
 
     async def publish(request: web.Request) -> web.Response:
         body = await parse_request_body(request, PublishEventRequest)
         event = router.publish(body.type, body.payload, body.source).event
-        return json_response(PublishEventResponse(type=event.type.value, event_id=event.event_id), 202)
+        return json_io.json_response(PublishEventResponse(type=event.type.value, event_id=event.event_id), 202)
 
     return {"GET /events": events, "POST /events": publish}
 
@@ -65,7 +58,7 @@ def encode_event_page(page: JournalPage) -> str:
 
 def parse_since_param(request: web.Request) -> Cursor | None:
     """The query parameter `since`, None if it is absent; RulesError if it is not a cursor."""
-    text = get_query_param(request, "since")
+    text = json_io.get_query_param(request, "since")
     return parse_cursor(text) if text else None
 
 
@@ -75,7 +68,7 @@ def parse_event_filter(request: web.Request) -> EventFilter:
         parse_event_types(request),
         parse_weights_param(request),
         parse_game_param(request),
-        get_query_param(request, "node"),
+        json_io.get_query_param(request, "node"),
     )
 
 
@@ -89,7 +82,7 @@ def parse_weights_param(request: web.Request) -> frozenset[Importance]:
 
 def parse_list_param(request: web.Request, name: str) -> list[str]:
     """The words of a query parameter, which are separated by commas."""
-    return [value.strip() for value in (get_query_param(request, name) or "").split(",") if value.strip()]
+    return [value.strip() for value in (json_io.get_query_param(request, name) or "").split(",") if value.strip()]
 
 
 def parse_event_types(request: web.Request) -> frozenset[EventType]:

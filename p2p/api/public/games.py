@@ -25,15 +25,8 @@ from p2p.api.public.elo_and_config import parse_choice, parse_digest_prefix, par
 from p2p.api.single_flight import SingleFlightCache
 from p2p.file_services.file_exchange import PeerFileExchange
 from p2p.transport.client.signed_calls import CallError
+from p2p.transport.server import json_io
 from p2p.transport.server.error_responses import RequestError
-from p2p.transport.server.json_io import (
-    Handlers,
-    get_query_param,
-    json_response,
-    parse_int_param,
-    parse_limit_param,
-    raw_json_response,
-)
 from ringrift_core.play.api_records import (
     GameKind,
     GameRow,
@@ -67,7 +60,7 @@ class GamesApi:
         self._live_cache = SingleFlightCache[bytes](LIVE_FRESH_S)
 
     @property
-    def handlers(self) -> Handlers:
+    def handlers(self) -> json_io.Handlers:
         """The handlers, by route."""
         return {
             "GET /games": self._list_recorded_games,
@@ -81,7 +74,7 @@ class GamesApi:
         query = parse_games_query(request)
         own = unwrap_response(await self._play.request("games", **query._asdict()))
         if SENDER in request:
-            return raw_json_response(own)
+            return json_io.raw_json_response(own)
         others = self._rank_game_holders()
         pages = [GamesResponse.model_validate_json(own), *await self._query_nodes(others, request, GamesResponse)]
         ends = (response.next for response in pages if response.next is not None)
@@ -89,11 +82,11 @@ class GamesApi:
         rows = (
             row for response in pages for row in response.games if matches_query(row, query)
         )  # older nodes filter less
-        return json_response(paginate_games(deduplicate_games(rows), end, query.limit))
+        return json_io.json_response(paginate_games(deduplicate_games(rows), end, query.limit))
 
     async def _list_live_games(self, request: web.Request) -> web.Response:
         make = self._list_local_live_games if SENDER in request else partial(self._list_cluster_live_games, request)
-        return raw_json_response(await self._live_cache.get(("list", SENDER in request), make))
+        return json_io.raw_json_response(await self._live_cache.get(("list", SENDER in request), make))
 
     async def _list_local_live_games(self) -> bytes:
         return unwrap_response(await self._play.request("live"))
@@ -112,11 +105,11 @@ class GamesApi:
     async def _get_live_game(self, request: web.Request) -> web.Response:
         key = request.match_info["id"], parse_first_ply(request), SENDER in request
         make = partial(self.fetch_recording, key[0], key[1], own_only=key[2])
-        return raw_json_response(await self._live_cache.get(key, make))
+        return json_io.raw_json_response(await self._live_cache.get(key, make))
 
     async def _get_game(self, request: web.Request) -> web.Response:
         own_only, first = SENDER in request, parse_first_ply(request)
-        return raw_json_response(await self.fetch_recording(request.match_info["id"], first, own_only=own_only))
+        return json_io.raw_json_response(await self.fetch_recording(request.match_info["id"], first, own_only=own_only))
 
     async def fetch_recording(self, game_id: str, first: int = 0, *, own_only: bool = False) -> bytes:
         """A game as JSON (`GameRecording`), with its plies from `first` on; RequestError if no node has it."""
@@ -128,7 +121,7 @@ class GamesApi:
         response = await self._play.request("against", new=new, old=old)
         gauntlet_nodes = self._find_gauntlet_nodes(new)
         path = f"/models/{new}/against/{old}"
-        return raw_json_response(
+        return json_io.raw_json_response(
             await self._fall_back_to_holders(response, path, gauntlet_nodes, own_only=SENDER in request)
         )
 
@@ -185,7 +178,7 @@ class GamesApi:
 
 def parse_games_query(request: web.Request) -> GamesQuery:
     """The games that a request asks for; RequestError if a parameter is not valid."""
-    cursor, model = get_query_param(request, "cursor"), get_query_param(request, "model")
+    cursor, model = json_io.get_query_param(request, "cursor"), json_io.get_query_param(request, "model")
     try:
         after = None if cursor is None else parse_cursor(cursor)
     except ValueError:
@@ -198,11 +191,11 @@ def parse_games_query(request: web.Request) -> GamesQuery:
         kind=cast("GameKind | None", parse_choice(request, "kind", KINDS)),
         model=None if model is None else parse_digest_prefix(model),
         after=after,
-        limit=parse_limit_param(request),
+        limit=json_io.parse_limit_param(request),
         result=cast("ResultFilter | None", result),
-        plies_min=parse_int_param(request, "plies_min", 0, PLIES_MAX),
-        plies_max=parse_int_param(request, "plies_max", 0, PLIES_MAX, PLIES_MAX),
-        surprise_min=parse_int_param(request, "surprise_min", 0, 100),
+        plies_min=json_io.parse_int_param(request, "plies_min", 0, PLIES_MAX),
+        plies_max=json_io.parse_int_param(request, "plies_max", 0, PLIES_MAX, PLIES_MAX),
+        surprise_min=json_io.parse_int_param(request, "surprise_min", 0, 100),
     )
 
 
@@ -215,7 +208,7 @@ def unwrap_response(response: PlayResponse) -> bytes:
 
 def parse_first_ply(request: web.Request) -> int:
     """The query parameter `from`: the number of the first ply that is asked for."""
-    return parse_int_param(request, "from", 0, 999_999)
+    return json_io.parse_int_param(request, "from", 0, 999_999)
 
 
 def deduplicate_games(rows: Iterable[GameRow]) -> Iterable[GameRow]:

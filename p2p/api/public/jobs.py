@@ -11,14 +11,7 @@ from aiohttp import web
 
 from managers.events.event_journal import EVENTS_KEPT_MAX
 from managers.machine.node_folder import NodeFolder
-from managers.report.job_details import (
-    DispatchContext,
-    JobFilter,
-    build_job_detail,
-    describe_cancel_effect,
-    find_job_node,
-    list_job_rows,
-)
+from managers.report import job_details
 from managers.report.status import JobActivity, build_eta_estimator
 from managers.state.commands import Cancel
 from managers.state.records.jobs import Job, JobStatus
@@ -26,13 +19,7 @@ from managers.state.records.run_history import LOSSES
 from managers.state.records.tasks import TrainingOutcome, TrainingTask
 from p2p.api.node_facade import NodeFacade
 from p2p.api.peer_queries import PeerQueries
-from p2p.api.public.elo_and_config import (
-    parse_choice,
-    parse_digest_prefix,
-    parse_game_param,
-    respond_in_thread,
-    run_in_thread,
-)
+from p2p.api.public import elo_and_config
 from p2p.api.schemas.requests import NO_REASON, CancelJobRequest
 from p2p.api.schemas.responses import JobResponse, JobsResponse, LossCurvePoint, LossCurveResponse
 from p2p.transport.server.error_responses import RequestError, parse_request_body
@@ -51,7 +38,7 @@ def job_handlers(source: NodeFacade, peers: PeerQueries) -> Handlers:
     async def jobs(request: web.Request) -> web.Response:
         state, work, limit = source.state, source.job_activity, parse_limit_param(request)
         rows = partial(
-            list_job_rows,
+            job_details.list_job_rows,
             build_eta_estimator(state, source.settings, source.clock(), work),
             work,
             _parse_job_filter(request),
@@ -62,10 +49,10 @@ def job_handlers(source: NodeFacade, peers: PeerQueries) -> Handlers:
             found, total = rows()
             return JobsResponse(jobs=found, total=total)
 
-        return await respond_in_thread(make)
+        return await elo_and_config.respond_in_thread(make)
 
     async def job(request: web.Request) -> web.Response:
-        return await respond_in_thread(_job_detail_builder(source, require_job(source, request)))
+        return await elo_and_config.respond_in_thread(_job_detail_builder(source, require_job(source, request)))
 
     async def curve(request: web.Request) -> web.Response:
         found = require_job(source, request)
@@ -75,7 +62,7 @@ def job_handlers(source: NodeFacade, peers: PeerQueries) -> Handlers:
         try:
             if peers.should_query(request, node):
                 return json_response(await peers.fetch_record(node, f"/jobs/{found.id}/curve", LossCurveResponse))
-            return await respond_in_thread(
+            return await elo_and_config.respond_in_thread(
                 partial(_read_loss_curve, source.folder, found, source.job_activity.get(found.id))
             )
         except RequestError:
@@ -89,8 +76,10 @@ def job_handlers(source: NodeFacade, peers: PeerQueries) -> Handlers:
         if not result.accepted:
             raise RequestError(result.reason, 409)
         ended = source.state.jobs.get(found.id) or found
-        response = await run_in_thread(_job_detail_builder(source, ended))
-        return json_response(response.model_copy(update={"why": f"{response.why}; {describe_cancel_effect(ended)}"}))
+        response = await elo_and_config.run_in_thread(_job_detail_builder(source, ended))
+        return json_response(
+            response.model_copy(update={"why": f"{response.why}; {job_details.describe_cancel_effect(ended)}"})
+        )
 
     return {
         "GET /jobs": jobs,
@@ -100,19 +89,19 @@ def job_handlers(source: NodeFacade, peers: PeerQueries) -> Handlers:
     }
 
 
-def _parse_job_filter(request: web.Request) -> JobFilter:
+def _parse_job_filter(request: web.Request) -> job_details.JobFilter:
     """The jobs that a query asks for; RequestError if it cannot be understood."""
     status, kind, net = (
-        parse_choice(request, "status", STATUSES),
-        parse_choice(request, "kind", KINDS),
+        elo_and_config.parse_choice(request, "status", STATUSES),
+        elo_and_config.parse_choice(request, "kind", KINDS),
         get_query_param(request, "model"),
     )
-    return JobFilter(
+    return job_details.JobFilter(
         status,
-        parse_game_param(request),
+        elo_and_config.parse_game_param(request),
         kind,
         get_query_param(request, "node"),
-        None if net is None else parse_digest_prefix(net),
+        None if net is None else elo_and_config.parse_digest_prefix(net),
     )
 
 
@@ -127,7 +116,7 @@ def require_job(source: NodeFacade, request: web.Request) -> Job:
 
 def require_job_node(source: NodeFacade, job: Job) -> str:
     """The node that has a job, or had it last; RequestError if none had."""
-    node = find_job_node(job, source.journal.latest(EVENTS_KEPT_MAX))
+    node = job_details.find_job_node(job, source.journal.latest(EVENTS_KEPT_MAX))
     if node is None:
         raise RequestError(f"{job.id} has not started yet; GET /jobs/{job.id} shows what it is waiting for", 404)
     return node
@@ -136,9 +125,11 @@ def require_job_node(source: NodeFacade, job: Job) -> str:
 def _job_detail_builder(source: NodeFacade, job: Job) -> Callable[[], JobResponse]:
     """A function for a thread that makes the answer from what is known now."""
     local, doubted = source.local, source.local.membership.reliability.quarantined
-    around = DispatchContext(source.state, source.clock(), local.unfit_nodes, local.machines, source.settings, doubted)
+    around = job_details.DispatchContext(
+        source.state, source.clock(), local.unfit_nodes, local.machines, source.settings, doubted
+    )
     work, entries = source.job_activity.get(job.id), source.journal.latest(EVENTS_KEPT_MAX)
-    return lambda: JobResponse(**dict(build_job_detail(job, work, around, entries)))
+    return lambda: JobResponse(**dict(job_details.build_job_detail(job, work, around, entries)))
 
 
 def _read_loss_curve(folder: NodeFolder, job: Job, work: JobActivity | None) -> LossCurveResponse:

@@ -7,13 +7,7 @@ from aiohttp import web
 
 from managers.deciders.learning.training_coordinator import gate_options
 from managers.rental.spending_history import read_spending
-from managers.report.learning.learning_curves import (
-    LearningCurves,
-    build_learning_curves,
-    encode_csv,
-    encode_tensorboard,
-    tensorboard_filename,
-)
+from managers.report.learning import learning_curves
 from managers.report.learning.live_curves import build_live_curves
 from managers.runtime.live_settings import list_cluster_games
 from p2p.api.node_facade import NodeFacade
@@ -32,9 +26,9 @@ def curves_handlers(source: NodeFacade) -> Handlers:
             partial(build_live_curves, source.state, game, samples, gate_options(source.settings))
         )
 
-    def load(request: web.Request) -> LearningCurves:
+    def load(request: web.Request) -> learning_curves.LearningCurves:
         game = str(ConfigKey.parse_typed(request.match_info["game"]))
-        return build_learning_curves(source.state, game, read_spending(source.folder))
+        return learning_curves.build_learning_curves(source.state, game, read_spending(source.folder))
 
     async def as_json(request: web.Request) -> web.Response:
         return await respond_in_thread(partial(load, request))
@@ -42,13 +36,14 @@ def curves_handlers(source: NodeFacade) -> Handlers:
     async def as_csv(request: web.Request) -> web.Response:
         history = await asyncio.to_thread(load, request)
         return _download_response(
-            await asyncio.to_thread(encode_csv, history), f"{history.game}-curves.csv", "text/csv"
+            await asyncio.to_thread(learning_curves.encode_csv, history), f"{history.game}-curves.csv", "text/csv"
         )
 
     async def as_tensorboard(request: web.Request) -> web.Response:
         history = await asyncio.to_thread(load, request)
         return _download_response(
-            await asyncio.to_thread(encode_tensorboard, history), tensorboard_filename(history.game)
+            await asyncio.to_thread(learning_curves.encode_tensorboard, history),
+            learning_curves.tensorboard_filename(history.game),
         )
 
     return {

@@ -11,13 +11,7 @@ from typing import Protocol
 from aiohttp import web
 
 from managers.files.file_ref import FileKind, FileRef
-from managers.report.learning.model_history import (
-    GateReport,
-    NetAncestor,
-    gate_report_from_file,
-    gate_report_from_state,
-    trace_lineage,
-)
+from managers.report.learning import model_history
 from managers.report.learning.model_rows import ModelRow, list_model_rows
 from managers.runtime.live_settings import list_cluster_games
 from managers.state.records.learners import NetStatus
@@ -102,10 +96,10 @@ class ModelHistory:
         self._peers = peers
         self._files = files
 
-    async def fetch_gate_report(self, row: ModelRow, *, may_ask: bool) -> GateReport:
+    async def fetch_gate_report(self, row: ModelRow, *, may_ask: bool) -> model_history.GateReport:
         """The latest gauntlet of a net; RequestError with the reason if there is none, or it is not kept."""
         state, game = self._source.state, row.game
-        found = await run_in_thread(lambda: gate_report_from_state(state, game, row.sha256))
+        found = await run_in_thread(lambda: model_history.gate_report_from_state(state, game, row.sha256))
         if found is not None:
             return found
         net = state.learner(game).nets.get(row.sha256)
@@ -113,7 +107,7 @@ class ModelHistory:
         if stem is None:
             raise RequestError(explain_missing_gauntlet(row), 404)
         with suppress(StorageError):
-            return await run_in_thread(lambda: gate_report_from_file(self._source.folder, game, stem))
+            return await run_in_thread(lambda: model_history.gate_report_from_file(self._source.folder, game, stem))
         found_file = self._files.find_by_stem("gauntlet", game, stem) if may_ask else None
         for node in () if found_file is None else found_file[1][:HOLDERS_MAX]:
             with suppress(RequestError):
@@ -124,10 +118,10 @@ class ModelHistory:
             404,
         )
 
-    async def fetch_lineage(self, row: ModelRow, *, may_query: bool) -> tuple[NetAncestor, ...]:
+    async def fetch_lineage(self, row: ModelRow, *, may_query: bool) -> tuple[model_history.NetAncestor, ...]:
         """A net and its ancestors; nodes that hold a checkpoint are asked for what is not known here."""
         state, registry = self._source.state, self._source.registry
-        chain = await run_in_thread(lambda: trace_lineage(state, registry, row.game, row.sha256))
+        chain = await run_in_thread(lambda: model_history.trace_lineage(state, registry, row.game, row.sha256))
         found = {net.sha256: net for net in chain}
         gaps = [net.sha256 for net in chain if net.rules is None] if may_query else []
         for gap in gaps[:GAPS_MAX]:
@@ -135,7 +129,7 @@ class ModelHistory:
                 found.update(await self._fetch_remote_ancestors(gap))
         return tuple(found.values())
 
-    async def _fetch_remote_ancestors(self, sha256: str) -> dict[str, NetAncestor]:
+    async def _fetch_remote_ancestors(self, sha256: str) -> dict[str, model_history.NetAncestor]:
         """What the first holder of a checkpoint that answers knows from checkpoints: of this net and its ancestors."""
         for node in self._files.holders(sha256)[:HOLDERS_MAX]:
             with suppress(RequestError):

@@ -23,14 +23,8 @@ from p2p.transport.server.error_responses import RequestError, parse_request_bod
 from p2p.transport.server.json_io import Handlers, json_response, raw_json_response
 from ringrift_core.game.config_key import CONFIG_KEYS
 from ringrift_core.game.rules_digest import RULES_DIGEST
+from ringrift_core.serving import schemas
 from ringrift_core.serving.move_spec import WorkerTask, list_game_players, may_use_champion, resolve_move_spec
-from ringrift_core.serving.schemas import (
-    MoveRequest,
-    PositionRequest,
-    ServedPlayer,
-    ServedPlayersResponse,
-    UnplayableError,
-)
 
 DISCONNECT_POLL_S = 0.1
 OPENING_PLIES = 8  # by which games are told apart
@@ -39,7 +33,7 @@ OPENING_PLIES = 8  # by which games are told apart
 class LoadedChampion(NamedTuple):
     """A champion as answers describe it, and its net."""
 
-    player: ServedPlayer
+    player: schemas.ServedPlayer
     file: ChampionFile
 
 
@@ -54,7 +48,7 @@ class ChampionProvider(Protocol):
     def is_stale(self) -> bool:
         """Whether this is a node that is cut off from its cluster."""
 
-    def describe_champion(self, game: str) -> ServedPlayer | None:
+    def describe_champion(self, game: str) -> schemas.ServedPlayer | None:
         """The champion of a game; None if it has none."""
 
     async def load_champion(self, game: str) -> LoadedChampion | None:
@@ -65,11 +59,11 @@ def move_handlers(workers: MoveWorkerPool, champions: ChampionProvider) -> Handl
     """The handlers, by route."""
 
     async def move(task: WorkerTask, request: web.Request) -> web.Response:
-        now, body = time.monotonic(), await parse_request_body(request, MoveRequest)
+        now, body = time.monotonic(), await parse_request_body(request, schemas.MoveRequest)
         champion = await champions.load_champion(str(body.key)) if may_use_champion(body) else None
         try:
             search = resolve_move_spec(body, task, champion and champion.player, now)
-        except UnplayableError as error:
+        except schemas.UnplayableError as error:
             raise RequestError(str(error), 409, code=error.code) from None
         async with cancel_on_disconnect(request):
             response = await workers.request(
@@ -78,7 +72,7 @@ def move_handlers(workers: MoveWorkerPool, champions: ChampionProvider) -> Handl
         return raw_json_response(unwrap_worker_response(response))
 
     async def position(request: web.Request) -> web.Response:
-        body = await parse_request_body(request, PositionRequest)
+        body = await parse_request_body(request, schemas.PositionRequest)
         async with cancel_on_disconnect(request):
             response = await workers.request("position", encode_worker_request(body), game=game_affinity_hash(body))
         return raw_json_response(unwrap_worker_response(response))
@@ -86,7 +80,7 @@ def move_handlers(workers: MoveWorkerPool, champions: ChampionProvider) -> Handl
     async def players(_request: web.Request) -> web.Response:
         games = {str(key): list_game_players(key, champions.describe_champion(str(key))) for key in CONFIG_KEYS}
         return json_response(
-            ServedPlayersResponse(
+            schemas.ServedPlayersResponse(
                 rules=RULES_DIGEST, games=games, cluster_id=champions.cluster_id, stale=champions.is_stale
             )
         )
@@ -127,7 +121,7 @@ async def cancel_on_disconnect(request: web.Request) -> AsyncIterator[None]:
         timer.cancel()
 
 
-def game_affinity_hash(body: PositionRequest) -> int:
+def game_affinity_hash(body: schemas.PositionRequest) -> int:
     """A number that stays the same after the opening of a game, and differs between most games."""
     plies = body.plies if body.record is None else body.record.get("plies")
     return hash(str(plies[:OPENING_PLIES])) if isinstance(plies, list) else 0

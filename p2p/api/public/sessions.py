@@ -9,14 +9,7 @@ from collections.abc import Callable
 
 from aiohttp import web
 
-from p2p.api.auth_middleware import (
-    PEER,
-    AuthContext,
-    authenticate_token,
-    cookie_path,
-    identify_caller,
-    session_cookie_name,
-)
+from p2p.api import auth_middleware
 from p2p.api.schemas.requests import LoginRequest
 from p2p.api.schemas.responses import LoginResponse, LogoutResponse, WhoAmIResponse
 from p2p.auth.browser_sessions import NAME_BYTES, TTL_S
@@ -28,19 +21,19 @@ NOBODY = "nobody"
 PERMISSIONS = {"look": VIEWERS, "play": READERS, "change": ADMINS}  # who may use the routes for it
 
 
-def session_handlers(gate: AuthContext, chance: Callable[[int], bytes]) -> Handlers:
+def session_handlers(gate: auth_middleware.AuthContext, chance: Callable[[int], bytes]) -> Handlers:
     """The handlers, by route; `chance` returns a given number of random bytes, like `secrets.token_bytes`."""
 
     async def login(request: web.Request) -> web.Response:
         body = await parse_request_body(request, LoginRequest)
-        grant = await authenticate_token(gate, body.token)
+        grant = await auth_middleware.authenticate_token(gate, body.token)
         name = gate.sessions.create(grant, chance(NAME_BYTES), gate.monotonic())
         response = json_response(LoginResponse(principal=grant.principal.value))
         response.set_cookie(
-            session_cookie_name(request),
+            auth_middleware.session_cookie_name(request),
             name,
             max_age=int(TTL_S),
-            path=cookie_path(request[PEER]),
+            path=auth_middleware.cookie_path(request[auth_middleware.PEER]),
             secure=request.headers.get("Origin", f"{request.scheme}:").startswith("https:"),
             httponly=True,
             samesite="Strict",
@@ -49,7 +42,7 @@ def session_handlers(gate: AuthContext, chance: Callable[[int], bytes]) -> Handl
         return response
 
     async def describe(request: web.Request) -> web.Response:
-        caller = identify_caller(gate, request)
+        caller = auth_middleware.identify_caller(gate, request)
         name = NOBODY if caller is Principal.ANYBODY else caller.value
         response = json_response(
             WhoAmIResponse(principal=name, may=tuple(it for it, who in PERMISSIONS.items() if caller in who))
@@ -58,10 +51,10 @@ def session_handlers(gate: AuthContext, chance: Callable[[int], bytes]) -> Handl
         return response
 
     async def logout(request: web.Request) -> web.Response:
-        name = session_cookie_name(request)
+        name = auth_middleware.session_cookie_name(request)
         ended = gate.sessions.revoke(request.cookies.get(name, ""))
         response = json_response(LogoutResponse(ended=ended))
-        response.del_cookie(name, path=cookie_path(request[PEER]))
+        response.del_cookie(name, path=auth_middleware.cookie_path(request[auth_middleware.PEER]))
         return response
 
     return {"GET /session": describe, "POST /session": login, "DELETE /session": logout}

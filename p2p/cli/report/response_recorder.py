@@ -18,18 +18,7 @@ from managers.report.learning.learning_curves import LearningCurves
 from managers.report.learning.live_curves import LiveCurves
 from managers.report.learning.model_rows import ModelRow
 from managers.report.status_records import JobStatusRow, NodeStatus
-from p2p.api.schemas.responses import (
-    ClusterUsageResponse,
-    EventsResponse,
-    GateResponse,
-    JobLogResponse,
-    JobResponse,
-    JobsResponse,
-    LineageResponse,
-    LossCurveResponse,
-    ModelsResponse,
-    NodesResponse,
-)
+from p2p.api.schemas import responses
 from p2p.cli.node_target import parse_json
 from p2p.cli.report.html_page import encode_response
 from p2p.transport.client.errors import NodeUnreachable
@@ -93,10 +82,10 @@ def record_dashboard_data(recorder: ResponseRecorder, status: NodeStatus) -> Non
     """Ask for all that the views show besides the status."""
     games = [game.game for game in status.games]
     recorder.record(Advice, "advice")
-    models = recorder.record(ModelsResponse, "models")
-    jobs = recorder.record(JobsResponse, "jobs", f"?limit={ROWS_MAX}")
-    recorder.record(NodesResponse, "nodes", f"?limit={ROWS_MAX}")
-    recorder.record(ClusterUsageResponse, "usage")
+    models = recorder.record(responses.ModelsResponse, "models")
+    jobs = recorder.record(responses.JobsResponse, "jobs", f"?limit={ROWS_MAX}")
+    recorder.record(responses.NodesResponse, "nodes", f"?limit={ROWS_MAX}")
+    recorder.record(responses.ClusterUsageResponse, "usage")
     record_events(recorder)
     recorder.record(CostReport, "costs")
     for game in games:
@@ -113,10 +102,10 @@ def record_events(recorder: ResponseRecorder) -> None:
     """The latest events, in one answer; steps are many, so few of them."""
     path = f"/events?limit={ROWS_MAX}"
     with suppress(RingriftError):  # without them the other views are still worth it
-        page = parse_json(EventsResponse, recorder.fetch(path))
+        page = parse_json(responses.EventsResponse, recorder.fetch(path))
         events = list(page.events)
         while len(page.events) == ROWS_MAX and len(events) < EVENTS_MAX:
-            page = parse_json(EventsResponse, recorder.fetch(f"{path}&since={quote(page.next, safe='')}"))
+            page = parse_json(responses.EventsResponse, recorder.fetch(f"{path}&since={quote(page.next, safe='')}"))
             events += page.events
         steps = [event for event in events if event.weight == "step"][-STEPS_MAX:]
         others = [event for event in events if event.weight != "step"][-(ROWS_MAX - STEPS_MAX) :]
@@ -130,8 +119,8 @@ def record_nets(recorder: ResponseRecorder, models: Sequence[ModelRow], games: I
     for game in games:
         nets = sorted((net for net in models if net.game == game), key=lambda net: net.role != "champion")
         for net in nets[:NETS_MAX]:
-            recorder.record(LineageResponse, f"models/{net.sha256}/lineage")
-            gate = recorder.record(GateResponse, f"models/{net.sha256}/gate")
+            recorder.record(responses.LineageResponse, f"models/{net.sha256}/lineage")
+            gate = recorder.record(responses.GateResponse, f"models/{net.sha256}/gate")
             for old in () if gate is None else {row.sha256 for row in gate.rows} & digests:
                 found = recorder.record(DecisivePositionsResponse, f"models/{net.sha256}/against/{old}")
                 yield from () if found is None else (position.id for position in found.positions)
@@ -156,7 +145,7 @@ def record_games(recorder: ResponseRecorder, decisive: Iterable[str], games: Seq
 def record_jobs(recorder: ResponseRecorder, jobs: Iterable[JobStatusRow]) -> None:
     """History, log and curve of some jobs, training runs and gauntlets first."""
     for job in sorted(jobs, key=lambda job: job.kind not in KINDS)[:JOBS_MAX]:
-        recorder.record(JobResponse, f"jobs/{job.id}")
-        recorder.record(JobLogResponse, f"jobs/{job.id}/log")
+        recorder.record(responses.JobResponse, f"jobs/{job.id}")
+        recorder.record(responses.JobLogResponse, f"jobs/{job.id}/log")
         if job.kind == "training":
-            recorder.record(LossCurveResponse, f"jobs/{job.id}/curve")
+            recorder.record(responses.LossCurveResponse, f"jobs/{job.id}/curve")

@@ -12,13 +12,7 @@ from typing import Generic, TypeVar
 
 from managers.log.log_format import RECORD_BYTES_MAX
 from managers.state.ports import BusyError
-from p2p.consensus.process.pipe_messages import (
-    ProposePayload,
-    ToRaft,
-    VoterChangeAction,
-    VoterChangeRequest,
-    VoterChangeResponse,
-)
+from p2p.consensus.process import pipe_messages
 from p2p.consensus.raft.effects import ProposalFailed
 from p2p.consensus.raft.log_codec import TAG_BYTES
 from ringrift_core.backoff import backoff_s
@@ -50,7 +44,9 @@ class _PendingProposal(Generic[R]):
 class PendingRequests(Generic[R]):
     """All pending requests; for the event loop's thread only."""
 
-    def __init__(self, send: Callable[[ToRaft], bool], trouble: Callable[[], str], tag_prefix: bytes) -> None:
+    def __init__(
+        self, send: Callable[[pipe_messages.ToRaft], bool], trouble: Callable[[], str], tag_prefix: bytes
+    ) -> None:
         """`send` sends a message, False when it cannot; `trouble` returns why nothing can be written, "" if unknown."""
         assert len(tag_prefix) == TAG_PREFIX_BYTES
         self._send = send
@@ -87,10 +83,10 @@ class PendingRequests(Generic[R]):
             del self._waiting[tag]
             self._waiting_bytes -= len(payload)
 
-    async def change_voters(self, action: VoterChangeAction, node: str | None) -> None:
+    async def change_voters(self, action: pipe_messages.VoterChangeAction, node: str | None) -> None:
         """Request a change of the group; RulesError when it is refused, StorageError without an answer."""
         number = self._next_number()
-        if not self._send(VoterChangeRequest(number, action, node)):
+        if not self._send(pipe_messages.VoterChangeRequest(number, action, node)):
             raise StorageError(self._get_problem() or "the raft process is not accepting requests")
         future = self._group_changes[number] = asyncio.get_running_loop().create_future()
         try:
@@ -116,7 +112,7 @@ class PendingRequests(Generic[R]):
             error = StorageError(f"{refused.reason}; {MAYBE}") if refused.maybe else _NotAppendedError(refused.reason)
             proposal.result.set_exception(error)
 
-    def on_change_response(self, response: VoterChangeResponse) -> None:
+    def on_change_response(self, response: pipe_messages.VoterChangeResponse) -> None:
         """Pass on the answer to a change of the group."""
         future = self._group_changes.get(response.number)
         if future is not None and not future.done():
@@ -142,7 +138,7 @@ class PendingRequests(Generic[R]):
         while True:
             proposal.result = asyncio.get_running_loop().create_future()
             number = self._next_number()
-            if self._send(ProposePayload(number, proposal.payload)):
+            if self._send(pipe_messages.ProposePayload(number, proposal.payload)):
                 self._in_flight[number] = proposal
                 try:
                     return await proposal.result

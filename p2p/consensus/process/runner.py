@@ -18,33 +18,7 @@ from typing import assert_never
 from managers.log.log_files import DiskFolder, FolderInUseError
 from p2p.auth.node_key import FILE_BYTES_MAX, NodeKey, decode_key
 from p2p.auth.private_files import read_private_file
-from p2p.consensus.process.pipe_messages import (
-    TO_RAFT,
-    ControlHeartbeat,
-    ForwardedLogLine,
-    InitialSnapshotChunk,
-    InstallSnapshotChunk,
-    PipeDecoder,
-    PipeError,
-    ProposePayload,
-    RaftProcessFailed,
-    RaftProcessHeartbeat,
-    RequestedSnapshotChunk,
-    ResyncFromLeader,
-    SetRaftPeers,
-    SnapshotAssembler,
-    SnapshotUnavailable,
-    StartRaft,
-    StopRaft,
-    ToControl,
-    ToRaft,
-    VoterChangeAction,
-    VoterChangeRequest,
-    VoterChangeResponse,
-    encode_message,
-    split_committed,
-    split_snapshot,
-)
+from p2p.consensus.process import pipe_messages
 from p2p.consensus.process.secure_channel import LocalIdentity
 from p2p.consensus.process.voter_connections import LAN_LINKS, WAN_LINKS, VoterConnections
 from p2p.consensus.raft.effects import (
@@ -88,17 +62,17 @@ class ControlPipe:
         """Bytes written that the control process has not read yet."""
         return self._writer.transport.get_write_buffer_size()
 
-    async def read_messages(self) -> AsyncGenerator[ToRaft, None]:
+    async def read_messages(self) -> AsyncGenerator[pipe_messages.ToRaft, None]:
         """Yield messages until the control process closes its end; PipeError for an invalid one."""
-        frames = PipeDecoder(TO_RAFT)
+        frames = pipe_messages.PipeDecoder(pipe_messages.TO_RAFT)
         while content := await self._reader.read(READ_BYTES):
             for message in frames.feed(content):
                 yield message
 
-    def send(self, message: ToControl) -> None:
+    def send(self, message: pipe_messages.ToControl) -> None:
         """Send a message without waiting."""
         if not self._writer.is_closing():
-            self._writer.write(encode_message(message))
+            self._writer.write(pipe_messages.encode_message(message))
 
     async def close(self) -> None:
         """Close the pipe after giving the control process up to DRAIN_S to read the rest."""
@@ -118,7 +92,7 @@ class PipeLogHandler(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         """Forward a record, unless too much is unread."""
         if self._pipe.unread_bytes < UNREAD_BYTES_FEW:
-            self._pipe.send(ForwardedLogLine(record.levelno, self.format(record)[:4000]))
+            self._pipe.send(pipe_messages.ForwardedLogLine(record.levelno, self.format(record)[:4000]))
 
 
 class VoterRunner:
@@ -130,7 +104,7 @@ class VoterRunner:
         self._pipe = pipe
         self._timing = LAN
         self._due = asyncio.Event()
-        self._assembler = SnapshotAssembler()
+        self._assembler = pipe_messages.SnapshotAssembler()
         self._status: VoterStatus | None = None
         self._behind = False  # the control process has stopped reading and gets no updates
         self._missed_beats = 0  # `RaftProcessHeartbeat` messages since the latest answer of the control process
@@ -159,45 +133,45 @@ class VoterRunner:
 
     # ---- messages of the control process ----
 
-    def handle_control_message(self, message: ToRaft) -> None:
+    def handle_control_message(self, message: pipe_messages.ToRaft) -> None:
         """Handle a message of the control process."""
         match message:
-            case ProposePayload():
+            case pipe_messages.ProposePayload():
                 self._propose(message)
-            case VoterChangeRequest():
-                self._pipe.send(VoterChangeResponse(message.number, self._change_voters(message)))
-            case RequestedSnapshotChunk(version):
+            case pipe_messages.VoterChangeRequest():
+                self._pipe.send(pipe_messages.VoterChangeResponse(message.number, self._change_voters(message)))
+            case pipe_messages.RequestedSnapshotChunk(version):
                 if (whole := self._assembler.feed(message)) is not None:
                     self._raft.provide_snapshot(version, whole)
-            case SnapshotUnavailable(version):
+            case pipe_messages.SnapshotUnavailable(version):
                 self._raft.provide_snapshot(version, None)
-            case SetRaftPeers(peers):
+            case pipe_messages.SetRaftPeers(peers):
                 self.links.set_peers(peers)
-            case ControlHeartbeat(may_lead):
+            case pipe_messages.ControlHeartbeat(may_lead):
                 self._missed_beats = 0
                 self._raft.may_lead = may_lead
-            case ResyncFromLeader():
+            case pipe_messages.ResyncFromLeader():
                 self._raft.resync_from_leader()
-            case StartRaft() | InitialSnapshotChunk() | StopRaft():
-                raise PipeError(f"received an unexpected {type(message).__name__}")
+            case pipe_messages.StartRaft() | pipe_messages.InitialSnapshotChunk() | pipe_messages.StopRaft():
+                raise pipe_messages.PipeError(f"received an unexpected {type(message).__name__}")
             case _:
                 assert_never(message)
         self._due.set()
 
-    def _propose(self, propose: ProposePayload) -> None:
+    def _propose(self, propose: pipe_messages.ProposePayload) -> None:
         try:
             self._raft.propose(propose.number, propose.body)
         except RulesError as error:
             self._pipe.send(ProposalFailed(propose.number, str(error), maybe=False))
 
-    def _change_voters(self, change: VoterChangeRequest) -> str:
+    def _change_voters(self, change: pipe_messages.VoterChangeRequest) -> str:
         """Request a change of the group; return why it was refused, "" when it was accepted."""
         try:
-            if change.action is VoterChangeAction.TRANSFER:
+            if change.action is pipe_messages.VoterChangeAction.TRANSFER:
                 self._raft.transfer_leadership(change.node)
             elif change.node is None:
                 return "no node was named"
-            elif change.action is VoterChangeAction.ADD:
+            elif change.action is pipe_messages.VoterChangeAction.ADD:
                 self._raft.add_voter(change.node)
             else:
                 self._raft.remove_voter(change.node)
@@ -249,7 +223,7 @@ class VoterRunner:
 
     def _send_heartbeat(self) -> None:
         if self._pipe.unread_bytes < UNREAD_BYTES_FEW:
-            self._pipe.send(RaftProcessHeartbeat(self.links.connected_peers))
+            self._pipe.send(pipe_messages.RaftProcessHeartbeat(self.links.connected_peers))
 
     # ---- effects ----
 
@@ -270,10 +244,12 @@ class VoterRunner:
 
     def _send_update(self, effect: ControlUpdate) -> None:
         if isinstance(effect, PayloadsCommitted):
-            for part in split_committed(effect):
+            for part in pipe_messages.split_committed(effect):
                 self._pipe.send(part)
         elif isinstance(effect, SnapshotInstalled):
-            for whole in split_snapshot(InstallSnapshotChunk, effect.version, effect.content):
+            for whole in pipe_messages.split_snapshot(
+                pipe_messages.InstallSnapshotChunk, effect.version, effect.content
+            ):
                 self._pipe.send(replace(whole, takes_back=effect.takes_back))
         else:
             self._pipe.send(effect)
@@ -296,7 +272,7 @@ async def run_raft_process(control: socket.socket, dialled: socket.socket) -> in
     """Run the raft process on its ends of two socketpairs (see __main__.py); return the exit code."""
     pipe = ControlPipe(*await asyncio.open_unix_connection(sock=control))
     logging.basicConfig(level=logging.INFO, handlers=[PipeLogHandler(pipe)], format="%(name)s: %(message)s")
-    failed: RaftProcessFailed | None = None
+    failed: pipe_messages.RaftProcessFailed | None = None
     try:
         async with aclosing(pipe.read_messages()) as messages:
             await _run_voter(pipe, messages, dialled)
@@ -304,10 +280,10 @@ async def run_raft_process(control: socket.socket, dialled: socket.socket) -> in
         pass  # the control process has ended
     except* RingriftError as group:
         error = first_leaf_exception(group)
-        failed = RaftProcessFailed(str(error), isinstance(error, FolderInUseError))
+        failed = pipe_messages.RaftProcessFailed(str(error), isinstance(error, FolderInUseError))
     except* Exception as group:
         logger.exception("the raft process is exiting")
-        failed = RaftProcessFailed(
+        failed = pipe_messages.RaftProcessFailed(
             f"{type(first_leaf_exception(group)).__name__}: {first_leaf_exception(group)}"[:1000], passing=False
         )
     if failed is not None:
@@ -324,7 +300,9 @@ def first_leaf_exception(group: BaseExceptionGroup[BaseException]) -> BaseExcept
     return error
 
 
-async def _run_voter(pipe: ControlPipe, messages: AsyncGenerator[ToRaft, None], dialled: socket.socket) -> None:
+async def _run_voter(
+    pipe: ControlPipe, messages: AsyncGenerator[pipe_messages.ToRaft, None], dialled: socket.socket
+) -> None:
     """Run from the first message to the last; a RingriftError says why it could not continue."""
     startup = await _read_configuration(messages)
     if startup is None:
@@ -350,7 +328,7 @@ async def _run_voter(pipe: ControlPipe, messages: AsyncGenerator[ToRaft, None], 
             if timing is LAN:
                 work.append(tasks.create_task(runner.adapt_timing()))
             async for message in messages:
-                if isinstance(message, StopRaft):
+                if isinstance(message, pipe_messages.StopRaft):
                     break
                 runner.handle_control_message(message)
             for task in work:
@@ -360,26 +338,26 @@ async def _run_voter(pipe: ControlPipe, messages: AsyncGenerator[ToRaft, None], 
 
 
 async def _read_configuration(
-    messages: AsyncGenerator[ToRaft, None],
-) -> tuple[StartRaft, tuple[int, bytes] | None] | None:
+    messages: AsyncGenerator[pipe_messages.ToRaft, None],
+) -> tuple[pipe_messages.StartRaft, tuple[int, bytes] | None] | None:
     """Return the configuration and, for a new group, its base; None if the control process ended before that."""
     config = await anext(messages, None)
     if config is None:
         return None
-    if not isinstance(config, StartRaft):
-        raise PipeError(f"{type(config).__name__} before Begin")
+    if not isinstance(config, pipe_messages.StartRaft):
+        raise pipe_messages.PipeError(f"{type(config).__name__} before Begin")
     if not config.founded:
         return config, None
-    assembler = SnapshotAssembler()
+    assembler = pipe_messages.SnapshotAssembler()
     async for part in messages:
-        if not isinstance(part, InitialSnapshotChunk):
-            raise PipeError(f"{type(part).__name__} instead of a base")
+        if not isinstance(part, pipe_messages.InitialSnapshotChunk):
+            raise pipe_messages.PipeError(f"{type(part).__name__} instead of a base")
         if (whole := assembler.feed(part)) is not None:
             return config, (part.version, whole)
     return None
 
 
-def _load_node_key(config: StartRaft) -> NodeKey:
+def _load_node_key(config: pipe_messages.StartRaft) -> NodeKey:
     try:
         return decode_key(read_private_file(Path(config.key_path), FILE_BYTES_MAX))
     except ValueError:

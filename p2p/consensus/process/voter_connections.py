@@ -12,14 +12,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Protocol, Self
 
+from p2p.consensus.process import secure_channel
 from p2p.consensus.process.pipe_messages import RaftPeer
-from p2p.consensus.process.secure_channel import (
-    VERSION_BY_SCHEMA,
-    ChannelError,
-    LocalIdentity,
-    RandomBytes,
-    SecureChannel,
-)
 from p2p.transport.path_mtu import connect_with_safe_mss
 from p2p.transport.server.refusal_log import RateLimitBucket
 from p2p.transport.tcp_sockets import read_round_trip_s
@@ -124,7 +118,7 @@ class VoterConnection(asyncio.Protocol):
         self.received_s = self._links.now()
         try:
             received = self._channel.receive(data)
-        except ChannelError as error:
+        except secure_channel.ChannelError as error:
             self.abort(str(error))
             return
         if received.reply:
@@ -174,9 +168,9 @@ class VoterConnections:
 
     def __init__(
         self,
-        me: LocalIdentity,
+        me: secure_channel.LocalIdentity,
         events: ConnectionListener,
-        random_bytes: RandomBytes,
+        random_bytes: secure_channel.RandomBytes,
         timing: ConnectionTiming | None = None,
     ) -> None:
         self.node = me.node
@@ -240,7 +234,7 @@ class VoterConnections:
 
     def require_schema(self, schema: int) -> None:
         """Close the connections to peers that do not support a state schema, and refuse such peers from now on."""
-        self._oldest_version = VERSION_BY_SCHEMA[schema]
+        self._oldest_version = secure_channel.VERSION_BY_SCHEMA[schema]
         for link in [link for link in self._live.values() if link.version < self._oldest_version]:
             link.abort(TOO_OLD)
 
@@ -265,9 +259,9 @@ class VoterConnections:
         peer = self._peers.get(node)
         return None if peer is None else peer.public_key
 
-    def create_channel(self, dialled: str | None) -> SecureChannel:
+    def create_channel(self, dialled: str | None) -> secure_channel.SecureChannel:
         """Create the secure channel of a new connection."""
-        return SecureChannel(
+        return secure_channel.SecureChannel(
             self._me, self.get_public_key, self._random_bytes, dialled=dialled, oldest=self._oldest_version
         )
 

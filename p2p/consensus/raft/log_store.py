@@ -18,21 +18,7 @@ from managers.log.log_files import LogFolder
 from managers.log.log_format import FRAME_BYTES_MAX, LENGTH, RECORD_BYTES_MAX
 from managers.log.log_recovery import read_log_folder
 from managers.state.schema_detection import FINALIZE_KIND, read_finalized_schema, read_snapshot_schema
-from p2p.consensus.raft.log_codec import (
-    TAG_BYTES,
-    LogEntry,
-    MembershipChange,
-    apply_voter_change,
-    decode_payloads,
-    decode_voter_change,
-    expect_bool,
-    expect_list,
-    expect_node_id,
-    expect_uint,
-    pack_msgpack,
-    parse_entries,
-    unpack_msgpack,
-)
+from p2p.consensus.raft import log_codec
 from p2p.consensus.raft.snapshot import RaftSnapshot, parse_snapshot
 from ringrift_core.errors import PreconditionError, StorageError
 
@@ -59,12 +45,16 @@ class RaftStore:
         self._files = files
         self._log = DurableLog(files, random_bytes)
         self._snapshot: RaftSnapshot | None = None
-        self._entries: list[LogEntry] = []
-        self._changes: list[tuple[int, MembershipChange]] = []  # changes of the voters in the entries, by index
+        self._entries: list[log_codec.LogEntry] = []
+        self._changes: list[
+            tuple[int, log_codec.MembershipChange]
+        ] = []  # changes of the voters in the entries, by index
         self._bytes = 0  # size of all commands
         self._meta = self._durable_meta = HardState()
         self._durable_entries = 0  # number of first entries that are the same on the disk
-        self._removed: deque[LogEntry] = deque()  # the entries after these on the disk, which are removed here
+        self._removed: deque[log_codec.LogEntry] = (
+            deque()
+        )  # the entries after these on the disk, which are removed here
         self._needs_full_write = False  # the next sync writes everything
         self._commit_due = False
         self._added_schema = 1  # the highest that an entry or base has needed since the store was opened
@@ -88,9 +78,9 @@ class RaftStore:
     def _restore(self, snapshot: bytes | None, records: Collection[bytes], *, lost: bool) -> None:
         try:
             if snapshot is not None:
-                self._load_image(unpack_msgpack(snapshot))
+                self._load_image(log_codec.unpack_msgpack(snapshot))
             for content in _join_records(records):
-                self._replay_change(unpack_msgpack(content), lost=lost)
+                self._replay_change(log_codec.unpack_msgpack(content), lost=lost)
         except ValueError as error:
             raise StorageError(f"{self._where} does not contain a voter's log ({error}); move it aside") from error
         self._durable_meta = self._meta
@@ -143,7 +133,7 @@ class RaftStore:
         voters: Collection[str] = self._snapshot.voters
         for at, change in self._changes:
             if self._snapshot.last[1] < at <= index:
-                voters = apply_voter_change(voters, change)
+                voters = log_codec.apply_voter_change(voters, change)
         return tuple(sorted(voters))
 
     def has_voter_change_after(self, index: int) -> bool:
@@ -190,7 +180,7 @@ class RaftStore:
                 else self._entries[-1][1] + 1
             )
             change = [FORMAT, cut, self._entries[self._durable_entries :], *astuple(self._meta)]
-            for records in _split_into_frames(pack_msgpack(change)):
+            for records in _split_into_frames(log_codec.pack_msgpack(change)):
                 self._log.append(records)
             if self._log.wants_compaction(1 << 62, LOG_BYTES):  # also after too many files: each start makes one
                 self._log.compact(self._encode_image())
@@ -207,7 +197,7 @@ class RaftStore:
         """
         assert self._snapshot is None or self._entries[:2] == [self._snapshot.before, self._snapshot.last]
         start = self._entries[0][1] if self._entries else 1
-        self._log.append([bytes([FIRST | LAST]) + pack_msgpack([FORMAT, start])])
+        self._log.append([bytes([FIRST | LAST]) + log_codec.pack_msgpack([FORMAT, start])])
         self._log.compact(self._encode_image())
         self._needs_full_write = False
 
@@ -218,46 +208,48 @@ class RaftStore:
 
     def _encode_image(self) -> bytes:
         base = None if self._snapshot is None else self._snapshot.to_list()
-        return pack_msgpack([FORMAT, base, self._entries, *astuple(self._meta)])
+        return log_codec.pack_msgpack([FORMAT, base, self._entries, *astuple(self._meta)])
 
     def _load_image(self, values: object) -> None:
-        format_version, base, items, *meta = expect_list(values, 7)
+        format_version, base, items, *meta = log_codec.expect_list(values, 7)
         _check_format(format_version)
         self._snapshot = None if base is None else parse_snapshot(base)
-        self._entries = list(parse_entries(items, _index_before_first(items), 0))
+        self._entries = list(log_codec.parse_entries(items, _index_before_first(items), 0))
         if self._snapshot is not None and self._entries[:2] != [self._snapshot.before, self._snapshot.last]:
             raise ValueError("the entries do not begin where the snapshot ends")
         self._meta = _parse_hard_state(meta)
 
     def _replay_change(self, values: object, *, lost: bool) -> None:
         """Apply a change from the log; `lost` says that a snapshot existed which cannot be read."""
-        format_version, cut, *rest = expect_list(values)
+        format_version, cut, *rest = log_codec.expect_list(values)
         _check_format(format_version)
-        start = expect_uint(cut)
+        start = log_codec.expect_uint(cut)
         if not rest:
             # This record announces a snapshot of the entries from `start` on. If it was never written, the entries read
             # so far lead up to it; if they do not, it is lost.
             if lost and (not self._entries or self._entries[-1][1] < start):
                 raise ValueError(f"the snapshot that begins with entry {start} cannot be read")
             return
-        items, *meta = expect_list(rest, 5)
+        items, *meta = log_codec.expect_list(rest, 5)
         kept = [it for it in self._entries if it[1] < start]
         last, term = (kept[-1][1], kept[-1][2]) if kept else (0, 0)
         if last != start - 1:
             raise ValueError(f"entry {start - 1} is missing")
-        self._entries = [*kept, *parse_entries(items, start - 1, term)]
+        self._entries = [*kept, *log_codec.parse_entries(items, start - 1, term)]
         self._meta = _parse_hard_state(meta)
 
-    def _index_voter_changes(self, added: Collection[LogEntry]) -> None:
-        self._changes += [(it[1], change) for it in added if (change := decode_voter_change(it[0])) is not None]
+    def _index_voter_changes(self, added: Collection[log_codec.LogEntry]) -> None:
+        self._changes += [
+            (it[1], change) for it in added if (change := log_codec.decode_voter_change(it[0])) is not None
+        ]
 
     # The interface that PySyncObj expects of a journal, with PySyncObj's names.
 
     @overload
-    def __getitem__(self, item: int) -> LogEntry: ...
+    def __getitem__(self, item: int) -> log_codec.LogEntry: ...
     @overload
-    def __getitem__(self, item: slice) -> list[LogEntry]: ...
-    def __getitem__(self, item: int | slice) -> LogEntry | list[LogEntry]:
+    def __getitem__(self, item: slice) -> list[log_codec.LogEntry]: ...
+    def __getitem__(self, item: int | slice) -> log_codec.LogEntry | list[log_codec.LogEntry]:
         """Return entries by their position in the list."""
         return self._entries[item]
 
@@ -274,7 +266,9 @@ class RaftStore:
         self._bytes += len(command)
         self._index_voter_changes((added,))
         if FINALIZE_KIND in command:
-            schemas = (read_finalized_schema(payload[TAG_BYTES:]) for payload in decode_payloads(command))
+            schemas = (
+                read_finalized_schema(payload[log_codec.TAG_BYTES :]) for payload in log_codec.decode_payloads(command)
+            )
             self._added_schema = max((self._added_schema, *schemas))
 
     def clear(self) -> None:
@@ -367,15 +361,15 @@ def _check_format(format_version: object) -> None:
 
 def _index_before_first(items: object) -> int:
     """Return the index before the first of some entries; 0 when there are none."""
-    first = next(iter(expect_list(items)), None)
-    return 0 if first is None else expect_uint(expect_list(first, 3)[1]) - 1
+    first = next(iter(log_codec.expect_list(items)), None)
+    return 0 if first is None else log_codec.expect_uint(log_codec.expect_list(first, 3)[1]) - 1
 
 
 def _parse_hard_state(values: list[object]) -> HardState:
     term, vote, commit_index, must_not_vote = values
     return HardState(
-        expect_uint(term),
-        None if vote is None else expect_node_id(vote),
-        expect_uint(commit_index),
-        expect_bool(must_not_vote),
+        log_codec.expect_uint(term),
+        None if vote is None else log_codec.expect_node_id(vote),
+        log_codec.expect_uint(commit_index),
+        log_codec.expect_bool(must_not_vote),
     )

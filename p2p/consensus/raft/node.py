@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 
 from pysyncobj.config import FAIL_REASON
 
-from p2p.consensus.raft import pysyncobj_patch
+from p2p.consensus.raft import messages, pysyncobj_patch
 from p2p.consensus.raft.effects import (
     DivergenceKind,
     PayloadsCommitted,
@@ -28,24 +28,6 @@ from p2p.consensus.raft.election import LogEnd, PreVoteTracker, StartupVoteHold
 from p2p.consensus.raft.heartbeat_pacer import HeartbeatPacer
 from p2p.consensus.raft.log_codec import decode_payloads, pack_msgpack
 from p2p.consensus.raft.log_store import RaftStore
-from p2p.consensus.raft.messages import (
-    TAIL_BYTES_MAX,
-    AppendEntries,
-    AppendResponse,
-    ForwardedCommand,
-    ForwardResponse,
-    IdleHeartbeat,
-    InstallSnapshot,
-    LeaderAlive,
-    PreVote,
-    PreVoteResponse,
-    RaftMessage,
-    RequestVote,
-    VoteGranted,
-    WireError,
-    decode_message,
-    encode_message,
-)
 from p2p.consensus.raft.proposal_batcher import ProposalBatcher
 from p2p.consensus.raft.pysyncobj_adapter import SyncObjAdapter, SyncObjCallbacks
 from p2p.consensus.raft.snapshot_serializer import SnapshotSerializer
@@ -55,7 +37,7 @@ from ringrift_core.errors import PreconditionError, RulesError
 ROUNDS = 1 << 48  # the first pre-vote round of a process is random below this
 FORWARDED_BYTES_MAX = 8 << 20  # of commands forwarded by other voters, per tick
 # A longer log accepts no new bodies: a follower must get all of it in one message.
-JOURNAL_BYTES_MAX = TAIL_BYTES_MAX - (24 << 20)
+JOURNAL_BYTES_MAX = messages.TAIL_BYTES_MAX - (24 << 20)
 # Without a leader for this long, a voter that should not lead is elected anyway: perhaps only it has all entries.
 LAST_RESORT_S = 10.0
 RESYNC_INDEX = 1  # next index of a follower whose log does not count: a leader's log begins later, so its base is sent
@@ -129,7 +111,7 @@ class RaftNode:
         self._core.mark_connected(peer)
         if self._vote_hold.is_active and not self._store.must_not_vote:  # the peer has probably just started too
             end = self._core.log_end
-            self._send(peer, PreVote(0, end.index, end.term))  # of no round: it only says where the log ends
+            self._send(peer, messages.PreVote(0, end.index, end.term))  # of no round: it only says where the log ends
 
     def on_disconnected(self, peer: str) -> None:
         """Register the loss of the connection to a peer."""
@@ -141,21 +123,21 @@ class RaftNode:
         """Process a frame from a connected peer; after a WireError the caller should drop the connection."""
         if not self._core.is_connected(peer):
             return
-        message = decode_message(frame)
+        message = messages.decode_message(frame)
         match message:
-            case PreVote():
+            case messages.PreVote():
                 self._handle_pre_vote(peer, message)
-            case PreVoteResponse():
+            case messages.PreVoteResponse():
                 if peer in self._core.voters:
                     self._election.handle_response(peer, message)
-            case AppendEntries() | InstallSnapshot():
+            case messages.AppendEntries() | messages.InstallSnapshot():
                 self._handle_leader_message(peer, message)
-            case IdleHeartbeat(term, commit, index, before):
-                self._handle_leader_message(peer, AppendEntries(term, commit, index, before, ()))
+            case messages.IdleHeartbeat(term, commit, index, before):
+                self._handle_leader_message(peer, messages.AppendEntries(term, commit, index, before, ()))
                 self._relay_leader_alive(peer, term)
-            case LeaderAlive(term):
+            case messages.LeaderAlive(term):
                 self._handle_leader_alive(peer, term)
-            case AppendResponse():
+            case messages.AppendResponse():
                 self._handle_append_response(peer, message)
             case _ if not self._store.must_not_vote and self._should_deliver(peer, message):
                 self._deliver_to_syncobj(peer, message)
@@ -255,7 +237,7 @@ class RaftNode:
         if led and self._core.role is not RaftRole.LEADER:
             self._due = self._random_election_deadline()
 
-    def _handle_leader_message(self, peer: str, message: AppendEntries | InstallSnapshot) -> None:
+    def _handle_leader_message(self, peer: str, message: messages.AppendEntries | messages.InstallSnapshot) -> None:
         """Process a message of a leader.
 
         Any sender is accepted: a leader was elected by a majority, which may include voters that this node has not
@@ -263,16 +245,16 @@ class RaftNode:
         """
         core = self._core
         if message.term < core.term:  # PySyncObj does not answer, so a leader of an old term would never step down
-            self._send(peer, AppendResponse(core.term, core.log_end.index + 1, reset=False, success=False))
+            self._send(peer, messages.AppendResponse(core.term, core.log_end.index + 1, reset=False, success=False))
             return
         self._log_matched = False
-        if isinstance(message, AppendEntries):
+        if isinstance(message, messages.AppendEntries):
             message = core.strip_known_entries(message)
             if self._needs_resync or core.conflicts_with_committed(message):
                 self._request_resync(peer, message.term)
                 return
         self._deliver_to_syncobj(peer, message)
-        if self._log_matched and isinstance(message, AppendEntries):
+        if self._log_matched and isinstance(message, messages.AppendEntries):
             # A leader sends its whole log, so every acknowledged entry is here now.
             self._vote_hold.release()
             if self._store.must_not_vote:
@@ -283,8 +265,8 @@ class RaftNode:
             self._snapshots.installed = self._needs_resync = False
             core.on_snapshot_installed()
             self._emit_snapshot(takes_back=True)
-        elif isinstance(message, InstallSnapshot):
-            self._send(peer, AppendResponse(core.term, core.log_end.index + 1, reset=False, success=False))
+        elif isinstance(message, messages.InstallSnapshot):
+            self._send(peer, messages.AppendResponse(core.term, core.log_end.index + 1, reset=False, success=False))
 
     def _request_resync(self, leader: str, term: int) -> None:
         """Ask the leader for its base, because the log or the state here is not that of the group."""
@@ -292,14 +274,14 @@ class RaftNode:
             self._store.set_must_not_vote(must_not_vote=True)
             self._effects.append(VoterDiverged(self._node, DivergenceKind.OVERRULED))
         self._core.advance_term(term)
-        self._send(leader, AppendResponse(term, RESYNC_INDEX, reset=True, success=False))
+        self._send(leader, messages.AppendResponse(term, RESYNC_INDEX, reset=True, success=False))
 
     def _relay_leader_alive(self, leader: str, term: int) -> None:
         """Tell the other voters that the leader is alive."""
         if self._core.leader == leader and self._core.term == term:
             for voter in self._core.voters:
                 if voter not in {self._node, leader}:
-                    self._send(voter, LeaderAlive(term))
+                    self._send(voter, messages.LeaderAlive(term))
 
     def _handle_leader_alive(self, peer: str, term: int) -> None:
         """Put off the next election, as a heartbeat would, unless this voter does not know or reach the leader."""
@@ -307,28 +289,28 @@ class RaftNode:
             self._election.record_leader_contact(pysyncobj_patch.now())
             self._due = self._random_election_deadline()
 
-    def _deliver_to_syncobj(self, peer: str, message: RaftMessage) -> None:
+    def _deliver_to_syncobj(self, peer: str, message: messages.RaftMessage) -> None:
         try:
             self._core.deliver_message(peer, message)
         except ValueError as error:
-            raise WireError(f"an invalid dump: {error}") from error
+            raise messages.WireError(f"an invalid dump: {error}") from error
         finally:
             self._sync_election_deadline()
 
-    def _should_deliver(self, peer: str, message: RaftMessage) -> bool:
+    def _should_deliver(self, peer: str, message: messages.RaftMessage) -> bool:
         """Return whether to pass a message to PySyncObj, which would count any vote, answer or command."""
         core = self._core
         match message:
-            case ForwardResponse():
+            case messages.ForwardResponse():
                 return True
-            case RequestVote(term, index, last_term):
+            case messages.RequestVote(term, index, last_term):
                 return self._can_vote_for(peer, LogEnd(last_term, index)) and term > self._vote_hold.min_safe_term(0)
-            case ForwardedCommand(number):
+            case messages.ForwardedCommand(number):
                 self._forwarded += len(message.command)
                 if self._store.size_bytes > JOURNAL_BYTES_MAX or self._forwarded > FORWARDED_BYTES_MAX:
-                    self._send(peer, ForwardResponse(number, FAIL_REASON.QUEUE_FULL, 0, 0))
+                    self._send(peer, messages.ForwardResponse(number, FAIL_REASON.QUEUE_FULL, 0, 0))
                     return False
-            case VoteGranted(term):
+            case messages.VoteGranted(term):
                 if peer not in core.voters or term != core.term:
                     return False
                 if self._granted_term != term:
@@ -338,7 +320,7 @@ class RaftNode:
                 return not again
         return peer in core.voters
 
-    def _handle_append_response(self, peer: str, message: AppendResponse) -> None:
+    def _handle_append_response(self, peer: str, message: messages.AppendResponse) -> None:
         """Process a follower's answer; a later term ends this leadership, an answer from an earlier term is ignored.
 
         A follower with a longer log may ask for an entry after the end of this one. The index is then cut to that end,
@@ -365,7 +347,7 @@ class RaftNode:
             kind = DivergenceKind.OVERRULED if next_index == RESYNC_INDEX else DivergenceKind.FORGOT
             self._effects.append(VoterDiverged(peer, kind))
 
-    def _handle_pre_vote(self, peer: str, request: PreVote) -> None:
+    def _handle_pre_vote(self, peer: str, request: messages.PreVote) -> None:
         if self._store.must_not_vote:
             return
         core = self._core
@@ -450,16 +432,16 @@ class RaftNode:
         self._changing = True
         self._core.submit_command(pack_msgpack([kind, node]), lambda _result, _error: None, membership=True)
 
-    def _send(self, peer: str, message: RaftMessage) -> None:
-        if isinstance(message, AppendResponse) and message.success:
+    def _send(self, peer: str, message: messages.RaftMessage) -> None:
+        if isinstance(message, messages.AppendResponse) and message.success:
             self._log_matched = True
         if not self._core.is_connected(peer):
             return
-        found: RaftMessage | None = message
-        if isinstance(message, AppendEntries):
+        found: messages.RaftMessage | None = message
+        if isinstance(message, messages.AppendEntries):
             found = self._heartbeats.choose_message(peer, message, self._core.voters, pysyncobj_patch.now())
         if found is not None:
-            self._effects.append(SendToPeer(peer, encode_message(found)))
+            self._effects.append(SendToPeer(peer, messages.encode_message(found)))
 
     def _on_entry_committed(self, command: bytes) -> None:
         payloads = decode_payloads(command)

@@ -3,17 +3,7 @@
 from dataclasses import dataclass
 from hashlib import blake2b
 
-from p2p.consensus.raft.log_codec import (
-    NO_OP,
-    LogEntry,
-    expect_bytes,
-    expect_list,
-    expect_node_ids,
-    expect_uint,
-    pack_msgpack,
-    parse_entry,
-    unpack_msgpack,
-)
+from p2p.consensus.raft import log_codec
 
 STATE_BYTES_MAX = 128 << 20  # half of what a snapshot of the log may hold; entries need the rest
 DIGEST_BYTES = 16
@@ -26,8 +16,8 @@ class RaftSnapshot:
 
     version: int  # number of bodies applied to reach this state
     content: bytes
-    before: LogEntry  # the second-to-last entry that the dump includes; PySyncObj keeps two
-    last: LogEntry
+    before: log_codec.LogEntry  # the second-to-last entry that the dump includes; PySyncObj keeps two
+    last: log_codec.LogEntry
     voters: tuple[str, ...]  # after `last`, sorted
 
     @classmethod
@@ -37,7 +27,7 @@ class RaftSnapshot:
         A node that joins has only entry 1. This base begins after it, so the leader's log does not reach back to entry
         1 and the leader sends the snapshot.
         """
-        return cls(version, content, (NO_OP, 2, 0), (NO_OP, 3, 0), voters)
+        return cls(version, content, (log_codec.NO_OP, 2, 0), (log_codec.NO_OP, 3, 0), voters)
 
     def to_list(self) -> list[object]:
         """Return the fields as plain values, for msgpack."""
@@ -45,20 +35,24 @@ class RaftSnapshot:
 
     def encode(self) -> bytes:
         """Encode the base, with a digest, for another voter."""
-        content = pack_msgpack(self.to_list())
+        content = log_codec.pack_msgpack(self.to_list())
         return blake2b(content, digest_size=DIGEST_BYTES).digest() + content
 
 
 def parse_snapshot(values: object) -> RaftSnapshot:
     """Build a base from plain values; ValueError when they are invalid."""
-    format_version, version, content, before, last, voters = expect_list(values, 6)
+    format_version, version, content, before, last, voters = log_codec.expect_list(values, 6)
     if format_version != FORMAT:
         raise ValueError("the Raft log's base snapshot has an unknown format")
-    first, second = parse_entry(before), parse_entry(last)
+    first, second = log_codec.parse_entry(before), log_codec.parse_entry(last)
     if second[1] != first[1] + 1 or second[2] < first[2]:
         raise ValueError("the entries in the Raft log's base snapshot are not consecutive")
     return RaftSnapshot(
-        expect_uint(version), expect_bytes(content, STATE_BYTES_MAX), first, second, expect_node_ids(voters)
+        log_codec.expect_uint(version),
+        log_codec.expect_bytes(content, STATE_BYTES_MAX),
+        first,
+        second,
+        log_codec.expect_node_ids(voters),
     )
 
 
@@ -67,4 +61,4 @@ def decode_snapshot(content: bytes) -> RaftSnapshot:
     digest, rest = content[:DIGEST_BYTES], content[DIGEST_BYTES:]
     if blake2b(rest, digest_size=DIGEST_BYTES).digest() != digest:
         raise ValueError("the dump is damaged")
-    return parse_snapshot(unpack_msgpack(rest))
+    return parse_snapshot(log_codec.unpack_msgpack(rest))

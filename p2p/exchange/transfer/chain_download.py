@@ -8,16 +8,10 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 
+from p2p.exchange.transfer import parallel_download
 from p2p.exchange.transfer.bandwidth import TransferSlots
 from p2p.exchange.transfer.blob_server import NOT_HERE_YET
 from p2p.exchange.transfer.incoming_files import IncomingFile
-from p2p.exchange.transfer.parallel_download import (
-    BYTE_PLANES,
-    BadChunkError,
-    DownloadTimeouts,
-    no_throttle,
-    verify_and_store_chunks,
-)
 from p2p.exchange.transfer.weight_compression import InvalidFrameError
 from p2p.transport.client.signed_calls import CallError, CallRefusedError, SignedClient
 
@@ -36,7 +30,7 @@ class ChainDownload:
         self,
         calls: SignedClient,
         incoming: IncomingFile,
-        limits: DownloadTimeouts,
+        limits: parallel_download.DownloadTimeouts,
         request_parent: RequestParent,
         slots: TransferSlots,
         *,
@@ -64,7 +58,7 @@ class ChainDownload:
                 break
             try:
                 await self._fetch_from_parent(parent, run)
-            except (CallError, InvalidFrameError, BadChunkError, TimeoutError) as error:
+            except (CallError, InvalidFrameError, parallel_download.BadChunkError, TimeoutError) as error:
                 if not (isinstance(error, CallRefusedError) and error.code == NOT_HERE_YET):
                     reason = str(error) or "it has not responded"
                     logger.info("blob %s: switching from %s to another node: %s", self._sha256[:16], parent, reason)
@@ -92,12 +86,14 @@ class ChainDownload:
                 timeout_s=self._limits.range_timeout_s(stop - first),
                 silence_s=self._silence_s,
                 wait_s=self._wait_s,
-                encoding=BYTE_PLANES,
+                encoding=parallel_download.BYTE_PLANES,
             ) as parts,
         ):
             deadline.reschedule(None)
             with self._slots.prioritize("net"):
-                async for _ in verify_and_store_chunks(parent, parts, run.start, self._incoming, no_throttle):
+                async for _ in parallel_download.verify_and_store_chunks(
+                    parent, parts, run.start, self._incoming, parallel_download.no_throttle
+                ):
                     self._chunk_at = self._now()
 
     def _now(self) -> float:

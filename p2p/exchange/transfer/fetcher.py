@@ -32,16 +32,10 @@ from managers.machine.throttling import wall_time
 from managers.state.records.base import append_bounded
 from p2p.exchange.file_catalogue import FileCatalogue
 from p2p.exchange.messages import CHUNKS_MAX, NET_CHUNK_BYTES, ChunkList
+from p2p.exchange.transfer import download_installer
 from p2p.exchange.transfer.bandwidth import TransferSlots
 from p2p.exchange.transfer.chain_download import ChainDownload
 from p2p.exchange.transfer.chain_planner import RelayChainPlanner
-from p2p.exchange.transfer.download_installer import (
-    AdmitNet,
-    DownloadInstaller,
-    ShardValidator,
-    find_local_file,
-    validate_manifest,
-)
 from p2p.exchange.transfer.incoming_files import IncomingFile, IncomingFiles, PartialFile
 from p2p.exchange.transfer.parallel_download import (
     DownloadTimeouts,
@@ -77,7 +71,7 @@ class _FetchRequest:
     kind: FileKind
     game: str
     ref: FileRef | None  # what another node has reported about it
-    validate: ShardValidator | None  # of a shard that must be read first
+    validate: download_installer.ShardValidator | None  # of a shard that must be read first
     strategy: SyncStrategyName  # of a net
 
     def __str__(self) -> str:
@@ -91,7 +85,7 @@ class FileFetcher:
         self,
         calls: SignedClient,
         catalogue: FileCatalogue,
-        admit: AdmitNet,
+        admit: download_installer.AdmitNet,
         limits: DownloadTimeouts = HOLDER_LIMITS,
         plans: RelayChainPlanner | None = None,
     ) -> None:
@@ -99,7 +93,7 @@ class FileFetcher:
         self._calls = calls
         self._catalogue = catalogue
         self._folder = catalogue.folder
-        self._installer = DownloadInstaller(catalogue.folder, admit)
+        self._installer = download_installer.DownloadInstaller(catalogue.folder, admit)
         self._limits = limits
         self._plans = plans
         self.incoming = IncomingFiles()
@@ -116,7 +110,7 @@ class FileFetcher:
         holders: Sequence[str],
         ref: FileRef | None = None,
         throttle: Throttle = no_throttle,
-        read: ShardValidator | None = None,
+        read: download_installer.ShardValidator | None = None,
         *,
         strategy: SyncStrategyName = "hybrid",
     ) -> Path:
@@ -126,7 +120,7 @@ class FileFetcher:
         FetchError when no holder has it or what they send is invalid; StorageError when the disk fails.
         """
         async with self._locks.setdefault(sha256, asyncio.Lock()):
-            known = await asyncio.to_thread(find_local_file, self._folder, sha256, kind, game)
+            known = await asyncio.to_thread(download_installer.find_local_file, self._folder, sha256, kind, game)
             if known is not None:
                 return known
             return await self._download_and_install(
@@ -261,7 +255,7 @@ class FileFetcher:
                 done, queried = await asyncio.wait(queried, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
                 for content in (task.result() for task in done):
                     if hashlib.sha256(content).hexdigest() == sha256:
-                        validate_manifest(content, wanted.sha256, wanted.game)
+                        download_installer.validate_manifest(content, wanted.sha256, wanted.game)
                         return content
         finally:
             for task in queried:

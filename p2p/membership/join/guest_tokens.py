@@ -19,17 +19,9 @@ from managers.state.commands import Invite
 from managers.state.records.base import ClusterId, Name, PublicKey, StateRecord, Text, Time
 from managers.state.records.members import NodeOrigin
 from managers.state.records.tokens import Expiry, GuestOrigin
+from p2p.auth import node_key
 from p2p.auth.cluster_tokens import VIEW_TOKEN_PREFIX as VIEW_HEAD
 from p2p.auth.expiry_warnings import format_utc_time
-from p2p.auth.node_key import (
-    IDENTITY_FOLDER,
-    KEY_BYTES,
-    KEY_FILE,
-    NodeKey,
-    decode_base64url,
-    encode_base64url,
-    encode_key,
-)
 from p2p.auth.private_files import create_private_file, make_private_folder
 from p2p.membership.join.bootstrap import CONTACTS_MAX, NodeContact, NodeName
 from p2p.membership.join.stored_membership import CLUSTER_ID_FACT, CONTACTS_FACT
@@ -100,18 +92,18 @@ def create_join_token(
     """
     contacts = tuple(contacts)
     origin: GuestOrigin = NodeOrigin.RENTED if rented else NodeOrigin.INVITED
-    private, name = secrets.token_bytes(KEY_BYTES), new_guest_name(state, origin)
+    private, name = secrets.token_bytes(node_key.KEY_BYTES), new_guest_name(state, origin)
     content = JoinTokenContent(
         cluster_id=state.cluster_id or "",
         node=name,
-        key=encode_base64url(private),
+        key=node_key.encode_base64url(private),
         contacts=contacts,
         pins=collect_pins(state, contacts) if tls else None,
         # Releases of state schema 1 refuse the field, and the clock of a machine that has just booted may be wrong.
         expires_at=None if rented or state.schema_version == 1 else int(until),
     )
-    record = Invite(node=name, origin=origin, public_key=NodeKey(private).text, expires_at=int(until))
-    return record, JOIN_TOKEN_PREFIX + encode_base64url(content.model_dump_json(exclude_none=True).encode())
+    record = Invite(node=name, origin=origin, public_key=node_key.NodeKey(private).text, expires_at=int(until))
+    return record, JOIN_TOKEN_PREFIX + node_key.encode_base64url(content.model_dump_json(exclude_none=True).encode())
 
 
 def list_tokens(state: ClusterState) -> TokensResponse:
@@ -134,8 +126,10 @@ def redeem_join_token(
             "this token only opens the dashboard; create one for a machine with `ringrift-p2p tokens create`"
         )
     try:
-        found = JoinTokenContent.model_validate_json(decode_base64url(token.strip().removeprefix(JOIN_TOKEN_PREFIX)))
-        key = encode_key(decode_base64url(found.key))
+        found = JoinTokenContent.model_validate_json(
+            node_key.decode_base64url(token.strip().removeprefix(JOIN_TOKEN_PREFIX))
+        )
+        key = node_key.encode_key(node_key.decode_base64url(found.key))
     except (ValidationError, ValueError):
         raise RingriftError(
             "this is not a valid token from `ringrift-p2p tokens create`, or part of it is missing"
@@ -158,11 +152,11 @@ def redeem_join_token(
                 note(
                     f"the files of {facts.get(NAME_FACT)} were moved to {_archive_guest_data(folder)}; you can delete them"
                 )
-    if folder.node_state.exists() or (root / IDENTITY_FOLDER / KEY_FILE).exists():
+    if folder.node_state.exists() or (root / node_key.IDENTITY_FOLDER / node_key.KEY_FILE).exists():
         raise RingriftError(f"{root}: a node has already used this folder; choose a new one with --data-dir")
     make_writable_folder(root)
-    make_private_folder(root / IDENTITY_FOLDER)
-    create_private_file(root / IDENTITY_FOLDER / KEY_FILE, key)
+    make_private_folder(root / node_key.IDENTITY_FOLDER)
+    create_private_file(root / node_key.IDENTITY_FOLDER / node_key.KEY_FILE, key)
     if found.pins is not None:
         save_pins(root, found.pins)
     write_node_facts(

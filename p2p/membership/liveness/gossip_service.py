@@ -29,42 +29,16 @@ from managers.state.ports import StateSource
 from managers.state.records.members import Member
 from p2p.auth.member_keys import MemberKeys
 from p2p.auth.node_key import NodeKey, encode_base64url, verify_signature
-from p2p.gossip.events import (
-    DialFailed,
-    DialPeer,
-    DisconnectPeer,
-    FrameReceived,
-    FrameRejected,
-    GossipEffect,
-    GossipEvent,
-    IsolationChanged,
-    LeaveRequested,
-    MemberChanged,
-    MetadataChanged,
-    PeerConnected,
-    PeerDisconnected,
-    SendFrame,
-    SessionSuperseded,
-    TimerTick,
-)
+from p2p.gossip import events
 from p2p.gossip.member_record import MemberStatus, NodeMetadata, RecordVersion, SignedRecord, sign_record
 from p2p.gossip.messages import FRAME_BYTES_MAX
 from p2p.gossip.protocol import GossipProtocol, RecordSigner
 from p2p.gossip.timing_profile import LAN, GossipProfile
+from p2p.transport import member_websocket
 from p2p.transport.client.signed_calls import CallError, SignedClient
-from p2p.transport.member_websocket import (
-    TAG_BYTES,
-    EphemeralKey,
-    HandshakeParties,
-    MemberSocket,
-    MemberSocketError,
-    WebSocket,
-    client_handshake,
-    server_handshake,
-)
 
 ROUTE = "/cluster/gossip"
-MESSAGE_BYTES_MAX = FRAME_BYTES_MAX + TAG_BYTES
+MESSAGE_BYTES_MAX = FRAME_BYTES_MAX + member_websocket.TAG_BYTES
 DOMAIN = b"ringrift-gossip/1\0"  # signed too, so that no signature made for another purpose is valid here
 DIAL_S = 4.0  # to open a connection
 POLL_S = 2.0  # between two looks at what this node says of itself, and at members that it misses
@@ -96,7 +70,7 @@ class GossipService:
         self._core: GossipProtocol | None = None  # None: it has not begun
         self._incarnation = 0  # of the next record that begins a run; grows when the service is restarted
         self._observed: dict[str, GossipObservation] = {}
-        self._sockets: dict[str, list[MemberSocket]] = {}  # by member, the newest last
+        self._sockets: dict[str, list[member_websocket.MemberSocket]] = {}  # by member, the newest last
         self._tasks: set[asyncio.Task[None]] = set()
         self._timer: asyncio.TimerHandle | None = None
         self._try_at: dict[str, float] = {}  # missing members that were tried, and when to try again
@@ -146,7 +120,7 @@ class GossipService:
         if self._core is None:
             self._core = self._create_protocol(describe())
         try:
-            self._dispatch_event(TimerTick())
+            self._dispatch_event(events.TimerTick())
             await every(POLL_S, lambda: self._refresh_membership(describe()), timeout_s=10 * POLL_S, beat=beat)
         finally:
             await self._leave_and_close()
@@ -160,7 +134,7 @@ class GossipService:
         )
 
     async def _leave_and_close(self) -> None:
-        self._dispatch_event(LeaveRequested())
+        self._dispatch_event(events.LeaveRequested())
         if self._core is not None:
             self._incarnation = self._core.members[self._own.node].record.identity.incarnation + 1
         if self._timer is not None:
@@ -178,9 +152,9 @@ class GossipService:
 
     async def _refresh_membership(self, metadata: NodeMetadata) -> None:
         """Tell the others what is new here, leave those that were removed, and connect to a member that is missing."""
-        self._dispatch_event(MetadataChanged(metadata))
+        self._dispatch_event(events.MetadataChanged(metadata))
         for peer in [it for it in self._sockets if self._keys.known(it) is None]:
-            self._execute_effect(DisconnectPeer(peer))
+            self._execute_effect(events.DisconnectPeer(peer))
         missing = self._find_missing_members()
         if self._rng.random() < dial_probability(len(missing), self._source.state):
             node = self._rng.choice(missing)
@@ -205,7 +179,7 @@ class GossipService:
 
     # ---- events and effects ----
 
-    def _dispatch_event(self, event: GossipEvent) -> None:
+    def _dispatch_event(self, event: events.GossipEvent) -> None:
         """Pass an event to the protocol, do what it wants, and set the timer."""
         if self._core is None:
             return
@@ -217,26 +191,26 @@ class GossipService:
         if self._timer is not None:
             self._timer.cancel()
         due_s = max(0.0, self._core.due_at - seconds_since_boot())
-        self._timer = asyncio.get_running_loop().call_later(due_s, self._dispatch_event, TimerTick())
+        self._timer = asyncio.get_running_loop().call_later(due_s, self._dispatch_event, events.TimerTick())
 
-    def _execute_effect(self, effect: GossipEffect) -> None:
+    def _execute_effect(self, effect: events.GossipEffect) -> None:
         match effect:
-            case SendFrame(peer, frame):
+            case events.SendFrame(peer, frame):
                 if sockets := self._sockets.get(peer):
                     sockets[-1].send(frame)
-            case DialPeer(peer):
+            case events.DialPeer(peer):
                 self._spawn_task(self._dial_peer(peer, wanted=True))
-            case DisconnectPeer(peer):
+            case events.DisconnectPeer(peer):
                 for socket in self._sockets.pop(peer, ()):
                     socket.close()
-            case IsolationChanged(isolated):
+            case events.IsolationChanged(isolated):
                 logger.warning(
                     "this node %s",
                     "has lost contact with many members at once"
                     if isolated
                     else "is in contact with the other members again",
                 )
-            case SessionSuperseded(epoch):
+            case events.SessionSuperseded(epoch):
                 self._duplicate = Condition(
                     type=ConditionType.NODE_DUPLICATED,
                     message=f"another process is running as {self._own.node}, in session {epoch}",
@@ -245,11 +219,11 @@ class GossipService:
                     node=self._own.node,
                 )
                 logger.error("%s", self._duplicate.summary)
-            case FrameRejected(peer, reason):
+            case events.FrameRejected(peer, reason):
                 logger.debug("ignored a frame from %s: %s", peer, reason)
-            case MemberChanged(node, None):
+            case events.MemberChanged(node, None):
                 self._observed.pop(node, None)
-            case MemberChanged(node, status, record) if status is not None and node != self._own.node:
+            case events.MemberChanged(node, status, record) if status is not None and node != self._own.node:
                 self._observed[node] = build_observation(status, record)
 
     def _spawn_task(self, work: Coroutine[None, None, None]) -> None:
@@ -263,29 +237,34 @@ class GossipService:
         """Open a connection and serve it; `wanted`: by the protocol, which then expects an answer."""
         try:
             found = await self._open_socket(peer)
-        except (CallError, MemberSocketError) as error:
+        except (CallError, member_websocket.MemberSocketError) as error:
             logger.debug("cannot gossip with %s: %s", peer, error)
             if wanted:
-                self._dispatch_event(DialFailed(peer))
+                self._dispatch_event(events.DialFailed(peer))
             return
         await self._serve_socket(peer, found)
 
-    async def _open_socket(self, peer: str) -> MemberSocket:
-        own, known = EphemeralKey(), self._keys.known(peer)
+    async def _open_socket(self, peer: str) -> member_websocket.MemberSocket:
+        own, known = member_websocket.EphemeralKey(), self._keys.known(peer)
         if known is None:
             raise CallError(peer, "its key is not known")
         target = f"{ROUTE}?key={encode_base64url(own.public)}"
         socket = await self._calls.open_websocket(peer, target, timeout_s=DIAL_S, bytes_max=MESSAGE_BYTES_MAX)
-        return await client_handshake(socket, self._handshake_parties(self._own.node, peer), own, known.public)
+        return await member_websocket.client_handshake(
+            socket, self._handshake_parties(self._own.node, peer), own, known.public
+        )
 
-    async def accept_connection(self, peer: str, socket: WebSocket, theirs: bytes) -> None:
+    async def accept_connection(self, peer: str, socket: member_websocket.WebSocket, theirs: bytes) -> None:
         """Serve a connection that a member has opened, until it ends; ValueError if its key is none."""
         if self._core is not None:
             await self._serve_socket(
-                peer, await server_handshake(socket, self._handshake_parties(peer, self._own.node), self._key, theirs)
+                peer,
+                await member_websocket.server_handshake(
+                    socket, self._handshake_parties(peer, self._own.node), self._key, theirs
+                ),
             )
 
-    async def _serve_socket(self, peer: str, socket: MemberSocket) -> None:
+    async def _serve_socket(self, peer: str, socket: member_websocket.MemberSocket) -> None:
         if self._core is None:
             return
         sockets = self._sockets.setdefault(peer, [])
@@ -293,7 +272,7 @@ class GossipService:
         if len(sockets) > SOCKETS_PER_MEMBER_MAX:
             sockets[0].close()
         running = asyncio.ensure_future(socket.run(partial(self._on_frame, peer)))
-        self._dispatch_event(PeerConnected(peer))
+        self._dispatch_event(events.PeerConnected(peer))
         try:
             await running
         finally:
@@ -302,13 +281,13 @@ class GossipService:
                 sockets.remove(socket)
             if not sockets and self._sockets.get(peer) is sockets:
                 del self._sockets[peer]
-                self._dispatch_event(PeerDisconnected(peer))
+                self._dispatch_event(events.PeerDisconnected(peer))
 
     def _on_frame(self, peer: str, frame: bytes) -> None:
-        self._dispatch_event(FrameReceived(peer, frame))
+        self._dispatch_event(events.FrameReceived(peer, frame))
 
-    def _handshake_parties(self, caller: str, called: str) -> HandshakeParties:
-        return HandshakeParties(self._source.state.cluster_id, caller, called)
+    def _handshake_parties(self, caller: str, called: str) -> member_websocket.HandshakeParties:
+        return member_websocket.HandshakeParties(self._source.state.cluster_id, caller, called)
 
     # ---- signatures ----
 

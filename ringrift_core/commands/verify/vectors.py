@@ -17,23 +17,12 @@ from ringrift_core.commands.verify.input_files import find_input_files
 from ringrift_core.commands.verify.traces import TRACE_REASONS, MismatchError
 from ringrift_core.config.readers.text_decoding import decode_text
 from ringrift_core.errors import RulesError, StorageError
+from ringrift_core.game import state_vector
 from ringrift_core.game.actions import ActionKind, GameAction, SpecialAction
 from ringrift_core.game.board import Board
 from ringrift_core.game.notation import Position, format_ply, iter_legal_plies
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules import entry_points
-from ringrift_core.game.state_vector import (
-    END_REASONS,
-    PHASE_CODES,
-    PHASE_NAMES,
-    GameVariant,
-    StateVector,
-    cell_codes,
-    initial_state,
-    load_json_state,
-    rings_at,
-    seat_values,
-)
 
 STATUS_FILE = "ts-status.json"
 SKIPPED_STATUS = ("rejected", "chain-illegal")
@@ -193,8 +182,8 @@ def read_position(state: dict[str, Any], move: dict[str, Any]) -> Position:
     def text(key: str) -> str:
         return board.cell_text[parse_vector_cell(board, key)]
 
-    array = initial_state(board, GameVariant(players, board.line_length(players), swap=False))
-    phase = PHASE_CODES[PHASE_NAMES.index(state["currentPhase"])]
+    array = state_vector.initial_state(board, state_vector.GameVariant(players, board.line_length(players), swap=False))
+    phase = state_vector.PHASE_CODES[state_vector.PHASE_NAMES.index(state["currentPhase"])]
     document = {
         **counts,
         "s": {text(key): "".join(map(str, reversed(stack["rings"]))) for key, stack in source["stacks"].items()},
@@ -203,7 +192,7 @@ def read_position(state: dict[str, Any], move: dict[str, Any]) -> Position:
         "p": state["currentPlayer"],
         "f": phase,
     }
-    load_json_state(board, array, document, complete=False)
+    state_vector.load_json_state(board, array, document, complete=False)
     if phase in {"cp", "cc"}:
         array[at.ACTIVE] = parse_vector_cell(board, move["from"])
     if move["type"] == "eliminate_rings_from_stack":  # the state lacks what is due; the move implies it
@@ -231,7 +220,7 @@ def find_line_by_index(position: Position, state: dict[str, Any], index: int) ->
     return {"positions": [board.cell_text[cell] for cell in sorted(found)[index][-1]]}
 
 
-def shift_victory_counters(board: Board, array: StateVector, state: dict[str, Any], sign: int = 1) -> None:
+def shift_victory_counters(board: Board, array: state_vector.StateVector, state: dict[str, Any], sign: int = 1) -> None:
     """Shift the counters that decide victory, so that a threshold given in the state replaces the normal one.
 
     Territory is compared between seats as well, where an equal shift cancels out with two seats only.
@@ -345,7 +334,7 @@ def finish_turn(position: Position) -> None:
 
 
 def failed_assertions(
-    position: Position, before: StateVector, vector: dict[str, Any], moves: list[dict[str, Any]]
+    position: Position, before: state_vector.StateVector, vector: dict[str, Any], moves: list[dict[str, Any]]
 ) -> list[str]:
     """Describe the assertions that do not hold."""
     before, after = before.copy(), Position(position.board, position.state.copy())
@@ -361,21 +350,22 @@ def failed_assertions(
     ]
 
 
-def _assertion_values(position: Position, before: StateVector) -> dict[str, Any]:
+def _assertion_values(position: Position, before: state_vector.StateVector) -> dict[str, Any]:
     array, board = position.state, position.board
     over = bool(array[at.REASON])
     stacks, markers, collapsed = _count_cell_kinds(board, array)
     _, markers_before, collapsed_before = _count_cell_kinds(board, before)
     values: dict[str, Any] = {
         "currentPlayer": int(array[at.PLAYER]),
-        "currentPhase": "game_over" if over else PHASE_NAMES[array[at.PHASE]],
+        "currentPhase": "game_over" if over else state_vector.PHASE_NAMES[array[at.PHASE]],
         "gameStatus": "completed" if over else "active",
         "stackCount": stacks,
         "markerCount": markers,
         "collapsedCount": collapsed,
         "victoryWinner": int(array[at.WINNER]) or None,
-        "victoryReason": TRACE_REASONS.get(END_REASONS[array[at.REASON]]),
-        "extractionCount": sum(seat_values(array, at.ELIMINATED)) - sum(seat_values(before, at.ELIMINATED)),
+        "victoryReason": TRACE_REASONS.get(state_vector.END_REASONS[array[at.REASON]]),
+        "extractionCount": sum(state_vector.seat_values(array, at.ELIMINATED))
+        - sum(state_vector.seat_values(before, at.ELIMINATED)),
         "noLineCollapse": collapsed == collapsed_before,
         "markersCreated": markers - markers_before,
     }
@@ -384,14 +374,14 @@ def _assertion_values(position: Position, before: StateVector) -> dict[str, Any]
         (at.ELIMINATED, "EliminatedRings"),
         (at.TERRITORY, "TerritorySpaces"),
     ):
-        for seat, value in enumerate(seat_values(array, block), 1):
+        for seat, value in enumerate(state_vector.seat_values(array, block), 1):
             values[f"player{seat}{name}"] = value
     return values
 
 
-def _count_cell_kinds(board: Board, array: StateVector) -> tuple[int, int, int]:
+def _count_cell_kinds(board: Board, array: state_vector.StateVector) -> tuple[int, int, int]:
     """Stacks, markers and collapsed cells."""
-    kinds = cell_codes(board, array)
+    kinds = state_vector.cell_codes(board, array)
     return (
         sum(at.STACK < code <= at.STACK_LAST for code in kinds),
         sum(at.EMPTY < code <= at.MARKER_LAST for code in kinds),
@@ -402,11 +392,11 @@ def _count_cell_kinds(board: Board, array: StateVector) -> tuple[int, int, int]:
 def _capture_chain_values(position: Position, moves: list[dict[str, Any]]) -> dict[str, Any]:
     """Computed values for the assertions about a capture chain."""
     board, array = position.board, position.state
-    rings = rings_at(board, array, parse_vector_cell(board, moves[-1]["to"]))
+    rings = state_vector.rings_at(board, array, parse_vector_cell(board, moves[-1]["to"]))
     targets = {parse_vector_cell(board, move["captureTarget"]) for move in moves}
     return {
         "totalCapturesInChain": len(moves),
         "finalStackHeight": len(rings),
         "finalStackController": int(rings[-1]) if rings else None,
-        "targetStacksRemaining": sum(rings_at(board, array, cell) != "" for cell in targets),
+        "targetStacksRemaining": sum(state_vector.rings_at(board, array, cell) != "" for cell in targets),
     }

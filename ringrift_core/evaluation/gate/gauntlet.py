@@ -13,20 +13,7 @@ from pathlib import Path
 
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.confidence_intervals import block_interval
-from ringrift_core.evaluation.gate.gauntlet_result import (
-    GauntletResult,
-    MatchupResult,
-    SearchParameters,
-    overall_verdict,
-    write_gauntlet,
-)
-from ringrift_core.evaluation.gate.split_matchup import (
-    NO_HELPERS,
-    ChunkRange,
-    HelperHooks,
-    HelperTimeout,
-    MatchupRunner,
-)
+from ringrift_core.evaluation.gate import gauntlet_result, split_matchup
 from ringrift_core.evaluation.gate.sprt import Sprt, SprtOutcome
 from ringrift_core.evaluation.gate.thresholds import (
     BETA,
@@ -137,7 +124,7 @@ class GameGauntlet:
         settings: GauntletSettings,
         folder: Path,
         watch: SeriesHooks = NO_HOOKS,
-        helpers: HelperHooks = NO_HELPERS,
+        helpers: split_matchup.HelperHooks = split_matchup.NO_HELPERS,
     ) -> None:
         """RulesError if the book has too few openings for the maximum number of games."""
         self._key = key
@@ -145,7 +132,7 @@ class GameGauntlet:
         self._folder = folder
         self._hooks = watch
         self._helpers = helpers
-        self._timeout = HelperTimeout()
+        self._timeout = split_matchup.HelperTimeout()
         self._book = OpeningBook.of(key, settings.book)
         self._alpha = candidate_alpha(settings.candidate_number)
         self._rules = matchup_rules(key.players, settings.thresholds)
@@ -157,35 +144,37 @@ class GameGauntlet:
         opponents: Sequence[GauntletOpponent],
         now: datetime,
         progress: Callable[[MatchupProgress], None] = lambda _: None,
-    ) -> GauntletResult:
+    ) -> gauntlet_result.GauntletResult:
         """Play the opponents, cheap ones first, until a row is not passed; `now` is stored as `created_at`."""
         check_opponents(candidate, opponents)
         make_writable_folder(self._folder)
-        matchups: list[MatchupResult] = []
+        matchups: list[gauntlet_result.MatchupResult] = []
         for number, opponent in enumerate(sort_opponents(opponents)):
             matchups.append(self._play_matchup(number, candidate, opponent, now, progress))
             if not matchups[-1].passes:
                 break
         search = asdict(GumbelSettings())
         agents = [candidate.identity, *(matchup.agent for matchup in matchups)]
-        return GauntletResult(
+        return gauntlet_result.GauntletResult(
             form="ringrift.gauntlet/1" if fits_v1_format(agents) else "ringrift.gauntlet/2",
             config_key=str(self._key),
             candidate=candidate.identity,
             candidate_number=self._settings.candidate_number,
-            search=SearchParameters(**{name: search[name] for name in ("considered", "visit_weight", "value_weight")}),
+            search=gauntlet_result.SearchParameters(
+                **{name: search[name] for name in ("considered", "visit_weight", "value_weight")}
+            ),
             book=self._book.record,
             seed=self._settings.seed,
             games_min=self._settings.games_min,
             rows=tuple(matchups),
-            verdict=overall_verdict(tuple(matchups)),
+            verdict=gauntlet_result.overall_verdict(tuple(matchups)),
             reason=explain_verdict(matchups),
             created_at=now,
         )
 
-    def save_result(self, result: GauntletResult) -> Path:
+    def save_result(self, result: gauntlet_result.GauntletResult) -> Path:
         """Write a result next to its matches; return its path."""
-        return write_gauntlet(self._folder, result)
+        return gauntlet_result.write_gauntlet(self._folder, result)
 
     def _play_matchup(
         self,
@@ -194,13 +183,15 @@ class GameGauntlet:
         opponent: GauntletOpponent,
         now: datetime,
         progress: Callable[[MatchupProgress], None],
-    ) -> MatchupResult:
+    ) -> gauntlet_result.MatchupResult:
         """Play one row and store its match."""
         rule = self._rules[opponent.role]
         test = Sprt(rule.h0, rule.h1, self._alpha, BETA)
         series = self.series(number, candidate, opponent)
         chunks = self.chunks(opponent.role)
-        player = MatchupRunner(number, series, join_chunks(chunks, series.chunks_at_once), self._helpers, self._timeout)
+        player = split_matchup.MatchupRunner(
+            number, series, join_chunks(chunks, series.chunks_at_once), self._helpers, self._timeout
+        )
         coming = chain.from_iterable(player)
         games: list[MatchGame] = []
         result = series.result(games)
@@ -228,11 +219,11 @@ class GameGauntlet:
         """Gives each row its own openings and random generators."""
         return [self._settings.seed, number]
 
-    def chunks(self, role: OpponentRole) -> tuple[ChunkRange, ...]:
+    def chunks(self, role: OpponentRole) -> tuple[split_matchup.ChunkRange, ...]:
         """The chunks of a row; one ends exactly at the minimum number of blocks, where the test may first decide."""
         least, most = self._settings.blocks(self._rules[role], self._key.players)
         size = max(1, CHUNK_GAMES // self._key.players)
-        found: list[ChunkRange] = []
+        found: list[split_matchup.ChunkRange] = []
         first = 0
         while first < most:
             last = min(first + size, least if first < least else most)
@@ -253,7 +244,7 @@ class GameGauntlet:
         )
 
 
-def join_chunks(chunks: Sequence[ChunkRange], at_once_max: int) -> tuple[ChunkRange, ...]:
+def join_chunks(chunks: Sequence[split_matchup.ChunkRange], at_once_max: int) -> tuple[split_matchup.ChunkRange, ...]:
     """Join consecutive chunks into longer ones: two at first, then as many as came before, up to `at_once_max`.
 
     Games after the chunk at which the test decides are discarded; this keeps them to at most half of all.
@@ -282,11 +273,11 @@ def check_opponents(candidate: Agent, opponents: Sequence[GauntletOpponent]) -> 
 
 def build_matchup_result(
     rule: MatchupRule, agent: MatchAgent, test: Sprt, blocks: Sequence[int], match: str
-) -> MatchupResult:
+) -> gauntlet_result.MatchupResult:
     """The result of a finished row; blocks[k]: number of openings with k of P games won by the candidate, [P + 1]."""
     games, wins = sum(blocks) * (len(blocks) - 1), sum(won * count for won, count in enumerate(blocks))
     low, high = block_interval(blocks)
-    return MatchupResult(
+    return gauntlet_result.MatchupResult(
         opponent=rule.opponent,
         agent=agent,
         games=games,
@@ -307,7 +298,7 @@ def build_matchup_result(
     )
 
 
-def explain_verdict(matchups: Sequence[MatchupResult]) -> str:
+def explain_verdict(matchups: Sequence[gauntlet_result.MatchupResult]) -> str:
     """Explain the verdict in words."""
     matchup = matchups[-1]
     if matchup.passes:

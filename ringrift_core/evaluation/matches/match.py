@@ -13,13 +13,7 @@ import numpy as np
 
 from ringrift_core.errors import InvalidArgumentError, RulesError
 from ringrift_core.evaluation.confidence_intervals import block_interval
-from ringrift_core.evaluation.matches.stored_match import (
-    MatchAgent,
-    StoredGame,
-    StoredMatch,
-    block_counts,
-    fits_v1_format,
-)
+from ringrift_core.evaluation.matches import stored_match
 from ringrift_core.evaluation.openings import Opening, OpeningBook, play_openings
 from ringrift_core.game import GameBatch
 from ringrift_core.game.batch import IntArray
@@ -75,7 +69,7 @@ class MatchResult:
 
     def blocks(self, player: int = 0) -> list[int]:
         """Number of blocks in which the player won 0, 1, .. P of the P games, [P + 1]."""
-        return block_counts([game.winner for game in self.games], len(self.names), player)
+        return stored_match.block_counts([game.winner for game in self.games], len(self.names), player)
 
     def share(self, player: int) -> tuple[float, float, float]:
         """Share of games won by a player, and the low and high end of its 95 % interval, computed over blocks."""
@@ -112,23 +106,23 @@ def play_match(
 
 def to_stored_match(
     result: MatchResult,
-    agents: Sequence[MatchAgent],
+    agents: Sequence[stored_match.MatchAgent],
     *,
     book: OpeningBook | None,
     seed: int,
     purpose: str,
     now: datetime,
-) -> StoredMatch:
+) -> stored_match.StoredMatch:
     """Convert a result into the record that is written to disk; `agents` has one entry per player."""
-    return StoredMatch(
-        form="ringrift.match/1" if fits_v1_format(agents) else "ringrift.match/2",
+    return stored_match.StoredMatch(
+        form="ringrift.match/1" if stored_match.fits_v1_format(agents) else "ringrift.match/2",
         config_key=result.key,
         agents=tuple(agents),
         book=book.record if book else None,
         seed=seed,
         purpose=purpose,
         created_at=now,
-        games=tuple(StoredGame(**asdict(game)) for game in result.games),
+        games=tuple(stored_match.StoredGame(**asdict(game)) for game in result.games),
     )
 
 

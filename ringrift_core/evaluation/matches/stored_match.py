@@ -13,16 +13,7 @@ from typing import Annotated, Literal, Self
 from pydantic import Field, model_validator
 
 from ringrift_core.errors import StorageError
-from ringrift_core.evaluation.result_file import (
-    STEM_DIGITS,
-    Digest,
-    FrozenModel,
-    Label,
-    ResultFile,
-    SearchVersion,
-    read_record,
-    write_record,
-)
+from ringrift_core.evaluation import result_file
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.storage import exists, make_folder, read_bounded, write_atomic
 
@@ -32,7 +23,7 @@ UNRATED_FORMAT = (
 )
 UNRATED_BYTES_MAX = 1 << 24
 MATCH_BYTES_MAX = 1 << 28
-STEM = re.compile(f"[0-9a-f]{{{STEM_DIGITS}}}")  # how matches are named
+STEM = re.compile(f"[0-9a-f]{{{result_file.STEM_DIGITS}}}")  # how matches are named
 SearchOption = Annotated[str, Field(pattern="^[a-z_]{1,40}=[0-9.e+-]{1,30}$")]
 
 
@@ -52,15 +43,15 @@ def write_unrated(folder: Path, unrated: Mapping[str, str]) -> None:
     write_atomic(folder / UNRATED_FILE, f"# {UNRATED_FORMAT}\n{entries}".encode())
 
 
-class MatchAgent(FrozenModel):
+class MatchAgent(result_file.FrozenModel):
     """An agent that played. Its digest, simulations and search identify it; the other fields are labels."""
 
-    name: Label
-    sha256: Digest  # of the net's file; for players without a net, a digest that stands for what they do
+    name: result_file.Label
+    sha256: result_file.Digest  # of the net's file; for players without a net, a digest that stands for what they do
     sims: Annotated[int, Field(ge=0, le=100_000)] | None  # 0: the policy alone; None: plays without a search
     version: int | None = None  # of a net
     evaluations: Annotated[int, Field(ge=0)] | None = None  # positions judged by nets in selfplay until it was made
-    search: SearchVersion = 1  # also 1 without a search
+    search: result_file.SearchVersion = 1  # also 1 without a search
     options: Annotated[tuple[SearchOption, ...], Field(max_length=32, exclude_if=lambda options: not options)] = ()
 
     @property
@@ -68,7 +59,7 @@ class MatchAgent(FrozenModel):
         """Id of the agent in ratings: the first digits of its digest, its simulations, and its search."""
         version = [] if self.search == 1 else [f"search={self.search}"]
         sims = "-" if self.sims is None else str(self.sims)
-        return ":".join([self.sha256[:STEM_DIGITS], sims, *version, *self.options])
+        return ":".join([self.sha256[: result_file.STEM_DIGITS], sims, *version, *self.options])
 
     def uses_default_search(self, search: int) -> bool:
         """Whether any search that it makes has this version, with default settings."""
@@ -80,33 +71,33 @@ def fits_v1_format(agents: Iterable[MatchAgent]) -> bool:
     return all(agent.uses_default_search(1) for agent in agents)
 
 
-class StoredGame(FrozenModel):
+class StoredGame(result_file.FrozenModel):
     """One game; its decisions, forced ones included, replay it from the starting position."""
 
     opening: Annotated[int, Field(ge=0)]  # number of the opening in the book, or of the block without a book
     rotation: Annotated[int, Field(ge=0, le=3)]  # agent i + 1 of the game is player (i + rotation) % players
     winner: Annotated[int, Field(ge=0, le=3)]  # index of the player
     ranks: tuple[Annotated[int, Field(ge=1, le=4)], ...]  # competition rank of each player
-    reason: Label
+    reason: result_file.Label
     plies: Annotated[int, Field(ge=1)]
     decisions: tuple[Annotated[int, Field(ge=0, lt=1 << 16)], ...]
 
 
-class BookRef(FrozenModel):
+class BookRef(result_file.FrozenModel):
     """The opening book to which the opening numbers of the games refer."""
 
-    name: Label
-    sha256: Digest
+    name: result_file.Label
+    sha256: result_file.Digest
 
 
-class StoredMatch(ResultFile):
+class StoredMatch(result_file.ResultFile):
     """A match of at least one block; all blocks are complete."""
 
     form: Literal["ringrift.match/1", "ringrift.match/2"] = "ringrift.match/1"
     agents: tuple[MatchAgent, ...]  # by player
     book: BookRef | None  # None: random openings
     seed: Annotated[int, Field(ge=0, lt=1 << 63)]
-    purpose: Label  # such as "gauntlet" or "canary"
+    purpose: result_file.Label  # such as "gauntlet" or "canary"
     created_at: datetime
     games: Annotated[tuple[StoredGame, ...], Field(min_length=1)]  # block by block, rotation by rotation
 
@@ -148,12 +139,12 @@ def block_counts(winners: Sequence[int], players: int, player: int) -> list[int]
 
 def write_match(folder: Path, match: StoredMatch) -> Path:
     """Write a match, complete or not at all; return its path."""
-    return write_record(folder, match)
+    return result_file.write_record(folder, match)
 
 
 def read_match(path: Path) -> StoredMatch:
     """Read a match; StorageError if it is damaged, was played by other rules, or is not a match."""
-    return read_record(path, StoredMatch, "match", MATCH_BYTES_MAX)
+    return result_file.read_record(path, StoredMatch, "match", MATCH_BYTES_MAX)
 
 
 def list_rated_files(folder: Path) -> list[Path]:

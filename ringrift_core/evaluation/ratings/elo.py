@@ -18,13 +18,7 @@ from scipy.sparse.csgraph import connected_components
 from ringrift_core.errors import InvalidArgumentError, PreconditionError
 from ringrift_core.evaluation.confidence_intervals import Z
 from ringrift_core.evaluation.elo_conversion import ELO_PER_UNIT
-from ringrift_core.evaluation.ratings.plackett_luce import (
-    FittedStrengths,
-    FloatArray,
-    IndexArray,
-    Rankings,
-    fit_strengths,
-)
+from ringrift_core.evaluation.ratings import plackett_luce
 from ringrift_core.evaluation.ratings.tally import GameTally
 from ringrift_core.evaluation.result_file import STEM_DIGITS
 from ringrift_core.players.names import HEURISTIC_V1_DIGEST
@@ -67,7 +61,7 @@ class Ratings:
     tally: GameTally
     agents: tuple[str, ...]  # ids, ascending
     links: tuple[AnchorConnectivity, ...]  # by agent
-    strengths: FittedStrengths
+    strengths: plackett_luce.FittedStrengths
 
     @property
     def is_anchored(self) -> bool:
@@ -103,13 +97,13 @@ class Ratings:
             found.append((ELO_PER_UNIT * float(self.strengths.seats[seat]), self._standard_error(contrast)))
         return found
 
-    def _anchor_weights(self) -> FloatArray:
+    def _anchor_weights(self) -> plackett_luce.FloatArray:
         """Weights of the agents in the mean that has 1200 Elo: only the anchor or, without it, all agents equally."""
         if not self.is_anchored:
             return np.full(len(self.agents), 1 / len(self.agents))
         return np.array([float(agent == ANCHOR) for agent in self.agents])
 
-    def _elo_relative_to(self, number: int, weights: FloatArray) -> tuple[float, float]:
+    def _elo_relative_to(self, number: int, weights: plackett_luce.FloatArray) -> tuple[float, float]:
         contrast = np.zeros(len(self.strengths.covariance))
         contrast[: len(self.agents)] = -weights
         contrast[number] += 1
@@ -117,7 +111,7 @@ class Ratings:
             contrast
         )
 
-    def _standard_error(self, contrast: FloatArray) -> float:
+    def _standard_error(self, contrast: plackett_luce.FloatArray) -> float:
         return ELO_PER_UNIT * sqrt(max(0.0, float(contrast @ self.strengths.covariance @ contrast)))
 
 
@@ -127,13 +121,13 @@ def fit_ratings(tally: GameTally, virtual_draws: float = VIRTUAL_DRAWS) -> Ratin
         raise PreconditionError(f"no games of {tally.key} to rate")
     agents = tuple(sorted({agent for finish in tally.finishes for agent in finish.agents}))
     rankings = build_rankings(tally, agents)
-    strengths = fit_strengths(rankings, len(agents), virtual_draws * PRECISION_OF_A_DRAW)
+    strengths = plackett_luce.fit_strengths(rankings, len(agents), virtual_draws * PRECISION_OF_A_DRAW)
     played = tally.games_by_agent()
     centre = ANCHOR if ANCHOR in agents else max(agents, key=lambda agent: played[agent])
     return Ratings(tally, agents, _anchor_connectivity(rankings, len(agents), agents.index(centre)), strengths)
 
 
-def build_rankings(tally: GameTally, agents: tuple[str, ...]) -> Rankings:
+def build_rankings(tally: GameTally, agents: tuple[str, ...]) -> plackett_luce.Rankings:
     """Convert finishes to orders without ties; a tie counts in equal parts for each order that it allows."""
     number = {agent: index for index, agent in enumerate(agents)}
     games: dict[tuple[tuple[int, ...], tuple[int, ...]], float] = {}
@@ -146,7 +140,7 @@ def build_rankings(tally: GameTally, agents: tuple[str, ...]) -> Rankings:
     rows = np.array(list(games), np.int64)  # [orders, 2, players]
     weights = np.array(list(games.values()))
     sorted_rows = np.lexsort(rows.reshape(len(rows), -1).T[::-1])  # the order of the games must not change rounding
-    return Rankings(rows[sorted_rows, 0], rows[sorted_rows, 1], weights[sorted_rows])
+    return plackett_luce.Rankings(rows[sorted_rows, 0], rows[sorted_rows, 1], weights[sorted_rows])
 
 
 @lru_cache(maxsize=128)  # four seats have 26 ways to share places below the first
@@ -159,7 +153,7 @@ def _tie_orderings(places: tuple[int, ...]) -> list[tuple[int, ...]]:
     ]
 
 
-def _anchor_connectivity(rankings: Rankings, agents: int, centre: int) -> tuple[AnchorConnectivity, ...]:
+def _anchor_connectivity(rankings: plackett_luce.Rankings, agents: int, centre: int) -> tuple[AnchorConnectivity, ...]:
     """Link of each agent to `centre`; without a prior only agents connected by wins both ways get finite ratings.
 
     This condition is due to Ford (1957).
@@ -178,7 +172,9 @@ def _anchor_connectivity(rankings: Rankings, agents: int, centre: int) -> tuple[
     )
 
 
-def _winner_loser_pairs(rankings: Rankings, agents: int) -> tuple[IndexArray, IndexArray]:
+def _winner_loser_pairs(
+    rankings: plackett_luce.Rankings, agents: int
+) -> tuple[plackett_luce.IndexArray, plackett_luce.IndexArray]:
     """Distinct pairs of agents, as two arrays: the first finished ahead of the second at least once."""
     first, second = np.triu_indices(rankings.agents.shape[1], 1)
     pairs = np.unique(rankings.agents[:, first].ravel() * agents + rankings.agents[:, second].ravel())

@@ -12,20 +12,7 @@ from torch import Tensor
 from ringrift_core.game.actions import ActionKind
 from ringrift_core.game.board import Board
 from ringrift_core.game.rules import jit
-from ringrift_core.nn.backends.kernel_weights import (
-    Array,
-    PackedMatrices,
-    allocate_scratch,
-    cell_embedding_table,
-    list_neighbour_taps,
-    pack_int8_trunk,
-    pack_neighbour_taps,
-    pack_residual_blocks,
-    pack_trunk,
-    pad_channels,
-    padded_channels,
-    trim_channels,
-)
+from ringrift_core.nn.backends import kernel_weights
 from ringrift_core.nn.kernels import forward, layers
 from ringrift_core.nn.kernels.float_matmul import LANES, OUTPUTS
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs, PolicyHead
@@ -40,16 +27,21 @@ class CpuNet:
         """With `int8` the convolutions compute with rounded numbers (kernels/int8_trunk.py)."""
         self.batch_min = 1 if int8 else FP32_BATCH_MIN  # positions of a call; PyTorch is faster for fewer
         self._net = net  # for the few numbers that a position has besides its cells
-        board, matrices = Board.of(net.key.board_type), PackedMatrices()
-        blocks, biases = pack_residual_blocks(net, matrices)
+        board, matrices = Board.of(net.key.board_type), kernel_weights.PackedMatrices()
+        blocks, biases = kernel_weights.pack_residual_blocks(net, matrices)
         self._policy = pack_policy_head(net, board, matrices)
         weights = torch.cat(matrices.parts)
-        pairs = list_neighbour_taps(board)
-        self._trunk = pack_trunk(
-            net, cell_embedding_table(net), weights, blocks, biases, pack_neighbour_taps(pairs, net)
+        pairs = kernel_weights.list_neighbour_taps(board)
+        self._trunk = kernel_weights.pack_trunk(
+            net,
+            kernel_weights.cell_embedding_table(net),
+            weights,
+            blocks,
+            biases,
+            kernel_weights.pack_neighbour_taps(pairs, net),
         )
-        self._quantized = pack_int8_trunk(net, pairs, used=int8)
-        self._scratch = allocate_scratch(net, len(self._policy.planes_bias))
+        self._quantized = kernel_weights.pack_int8_trunk(net, pairs, used=int8)
+        self._scratch = kernel_weights.allocate_scratch(net, len(self._policy.planes_bias))
 
     def __call__(self, inputs: NetInputs) -> NetOutputs:
         """Evaluate positions, without score and ownership."""
@@ -58,10 +50,10 @@ class CpuNet:
         offsets = np.zeros(count + 1, np.int64)
         np.cumsum(inputs.counts.numpy(), out=offsets[1:])
         logits = np.zeros(len(inputs.ids), np.float32)
-        pooled = np.zeros((count, 2 * padded_channels(net)), np.float32)
+        pooled = np.zeros((count, 2 * kernel_weights.padded_channels(net)), np.float32)
         arrays = (
             inputs.cells.flatten(1).numpy(),
-            pad_channels(net, net.stem.globals(vector), 1).numpy(),
+            kernel_weights.pad_channels(net, net.stem.globals(vector), 1).numpy(),
             offsets,
             *(it.numpy() for it in (inputs.ids, inputs.member_of, inputs.member_cell)),
             logits,
@@ -70,11 +62,11 @@ class CpuNet:
         forward.run_forward_pass(
             self._trunk, self._quantized, self._policy, self._scratch, *map(jit.as_kernel_arg, arrays)
         )
-        win = net.win(net.summary(trim_channels(net, torch.from_numpy(pooled)), vector))
+        win = net.win(net.summary(kernel_weights.trim_channels(net, torch.from_numpy(pooled)), vector))
         return NetOutputs(torch.from_numpy(logits), win, None, None)
 
 
-def pack_policy_head(net: Net, board: Board, matrices: PackedMatrices) -> layers.PolicyArrays:
+def pack_policy_head(net: Net, board: Board, matrices: kernel_weights.PackedMatrices) -> layers.PolicyArrays:
     """The arrays of a policy head; its matrices go to `matrices`."""
     policy = net.policy
     arrays = {
@@ -84,19 +76,19 @@ def pack_policy_head(net: Net, board: Board, matrices: PackedMatrices) -> layers
         "ids": build_logit_index(policy, board),
     }
     return layers.PolicyArrays(
-        planes=matrices.add(pad_channels(net, policy.out.weight, 1)),
-        special=matrices.add(pad_channels(net, policy.special.weight, 1)),
+        planes=matrices.add(kernel_weights.pad_channels(net, policy.out.weight, 1)),
+        special=matrices.add(kernel_weights.pad_channels(net, policy.special.weight, 1)),
         **{name: jit.as_kernel_arg(array) for name, array in arrays.items()},
     )
 
 
-def broadcast_bias_to_lanes(bias: Tensor) -> Array:
+def broadcast_bias_to_lanes(bias: Tensor) -> kernel_weights.Array:
     """A bias as [output][lane], with as many outputs as the matrix has in `PackedMatrices`."""
-    array: Array = F.pad(bias, (0, -len(bias) % OUTPUTS)).repeat_interleave(LANES).numpy()
+    array: kernel_weights.Array = F.pad(bias, (0, -len(bias) % OUTPUTS)).repeat_interleave(LANES).numpy()
     return array
 
 
-def build_logit_index(policy: PolicyHead, board: Board) -> Array:
+def build_logit_index(policy: PolicyHead, board: Board) -> kernel_weights.Array:
     """`ids` of a policy head."""
     first = board.actions.first
     found = np.full((board.actions.size, 4), layers.NONE, np.int32)

@@ -23,27 +23,7 @@ import torch
 
 from ringrift_core.errors import StorageError
 from ringrift_core.game.config_key import ConfigKey
-from ringrift_core.nn.formats.checkpoint_metadata import (
-    FIELDS,
-    FORMATS,
-    CheckpointMetadata,
-    NetDescription,
-    add_zip_comment,
-    description_to_dict,
-    find_format_version,
-    parse_description,
-    parse_zip_comment,
-    read_zip_comment,
-)
-from ringrift_core.nn.formats.file_detection import (
-    DAMAGE_SIGNATURES,
-    EXPORT_FORMATS,
-    WRAPPER_PREFIXES,
-    ZIP_MAGIC,
-    identify_file_type,
-    identify_zip_type,
-    parse_safetensors_header,
-)
+from ringrift_core.nn.formats import checkpoint_metadata, file_detection
 from ringrift_core.nn.net import Net
 from ringrift_core.nn.net_size import WEIGHT_BYTES, count_parameters
 from ringrift_core.original_service_data import (
@@ -66,7 +46,7 @@ class Checkpoint:
     """A net with its metadata, as read from a file."""
 
     net: Net
-    head: CheckpointMetadata
+    head: checkpoint_metadata.CheckpointMetadata
     sha256: str  # of the file
     is_standard: bool = True  # False: the file must be converted before other nodes get it
 
@@ -87,7 +67,7 @@ CORRUPTION_ERRORS = (
 )
 
 
-def save_checkpoint(path: Path, net: Net, head: CheckpointMetadata) -> str:
+def save_checkpoint(path: Path, net: Net, head: checkpoint_metadata.CheckpointMetadata) -> str:
     """Write a checkpoint, completely or not at all, and return its SHA-256.
 
     StorageError when `load_checkpoint` would reject the file or it cannot be written.
@@ -99,15 +79,17 @@ def save_checkpoint(path: Path, net: Net, head: CheckpointMetadata) -> str:
     return hashlib.sha256(content).hexdigest()
 
 
-def encode_checkpoint(path: Path, net: Net, head: CheckpointMetadata) -> bytes:
+def encode_checkpoint(path: Path, net: Net, head: checkpoint_metadata.CheckpointMetadata) -> bytes:
     """The content that `save_checkpoint` writes; errors name `path`."""
     content = io.BytesIO()
-    stored = description_to_dict(NetDescription(net.key, net.arch.name, head, net.arch.version))
-    parse_description(path, stored)
+    stored = checkpoint_metadata.description_to_dict(
+        checkpoint_metadata.NetDescription(net.key, net.arch.name, head, net.arch.version)
+    )
+    checkpoint_metadata.parse_description(path, stored)
     _check_weights_finite(path, net)
     weights = {name: tensor.detach().float().cpu() for name, tensor in net.state_dict().items()}
     torch.save({**stored, "state_dict": weights}, content)
-    return add_zip_comment(content.getvalue(), stored)
+    return checkpoint_metadata.add_zip_comment(content.getvalue(), stored)
 
 
 def load_checkpoint(path: Path, key: ConfigKey | None = None) -> Checkpoint:
@@ -127,13 +109,13 @@ def parse_checkpoint(path: Path, content: bytes, key: ConfigKey | None = None) -
     if is_original_checkpoint(content):
         raise StorageError(describe_original_data(path, CHECKPOINT))
     with _as_memory_errors(path):
-        header = parse_safetensors_header(content)
+        header = file_detection.parse_safetensors_header(content)
         stored = (
-            parse_torch_file(path, content, *FORMATS.values())
+            parse_torch_file(path, content, *checkpoint_metadata.FORMATS.values())
             if header is None
             else _parse_safetensors(path, content, *header)
         )
-        description = parse_description(path, stored, key)
+        description = checkpoint_metadata.parse_description(path, stored, key)
         if header is None:
             _check_zip_comment(path, stored, content)
         _check_weight_types(path, stored)
@@ -178,19 +160,21 @@ def _as_memory_errors(path: Path) -> Iterator[None]:
 
 
 def _check_zip_archive(path: Path, content: bytes, name: str) -> None:
-    kind, damage = identify_file_type(content), None
+    kind, damage = file_detection.identify_file_type(content), None
     if kind is None:
         try:
             with zipfile.ZipFile(io.BytesIO(content)) as container:
-                kind = identify_zip_type(container.namelist())
+                kind = file_detection.identify_zip_type(container.namelist())
                 is_compressed = any(part.compress_type != zipfile.ZIP_STORED for part in container.infolist())
                 damage = "it is compressed" if is_compressed else container.testzip()
         except (zipfile.BadZipFile, zlib.error, NotImplementedError, *CORRUPTION_ERRORS) as error:
-            is_truncated = content.startswith(ZIP_MAGIC) and read_zip_comment(content) is None
+            is_truncated = (
+                content.startswith(file_detection.ZIP_MAGIC) and checkpoint_metadata.read_zip_comment(content) is None
+            )
             damage = (
                 "it is truncated; copy or download it again" if is_truncated else str(error) or type(error).__name__
             )
-    if kind in DAMAGE_SIGNATURES.values():
+    if kind in file_detection.DAMAGE_SIGNATURES.values():
         damage = f"it is {kind}"
     elif kind is not None:
         raise StorageError(f"{path}: not a file in the format {name}: it is {kind}")
@@ -218,7 +202,9 @@ def _parse_safetensors(path: Path, content: bytes, header: dict[str, Any], offse
     """The fields of a checkpoint from a safetensors file, whose library nodes do not install."""
     metadata = header.pop("__metadata__", None)
     if not isinstance(metadata, dict) or not (
-        version := find_format_version(EXPORT_FORMATS, metadata.get("ringrift_format"))
+        version := checkpoint_metadata.find_format_version(
+            file_detection.EXPORT_FORMATS, metadata.get("ringrift_format")
+        )
     ):
         raise StorageError(f"{path}: this safetensors file lacks the metadata that `ringrift net export` writes")
     data, weights = np.frombuffer(content, np.uint8, offset=offset).copy(), {}
@@ -228,18 +214,20 @@ def _parse_safetensors(path: Path, content: bytes, header: dict[str, Any], offse
                 raise StorageError(f"{path}: its weights are invalid: {name[:80]!r} is not a float32 tensor")
             begin, end = entry["data_offsets"]
             weights[name] = torch.from_numpy(data[begin:end].view("<f4").reshape(entry["shape"]))
-        head = CheckpointMetadata(int(metadata["version"]), UNKNOWN_TIME, parent=metadata["sha256"])
+        head = checkpoint_metadata.CheckpointMetadata(int(metadata["version"]), UNKNOWN_TIME, parent=metadata["sha256"])
     except CORRUPTION_ERRORS:
         raise StorageError(f"{path}: this safetensors file is truncated or damaged; copy or export it again") from None
-    return {**metadata, **asdict(head), "format": FORMATS[version], "state_dict": weights}
+    return {**metadata, **asdict(head), "format": checkpoint_metadata.FORMATS[version], "state_dict": weights}
 
 
 def _check_zip_comment(path: Path, stored: dict[str, Any], content: bytes) -> None:
     """Once a node has read the file whole, others believe its comment."""
-    if read_zip_comment(content) is None:
+    if checkpoint_metadata.read_zip_comment(content) is None:
         raise StorageError(f"{path}: damaged: the end of the ZIP archive is missing")
-    comment = parse_zip_comment(content)
-    if comment is not None and comment != json.loads(json.dumps({name: stored[name] for name in FIELDS})):
+    comment = checkpoint_metadata.parse_zip_comment(content)
+    if comment is not None and comment != json.loads(
+        json.dumps({name: stored[name] for name in checkpoint_metadata.FIELDS})
+    ):
         raise StorageError(f"{path}: damaged: its ZIP comment describes a different net")
 
 
@@ -263,7 +251,8 @@ def _check_weight_types(path: Path, stored: dict[str, Any]) -> None:
 def _load_weights(path: Path, net: Net, saved: dict[str, torch.Tensor]) -> None:
     """Copy weights into a net; StorageError names those that do not fit."""
     weights = {
-        ".".join(part for part in name.split(".") if part not in WRAPPER_PREFIXES): saved[name] for name in saved
+        ".".join(part for part in name.split(".") if part not in file_detection.WRAPPER_PREFIXES): saved[name]
+        for name in saved
     }
     expected = net.state_dict()
     faults = {

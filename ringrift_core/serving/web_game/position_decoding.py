@@ -8,18 +8,10 @@ from collections import Counter
 from typing import Any
 
 from ringrift_core.errors import InvalidArgumentError, RulesError
+from ringrift_core.game import state_vector
 from ringrift_core.game.board import Board
 from ringrift_core.game.notation import Position
 from ringrift_core.game.rules import array_layout as at
-from ringrift_core.game.state_vector import (
-    PHASE_CODES,
-    PHASE_NAMES,
-    GameVariant,
-    StateVector,
-    initial_state,
-    load_json_state,
-    seat_values,
-)
 from ringrift_core.serving.web_game.messages import GameState, PastMove, Point, RulesOptions
 
 HEX_LINE_LENGTH = 4  # the game detects no shorter line on hex boards, whatever the number of players
@@ -33,14 +25,14 @@ def build_position(state: GameState) -> Position:
     options = state.rules_options or RulesOptions()
     if state.is_over:
         raise RulesError("the game is over")
-    if state.current_phase not in PHASE_NAMES:
+    if state.current_phase not in state_vector.PHASE_NAMES:
         raise InvalidArgumentError(f"unknown phase {state.current_phase!r}")
     if options.rings_per_player not in {None, board.shape.rings_per_player}:
         raise InvalidArgumentError(f"ringsPerPlayer must be {board.shape.rings_per_player} on {board.board_type}")
     movers = {move.player for move in state.move_history} or {state.current_player}
     swap = bool(options.swap_rule_enabled) and players == 2 and movers == {1}
     line_length = HEX_LINE_LENGTH if board.shape.hexagonal else board.line_length(players)
-    position = Position(board, initial_state(board, GameVariant(players, line_length, swap)))
+    position = Position(board, state_vector.initial_state(board, state_vector.GameVariant(players, line_length, swap)))
     _write_board(position, state)
     _write_turn(position, state)
     reset_last_standing(position.state)
@@ -61,7 +53,7 @@ def current_turn_moves(state: GameState) -> list[PastMove]:
     return turn[::-1]
 
 
-def reset_last_standing(row: StateVector) -> None:
+def reset_last_standing(row: state_vector.StateVector) -> None:
     """Count no rounds toward last player standing, and fill in the current round, which is an input of the nets."""
     seats = [seat for seat in range(1, row[at.SEATS] + 1) if row[at.HAND + seat] or row[at.RINGS + seat]]
     row[at.LPS_FIRST] = min(seats, default=0)
@@ -90,9 +82,9 @@ def _write_board(position: Position, state: GameState) -> None:
         "e": [max(0, limit - hand) for limit, hand in zip(off_board, hands, strict=True)],
         "t": [territory[seat] for seat in seats],
         "p": state.current_player,
-        "f": PHASE_CODES[PHASE_NAMES.index(state.current_phase)],
+        "f": state_vector.PHASE_CODES[state_vector.PHASE_NAMES.index(state.current_phase)],
     }
-    load_json_state(position.board, position.state, fields)
+    state_vector.load_json_state(position.board, position.state, fields)
     for player in players:
         position.state[at.ELIMINATED + player.player_number] = player.eliminated_rings
         position.state[at.TERRITORY + player.player_number] = player.territory_spaces
@@ -128,7 +120,7 @@ def _defer_territory_win(position: Position) -> None:
 
     Lowering the counters by the difference makes the search and the net see the leader's true distance to a win.
     """
-    board, territory = position.board, seat_values(position.state, at.TERRITORY)
+    board, territory = position.board, state_vector.seat_values(position.state, at.TERRITORY)
     minimum = board.territory_to_win(len(territory))
     if max(territory) >= minimum:
         difference = board.territory_to_win(2) - minimum

@@ -10,14 +10,8 @@ from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.game.config_key import CONFIG_KEYS, ConfigKey
 from ringrift_core.players.names import EXPERT
 from ringrift_core.serving.schemas import ServedPlayer
+from ringrift_core.serving.web_game import messages
 from ringrift_core.serving.web_game.difficulty_ladder import LADDER
-from ringrift_core.serving.web_game.messages import (
-    ChoiceRequest,
-    GameState,
-    LadderQuery,
-    SeatScoreRequest,
-    WebMoveRequest,
-)
 from ringrift_core.serving.web_game.worker_protocol import WebTaskResult
 
 DIGITS = 4
@@ -40,7 +34,7 @@ Response = dict[str, object]
 
 
 def build_move_response(
-    request: WebMoveRequest, result: WebTaskResult, champion: ServedPlayer | None, elapsed_s: float
+    request: messages.WebMoveRequest, result: WebTaskResult, champion: ServedPlayer | None, elapsed_s: float
 ) -> Response:
     """The response of `/ai/move`; the move is null if the result is empty."""
     tier = LADDER[request.difficulty]
@@ -58,7 +52,7 @@ def build_move_response(
 
 
 def build_position_response(
-    state: GameState, result: WebTaskResult, champion: ServedPlayer | None, now: str
+    state: messages.GameState, result: WebTaskResult, champion: ServedPlayer | None, now: str
 ) -> Response:
     """The response of `/ai/evaluate_position`; `now` is in ISO 8601."""
     return {
@@ -72,7 +66,7 @@ def build_position_response(
     }
 
 
-def build_score_response(request: SeatScoreRequest, result: WebTaskResult) -> Response:
+def build_score_response(request: messages.SeatScoreRequest, result: WebTaskResult) -> Response:
     """The response of `/ai/evaluate`; RulesError if the game does not have the seat."""
     breakdown = _describe_seat(request.game_state, result, request.player_number)
     return {"score": breakdown["totalEval"], "breakdown": breakdown}
@@ -83,7 +77,7 @@ def build_validation_response(result: WebTaskResult) -> Response:
     return {"valid": result.violation is None, "validation_error": result.violation}
 
 
-def build_choice_response(name: str, request: ChoiceRequest) -> Response:
+def build_choice_response(name: str, request: messages.ChoiceRequest) -> Response:
     """The response of `/ai/choice/NAME`; InvalidArgumentError if the options are not those of this choice."""
     try:
         option = max(request.options, key=CHOICE_SCORES[name])
@@ -92,7 +86,9 @@ def build_choice_response(name: str, request: ChoiceRequest) -> Response:
     return {"selectedOption": option, "aiType": "heuristic", "difficulty": request.difficulty}
 
 
-def build_ladder_response(query: LadderQuery, get_champion: Callable[[str], ServedPlayer | None], now: str) -> Response:
+def build_ladder_response(
+    query: messages.LadderQuery, get_champion: Callable[[str], ServedPlayer | None], now: str
+) -> Response:
     """The response of `/internal/ladder/health`. No file can be missing: every tier can use the expert's net."""
     tiers = [
         _describe_tier(key, difficulty, get_champion(str(key)))
@@ -123,7 +119,7 @@ def _describe_tier(key: ConfigKey, difficulty: int, champion: ServedPlayer | Non
     }
 
 
-def _describe_seat(state: GameState, result: WebTaskResult, seat: int) -> dict[str, float]:
+def _describe_seat(state: messages.GameState, result: WebTaskResult, seat: int) -> dict[str, float]:
     players = state.players
     own = next((player for player in players if player.player_number == seat), None)
     if own is None or seat > len(players):
