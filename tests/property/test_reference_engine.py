@@ -15,8 +15,8 @@ import pytest
 
 from ringrift_core.game import Game
 from tests.property import SCALE
-from tests.twin.plain_board import KING_STEPS, Cell, cell_text, text_cell
-from tests.twin.plain_rules import PlainGame
+from tests.reference_engine.plain_board import KING_STEPS, Cell, cell_text, text_cell
+from tests.reference_engine.plain_rules import PlainGame
 
 PHASE_NAMES = {
     "rp": "ring_placement",

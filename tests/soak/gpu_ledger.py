@@ -13,8 +13,8 @@ from ringrift_core.selfplay.shard import read_shard
 from ringrift_core.selfplay.shard_columns import ShardColumns
 from ringrift_core.selfplay.shard_folder import list_shard_paths
 from ringrift_core.selfplay.unfinished_files import list_unfinished, split_unfinished_file
-from tests.cards.driver import FOLDER
-from tests.cards.gpu_job import main
+from tests.fake_gpu.driver import FOLDER
+from tests.fake_gpu.gpu_job import main
 
 TICKS = 8  # between two entries
 

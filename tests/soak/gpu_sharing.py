@@ -30,8 +30,8 @@ from managers.state.records.jobs import JobStatus
 from ringrift_core.config.readers.yaml_file import Plain
 from ringrift_core.nn.architecture import ARCHS
 from ringrift_core.selfplay.shard import write_shard
-from tests.cards.node import add_net, playing_node
-from tests.cards.simulated_gpu import SimulatedGpu
+from tests.fake_gpu.node import add_net, playing_node
+from tests.fake_gpu.simulated_gpu import SimulatedGpu
 from tests.e2e.faults.test_loop_faults import jobs
 from tests.soak.gpu_ledger import Ledgers, stored_seeds
 from tests.soak.upgrade import ROOT, released_tree
@@ -181,7 +181,7 @@ async def measure(folder: Path, scenario: Scenario) -> Result:
 def run_released(folder: Path, commit: str, options: list[str]) -> int:
     """Run this program in the tree of a release, with today's simulated GPU."""
     tree = released_tree(folder, commit)
-    shutil.copytree(ROOT / "tests/cards", tree / "tests/cards", dirs_exist_ok=True)
+    shutil.copytree(ROOT / "tests/fake_gpu", tree / "tests/fake_gpu", dirs_exist_ok=True)
     for name in ("gpu_ledger.py", "gpu_sharing.py"):
         shutil.copy(ROOT / "tests/soak" / name, tree / "tests/soak")
     command = [sys.executable, "-m", "tests.soak.gpu_sharing", str(folder), *options]

@@ -31,13 +31,13 @@ def test_files_named_in_docstrings_exist():
 
 
 def test_the_architecture_page_has_every_folder():
-    text = (ROOT / "docs" / "architecture.md").read_text()
-    folders = {str(path.parent.relative_to(ROOT)) for path in sources(*PACKAGES) if path.name == "__init__.py"}
-    assert [
-        it
-        for it in folders
-        if f"`{it}/`" not in text and not it.endswith(("config", "core", "managers", "p2p", "kernels"))
-    ] == []
+    """A folder of a package has a row, which names its subfolders."""
+    page = (ROOT / "docs" / "architecture.md").read_text()
+    rows = dict(re.findall(r"(?m)^\| `([\w/]+)/` \|(.*)", page))
+    folders = [path.parent.relative_to(ROOT).parts for path in sources(*PACKAGES) if path.name == "__init__.py"]
+    assert {"/".join(parts) for parts in folders if len(parts) == 2} == rows.keys() - {"p2p/dashboard"}
+    subfolders = [parts for parts in folders if len(parts) > 2 and parts[-1] != "kernels"]
+    assert [parts for parts in subfolders if f"`{parts[-1]}/`" not in rows["/".join(parts[:2])]] == []
 
 
 def test_the_command_reference_is_generated_from_the_commands():

@@ -1,10 +1,11 @@
-"""Floors, dead modules, docstrings, the name `config`, and files that do not belong here."""
+"""Layers, dead modules, docstrings, the name `config`, and files that do not belong here."""
 
 import ast
 import re
 import subprocess
 import sys
 import tomllib
+from collections import Counter
 from graphlib import TopologicalSorter
 from pathlib import Path
 
@@ -13,7 +14,8 @@ from packaging.requirements import Requirement
 from p2p.doctor.machine_checks import TORCH_MIN
 from tests.tidy import PACKAGES, ROOT, imports_of, module_name, sources, tracked
 
-FLOORS = {"config": 0, "ringrift_core": 1, "managers": 2, "p2p": 3, "ringrift": 4}
+LAYERS = {"ringrift_core": 1, "managers": 2, "p2p": 3, "ringrift": 4, "config": 5}
+FOLDER_FILES_MAX = 20
 RULES_IMPORTS = {
     "math",
     "numba",
@@ -34,20 +36,25 @@ RULES_IMPORTS = {
 
 
 def uphill(name: str, imported: set[str]) -> list[str]:
-    floor = FLOORS[name.split(".", maxsplit=1)[0]]
-    return [f"{name} imports {other}" for other in imported if FLOORS.get(other.split(".")[0], -1) > floor]
+    layer = LAYERS[name.split(".", maxsplit=1)[0]]
+    return [f"{name} imports {other}" for other in imported if LAYERS.get(other.split(".")[0], -1) > layer]
 
 
-def test_imports_go_down_the_floors():
+def test_imports_go_down_the_layers():
     """import-linter holds this too; here it is checked on the text, type-checking imports included."""
     assert [line for path in sources(*PACKAGES) for line in uphill(module_name(path), imports_of(path))] == []
-    assert uphill("config.x", {"ringrift_core.game"}) == ["config.x imports ringrift_core.game"]
+    assert uphill("managers.x", {"p2p.node"}) == ["managers.x imports p2p.node"]
 
 
 def test_no_files_import_each_other_in_a_cycle():
     """Also inside functions and for type checkers. A package may import its own files."""
     paths = {module_name(path): path for path in sources(*PACKAGES) if path.name != "__init__.py"}
     TopologicalSorter({name: imports_of(path) & paths.keys() for name, path in paths.items()}).prepare()
+
+
+def test_folders_are_small():
+    counts = Counter(path.parent for path in sources(*PACKAGES) if path.name != "__init__.py")
+    assert {folder: count for folder, count in counts.items() if count > FOLDER_FILES_MAX} == {}
 
 
 def test_nobody_imports_tests():
@@ -67,7 +74,7 @@ def test_kernels_import_only_kernels():
             if not name.startswith(("ringrift_core.game.rules", module_name(path).rpartition(".")[0]))
             and not any(name == known or name.startswith(f"{known}.") for known in RULES_IMPORTS)
         }
-        assert not foreign or path.name == "kernel_folder.py", path
+        assert not foreign or path.name == "jit_cache.py", path
         assert all(name.startswith("ringrift_core.config.environment") for name in foreign), path
 
 

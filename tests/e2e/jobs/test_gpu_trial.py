@@ -19,9 +19,9 @@ from managers.machine.gpu_probe import GpuProbe
 from p2p.cli.node import app
 from p2p.doctor.gpu.benchmark import BenchmarkError, GpuBenchmarkPlan, count_running_jobs
 from p2p.doctor.gpu.checks import SELFPLAY_BUSY
-from tests.cards.driver import FOLDER
-from tests.cards.nvml import SimulatedNvml
-from tests.cards.simulated_gpu import SimulatedGpu
+from tests.fake_gpu.driver import FOLDER
+from tests.fake_gpu.nvml import SimulatedNvml
+from tests.fake_gpu.simulated_gpu import SimulatedGpu
 
 UUID = "GPU-aaaaaaaa-0000-0000-0000-000000000000"
 PROGRAM = (sys.executable, "-m", "tests.e2e.programs.gpu_trial_job")

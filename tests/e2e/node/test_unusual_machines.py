@@ -26,7 +26,7 @@ from tests.tidy import ROOT
 def test_modules_of_other_projects_have_no_effect(tmp_path: Path, module: str):
     for name in ("config", "managers") if module == "p2p" else ("config",):
         (tmp_path / f"{name}.py").write_text("raise SystemExit('of another project')")
-    program = f"import {module}, config.environment, managers.state"
+    program = f"import {module}, ringrift_core.config.environment, managers.state"
     subprocess.run([sys.executable, "-Pc", program], env={**os.environ, "PYTHONPATH": str(tmp_path)}, check=True)
 
 

@@ -1,4 +1,4 @@
-"""`python -m tests.e2e.programs.gpu_trial_job net|job SPEC_FILE`: the programs of `doctor --gpu` on simulated GPUs (tests/cards).
+"""`python -m tests.e2e.programs.gpu_trial_job net|job SPEC_FILE`: the programs of `doctor --gpu` on simulated GPUs (tests/fake_gpu).
 
 RINGRIFT_PLANTED names faults: `fp32`: jobs evaluate small batches in fp32; `no-cuda`: PyTorch finds no GPU; `leak`:
 each net gets a new CUDA stream.
@@ -17,8 +17,8 @@ from ringrift_core.nn.autotune import inference
 from ringrift_core.nn.autotune.speed_measurement import RunSettings
 from ringrift_core.nn.backends.gpu_net import GpuNet
 from ringrift_core.selfplay import concurrency_limit
-from tests.cards import fake_torch
-from tests.cards.gpu_job import plug_in
+from tests.fake_gpu import fake_torch
+from tests.fake_gpu.gpu_job import plug_in
 
 PLANTED = os.environ.get("RINGRIFT_PLANTED", "").split()
 

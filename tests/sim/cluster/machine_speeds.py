@@ -15,7 +15,7 @@ from ringrift_core.jobs.spec import resolve_playout_cap
 from ringrift_core.nn.net_size import inference_cost
 from ringrift_core.players.names import NET_SIMS
 from ringrift_core.selfplay.concurrency_limit import GAME_S, GAMES_MIN
-from tests.cards import cost_model
+from tests.fake_gpu import cost_model
 from tests.sim.cluster.hidden_strengths import HiddenStrengths
 from tests.sim.cluster.sized_strengths import FITTED, SizedStrengths
 
@@ -109,7 +109,7 @@ class CpuMachines(UniformMachines):
 
 @dataclass(frozen=True)
 class GpuMachines(CpuMachines):
-    """Machines with the GPU of tests/cards/cost_model.py."""
+    """Machines with the GPU of tests/fake_gpu/cost_model.py."""
 
     gpus_per_core: float  # a few simulated cores may stand for many real ones
     slots: int = 0  # games that a process plays at a time, at most; 0: games take no time

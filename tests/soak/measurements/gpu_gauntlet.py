@@ -1,4 +1,4 @@
-"""`python -m tests.soak.measurements.gpu_gauntlet`: batch sizes, GPU load and time of a gauntlet on a simulated GPU (tests/cards).
+"""`python -m tests.soak.measurements.gpu_gauntlet`: batch sizes, GPU load and time of a gauntlet on a simulated GPU (tests/fake_gpu).
 
 The nets' outputs are noise, so each match has a fixed length, that of a candidate that passes clearly. Times are
 simulated, and hardly depend on the host's load. `--serial` turns off parallel leaves and the second thread.
@@ -14,10 +14,10 @@ from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.cards.cost_model import CARDS, SEARCH_S, batch_s
-from tests.cards.driver import FOLDER, Driver
-from tests.cards.gpu_job import plug_in
-from tests.cards.simulated_gpu import UUID, SimulatedGpu
+from tests.fake_gpu.cost_model import CARDS, SEARCH_S, batch_s
+from tests.fake_gpu.driver import FOLDER, Driver
+from tests.fake_gpu.gpu_job import plug_in
+from tests.fake_gpu.simulated_gpu import UUID, SimulatedGpu
 
 BATCH = 1024
 GAMES = {"random": 114, "heuristic": 114, "champion": 498}

@@ -1,4 +1,4 @@
-"""A node with a simulated GPU (tests/cards/): node, launcher, tuner and jobs are the shipped ones.
+"""A node with a simulated GPU (tests/fake_gpu/): node, launcher, tuner and jobs are the shipped ones.
 
 `python -m tests.soak.measurements.simulated_gpu_node FOLDER --game hexagonal_2p --minutes 10 [--set PATH=VALUE]` plays there with a net of
 size `small` and prints a JSON line per minute: the memory of the largest job, the judged positions, and how busy the
@@ -16,8 +16,8 @@ from managers.state.reason_text import job_reason
 from managers.state.records.jobs import JobStatus
 from ringrift_core.config.loading import parse_override
 from ringrift_core.config.readers.yaml_file import Plain
-from tests.cards.node import playing_node
-from tests.cards.simulated_gpu import SimulatedGpu
+from tests.fake_gpu.node import playing_node
+from tests.fake_gpu.simulated_gpu import SimulatedGpu
 from tests.support.system.waiting import until
 
 NAME = "NVIDIA H100 PCIe"

@@ -17,12 +17,18 @@ def test_every_public_name_is_documented():
 
 
 @pytest.mark.parametrize(
-    ("imports", "file"), [("config, ringrift", "config.py"), ("ringrift, config", "config/__init__.py")]
+    ("imports", "file"),
+    [
+        ("config, ringrift", "config.py"),
+        ("ringrift, config", "config/__init__.py"),
+        ("config, p2p.client", "config/__init__.py"),
+        ("p2p.client, config", "config.py"),
+    ],
 )
 def test_a_program_keeps_its_own_config_module(tmp_path, imports, file):
     (tmp_path / file).parent.mkdir(exist_ok=True)
     (tmp_path / file).write_text("version = 7")
-    script = f"import {imports}; ringrift.Cluster, ringrift.load_samples; import config; assert config.version == 7"
+    script = f"import {imports}, ringrift; ringrift.Cluster, ringrift.load_samples; import config; assert config.version == 7"
     subprocess.run([sys.executable, "-c", script], cwd=tmp_path, check=True)
 
 

@@ -16,7 +16,7 @@ from managers.machine.gpu_probe import Gpu
 from managers.state.commands import Assign, Enqueue
 from managers.state.ports import ExitCause
 from managers.state.records.jobs import JobStatus
-from tests.cards.cost_model import process_bytes
+from tests.fake_gpu.cost_model import process_bytes
 from tests.support.builders.cluster_state import A, StateBuilder, selfplay, training
 from tests.unit.managers.jobs.test_job_manager import JobManagerHarness, run
 

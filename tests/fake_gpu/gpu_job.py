@@ -1,4 +1,4 @@
-"""`python -m tests.cards.gpu_job SPEC_FILE`: the shipped job, on the simulated GPUs that CUDA_VISIBLE_DEVICES names."""
+"""`python -m tests.fake_gpu.gpu_job SPEC_FILE`: the shipped job, on the simulated GPUs that CUDA_VISIBLE_DEVICES names."""
 
 import json
 import runpy
@@ -7,13 +7,13 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from tests.cards.driver import connect_visible
+from tests.fake_gpu.driver import connect_visible
 
 
 def plug_in(kind: str, exact_max: int = 0) -> None:
     """Give this process its GPUs. Modules that are imported afterwards measure speeds by the simulated clock."""
     if drivers := connect_visible(kind):
-        from tests.cards.fake_torch import install  # once connected, so that loading torch takes time
+        from tests.fake_gpu.fake_torch import install  # once connected, so that loading torch takes time
 
         install(drivers, exact_max=exact_max)
         time.perf_counter = clock = drivers[0].clock

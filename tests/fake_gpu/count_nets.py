@@ -1,4 +1,4 @@
-"""`python -m tests.cards.count_nets` rewrites net_costs.csv, by running each net on PyTorch's `meta` device."""
+"""`python -m tests.fake_gpu.count_nets` rewrites net_costs.csv, by running each net on PyTorch's `meta` device."""
 
 import weakref
 from dataclasses import astuple, fields
@@ -13,7 +13,7 @@ from ringrift_core.nn.architecture import ARCHS
 from ringrift_core.nn.autotune.inference import random_positions
 from ringrift_core.nn.net import Net, NetInputs
 from ringrift_core.nn.net_evaluator import NetEvaluator
-from tests.cards.cost_model import SEARCH_S, TABLE, NetCost
+from tests.fake_gpu.cost_model import SEARCH_S, TABLE, NetCost
 
 POSITIONS = 64
 

@@ -11,13 +11,13 @@ import torch
 from ringrift_core.nn.architecture import ARCHS
 from ringrift_core.nn.autotune.inference import random_positions, replace_net
 from ringrift_core.nn.net_evaluator import NetEvaluator
-from tests.cards import fake_torch
-from tests.cards.cost_model import CONTEXT_BYTES, NETS, SEARCH_S, activation_bytes, process_bytes, time_shares
-from tests.cards.count_nets import count_net
-from tests.cards.driver import FOLDER, Driver
-from tests.cards.fake_cuda import STREAM_POOL
-from tests.cards.nvml import SimulatedNvml
-from tests.cards.simulated_gpu import UUID, SimulatedGpu
+from tests.fake_gpu import fake_torch
+from tests.fake_gpu.cost_model import CONTEXT_BYTES, NETS, SEARCH_S, activation_bytes, process_bytes, time_shares
+from tests.fake_gpu.count_nets import count_net
+from tests.fake_gpu.driver import FOLDER, Driver
+from tests.fake_gpu.fake_cuda import STREAM_POOL
+from tests.fake_gpu.nvml import SimulatedNvml
+from tests.fake_gpu.simulated_gpu import UUID, SimulatedGpu
 from tests.support.system.waiting import wait_until
 from tests.unit.registry.nets import KEY, random_net
 
@@ -25,7 +25,7 @@ NAME = "NVIDIA GeForce RTX 3070"
 CUDA = torch.device("cuda")
 PROGRAM = f"""
 import time
-from tests.cards.driver import Driver
+from tests.fake_gpu.driver import Driver
 gpu = Driver({UUID!r}, "test")
 gpu.call("context")
 while True:

@@ -7,7 +7,7 @@ states and ends have the form of the recorded games (parity/README.md).
 
 from collections.abc import Iterable
 
-from tests.twin.plain_board import Cell, PlainBoard, State, cap_height, cell_text, cells_text, text_cell
+from tests.reference_engine.plain_board import Cell, PlainBoard, State, cap_height, cell_text, cells_text, text_cell
 
 LPS_ROUNDS = 3  # exclusive rounds that win by last player standing (R172)
 

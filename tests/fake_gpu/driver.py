@@ -7,7 +7,7 @@ from multiprocessing.connection import Client
 from pathlib import Path
 from typing import Any
 
-from tests.cards.device import QUEUE_DEPTH
+from tests.fake_gpu.device import QUEUE_DEPTH
 
 FOLDER = "RINGRIFT_TEST_CARDS"  # variable with the folder that has a link to each GPU's socket
 

@@ -16,8 +16,8 @@ from tempfile import TemporaryDirectory
 from threading import Event, Thread
 from typing import Any, Self
 
-from tests.cards.cost_model import CARDS
-from tests.cards.device import Device, Pass, Process
+from tests.fake_gpu.cost_model import CARDS
+from tests.fake_gpu.device import Device, Pass, Process
 
 UUID = "GPU-cccccccc-0000-0000-0000-000000000000"
 TICK_MS = 1

@@ -3,7 +3,7 @@
 from collections import deque
 from dataclasses import dataclass, field
 
-from tests.cards.cost_model import CONTEXT_BYTES
+from tests.fake_gpu.cost_model import CONTEXT_BYTES
 
 SLICE_S = 2e-3
 QUEUE_DEPTH = 4  # passes that a process may launch ahead of the GPU: about 1,024 kernels

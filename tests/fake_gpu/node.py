@@ -20,9 +20,9 @@ from ringrift_core.config.loading import load_settings
 from ringrift_core.config.readers.yaml_file import Plain
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.registry import ModelRegistry
-from tests.cards.driver import FOLDER
-from tests.cards.nvml import SimulatedNvml
-from tests.cards.simulated_gpu import SimulatedGpu
+from tests.fake_gpu.driver import FOLDER
+from tests.fake_gpu.nvml import SimulatedNvml
+from tests.fake_gpu.simulated_gpu import SimulatedGpu
 from tests.e2e.faults.test_loop_faults import LoopFaults, node
 from tests.unit.registry.nets import saved_net
 
@@ -47,7 +47,7 @@ async def playing_node(
     game: str,
     overrides: Mapping[str, Plain],
     size: str = "small",
-    program: str = "tests.cards.gpu_job",
+    program: str = "tests.fake_gpu.gpu_job",
 ) -> AsyncIterator[Pipeline]:
     """A node with this GPU and a champion of this size; `program` is the module of its jobs."""
     base = {"games": (game,), "node.node_id": "a", "node.data_dir": str(folder / "node"), "node.disk_floor_gb": 0}

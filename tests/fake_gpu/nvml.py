@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pynvml
 
-from tests.cards.cost_model import CARDS
-from tests.cards.simulated_gpu import SimulatedGpu
+from tests.fake_gpu.cost_model import CARDS
+from tests.fake_gpu.simulated_gpu import SimulatedGpu
 from tests.unit.managers.fake_nvml import FakeGpu, FakeNvml
 
 SAMPLE_S = 1 / 6  # the shortest period over which NVML measures utilisation

@@ -14,10 +14,10 @@ import torch
 from torch import Tensor, nn
 
 from ringrift_core.nn.net import Net, NetInputs, NetOutputs
-from tests.cards.allocator import Block
-from tests.cards.cost_model import BACKWARD, NETS, activation_bytes, batch_s
-from tests.cards.driver import Driver
-from tests.cards.fake_cuda import Context, FakeCuda
+from tests.fake_gpu.allocator import Block
+from tests.fake_gpu.cost_model import BACKWARD, NETS, activation_bytes, batch_s
+from tests.fake_gpu.driver import Driver
+from tests.fake_gpu.fake_cuda import Context, FakeCuda
 
 LOADING_S = 0.6  # of a core for kernels, at the first pass in a precision
 HOST_LAUNCH_S = 6e-6  # of a core for each kernel

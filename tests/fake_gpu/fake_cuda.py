@@ -12,9 +12,9 @@ from types import SimpleNamespace
 
 import torch
 
-from tests.cards.allocator import Block, CachingAllocator
-from tests.cards.cost_model import CARDS
-from tests.cards.driver import Driver
+from tests.fake_gpu.allocator import Block, CachingAllocator
+from tests.fake_gpu.cost_model import CARDS
+from tests.fake_gpu.driver import Driver
 
 STREAM_POOL = 32  # PyTorch hands out its streams in turn
 
