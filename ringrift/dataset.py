@@ -60,10 +60,10 @@ def _read_shards(folders: Sequence[Path], key: ConfigKey) -> Iterator[Shard]:
     """Lists the folders again if a shard has vanished, because a running node merges small shards into new ones."""
     visited, has_changed = set[str](), True
     while has_changed:
-        survey = ShardScanner(folders, key)
-        survey.read_all_manifests()
-        problems = dict(survey.refused)
-        for entry in sorted(survey.scanned_shards, key=newest_first_key):
+        scanner = ShardScanner(folders, key)
+        scanner.read_all_manifests()
+        problems = dict(scanner.refused)
+        for entry in sorted(scanner.scanned_shards, key=newest_first_key):
             if entry.sha256 not in visited:
                 visited.add(entry.sha256)
                 try:

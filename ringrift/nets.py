@@ -47,12 +47,12 @@ def load_net(path: str | Path, game: str | None = None) -> Net:
 
 def save_net(net: Net, path: str | Path) -> str:
     """Write a checkpoint that all commands accept, and return its SHA-256."""
-    header = CheckpointMetadata(version=0, trained_at=datetime.now(UTC).isoformat(timespec="seconds"))
-    return save_checkpoint(Path(path).expanduser(), net, header)
+    metadata = CheckpointMetadata(version=0, trained_at=datetime.now(UTC).isoformat(timespec="seconds"))
+    return save_checkpoint(Path(path).expanduser(), net, metadata)
 
 
 def encode(net: Net, positions: Samples | GameBatch) -> NetInputs:
-    """The argument for `net(...)`, on the net's device; RulesError for positions of another game."""
+    """The argument for `net(...)`, on the net's device; InvalidArgumentError for positions of another game."""
     board, states = Board.of(net.key.board_type), positions.states.copy()  # kernels take writable arrays only
     if states.shape[1] != state_length(board, net.key.players):
         raise InvalidArgumentError(f"this net plays {net.key}, but the positions are from another game")

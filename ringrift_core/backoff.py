@@ -6,5 +6,5 @@ DOUBLINGS_MAX = 64  # reaches any limit; far more would overflow a float
 
 
 def backoff_s(first_s: float, doublings: int, max_s: float = inf) -> float:
-    """`first_s` doubled so many times, up to `max_s`."""
+    """`first_s` doubled `doublings` times, up to `max_s`."""
     return min(first_s * 2.0 ** min(doublings, DOUBLINGS_MAX), max_s)

@@ -30,19 +30,19 @@ class BlobRef:
 def hash_file_chunks(path: Path, chunk_bytes: int = CHUNK_BYTES) -> tuple[BlobRef, tuple[str, ...]]:
     """Compute the reference of a file and the digests (hex) of its chunks, reading one chunk at a time.
 
-    `BlobRef.chunks` is as defined only for chunks of the ordinary size. StorageError when the file cannot be read.
+    `BlobRef.chunks` is valid only with the default chunk size. StorageError when the file cannot be read.
     """
-    whole, listed, size, chunks = hashlib.sha256(), hashlib.sha256(), 0, []
+    whole, of_chunks, size, chunks = hashlib.sha256(), hashlib.sha256(), 0, []
     try:
         with path.open("rb") as file:
             while chunk := file.read(chunk_bytes):
                 digest = hashlib.sha256(chunk)
                 whole.update(chunk)
-                listed.update(digest.digest())
+                of_chunks.update(digest.digest())
                 size += len(chunk)
                 chunks.append(digest.hexdigest())
     except (FileNotFoundError, IsADirectoryError) as error:
         raise StorageError(f"{path}: cannot be read: {error.strerror}") from error
     except OSError as error:
         raise UnreadableError(f"{path}: cannot be read: {error.strerror}") from error
-    return BlobRef(whole.hexdigest(), size, listed.hexdigest()), tuple(chunks)
+    return BlobRef(whole.hexdigest(), size, of_chunks.hexdigest()), tuple(chunks)

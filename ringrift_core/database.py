@@ -98,8 +98,7 @@ class SqliteDatabase:
     def _open(self) -> sqlite3.Connection:
         if self.path.stat().st_size == 0:
             raise StorageError(f"{self.path} is damaged (the file is empty); {self._format.damage_advice}")
-        uri = f"file:{quote(str(self.path))}?mode=rw"
-        connection = connect(uri)
+        connection = connect(f"file:{quote(str(self.path))}?mode=rw")
         try:
             self._check_app_and_version(connection)
             connection.execute("PRAGMA foreign_keys = ON")
@@ -120,10 +119,7 @@ class SqliteDatabase:
             )
 
     def _create_atomically(self) -> None:
-        """Create the file under a temporary name and link it into place, so that no process sees it unfinished.
-
-        When several processes create it at once, the first one wins.
-        """
+        """Link the finished file into place, so that no process sees it incomplete; the first creator wins."""
         make_folder(self.path.parent)
         if Path(f"{self.path}-wal").exists() and not self.path.exists():
             raise StorageError(
@@ -149,7 +145,7 @@ class SqliteDatabase:
 
 @contextmanager
 def translate_sqlite_errors(path: Path, name: str, damaged: str) -> Iterator[None]:
-    """Turn errors of SQLite and the disk into StorageErrors with advice; `name` and `damaged` as in a Form."""
+    """Turn SQLite and disk errors into StorageErrors; `name` is the kind of file, `damaged` the advice for damage."""
     try:
         yield
     except sqlite3.OperationalError as error:

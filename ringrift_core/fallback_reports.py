@@ -1,6 +1,6 @@
 """Turns warnings about a slower way of computing into job reports, so that the job's node can raise a condition.
 
-Library code only logs: `logger.warning(..., extra=ComputeFallback.COMPILE.extra)`.
+Library code only logs: `logger.warning(..., extra=ComputeFallback.COMPILE.log_extra)`.
 """
 
 import logging
@@ -22,7 +22,7 @@ class ComputeFallback(StrEnum):
 
     @property
     def log_extra(self) -> dict[str, str]:
-        """The `log_extra` argument of the warning."""
+        """The `extra` argument of the warning."""
         return {FALLBACK_EVENT: self.value}
 
 

@@ -3,10 +3,10 @@
 `python -m ringrift_core.kernel_cache` compiles all of them: first those that the first games need, then those that
 replay a game, then the rest at the lowest priority. A process that needs missing kernels calls `ensure_compiled`,
 which compiles them or waits while another process does. A file lock lets only one process compile at a time, and
-`progress` tells every process how far it is. An entry is a kernel that Python calls.
+`compile_progress` shows every process how far it is. An entry is a kernel that Python calls.
 
 Entries share most of their kernels, and a process compiles each kernel once. So the same two processes compile all
-parts, one part after the other.
+kernel sets, one after the other.
 """
 
 import fcntl
@@ -31,11 +31,7 @@ from ringrift_core.game import batch  # noqa: F401 - this import and the next on
 from ringrift_core.game.rules import jit, jit_cache
 from ringrift_core.game.rules.jit_cache import COMPLETE
 from ringrift_core.jobs.runtime.job_control import exit_with_parent
-from ringrift_core.nn.kernels import (
-    backprop,  # noqa: F401
-    encode,  # noqa: F401
-    forward,  # noqa: F401
-)
+from ringrift_core.nn.kernels import backprop, encode, forward  # noqa: F401
 from ringrift_core.nn.tactics.kernels import observe  # noqa: F401
 from ringrift_core.players.kernels import one_ply  # noqa: F401
 from ringrift_core.search.kernels import (
@@ -81,7 +77,7 @@ class KernelSet(StrEnum):
 
 
 def never_stop() -> bool:
-    """A `beat` that never ends the wait."""
+    """A `should_stop` that never ends the wait."""
     return False
 
 
@@ -112,12 +108,12 @@ def cache_warning() -> str:
 
 
 def is_compiled(part: KernelSet) -> bool:
-    """True when all kernels of a part are in the cache."""
+    """True when all kernels of a kernel set are in the cache."""
     return all((folder / part).exists() or (folder / KernelSet.ALL).exists() for folder in cache_folders())
 
 
 def compile_groups(part: KernelSet) -> Sequence[Sequence[str]]:
-    """The entries of a part, one group for each process, in the order in which they are needed."""
+    """The entries of a kernel set, one group for each process, in the order in which they are needed."""
     if part is not KernelSet.ALL:
         return FIRST_GAMES if part is KernelSet.FIRST else REPLAY
     owners: dict[str, int] = {}
@@ -129,13 +125,13 @@ def compile_groups(part: KernelSet) -> Sequence[Sequence[str]]:
 
 
 def compile_progress(part: KernelSet) -> tuple[int, int]:
-    """How many entries of a part any process has compiled so far, and how many the part has."""
+    """How many entries of a kernel set any process has compiled so far, and how many the set has."""
     names, ready = [name for group in compile_groups(part) for name in group], cache_folders()[0] / READY
     return sum(os.path.exists(ready / name) for name in names), len(names)
 
 
 def ensure_compiled(part: KernelSet, write: Write, should_stop: ShouldStop = never_stop) -> None:
-    """Compile a part, or wait until another process that has already begun has compiled it.
+    """Compile a kernel set, or wait until another process that has already begun has compiled it.
 
     Returns at once where no folder can keep kernels: then each process compiles what it uses. `should_stop` is called
     regularly; when it returns True a wait ends. InvariantError when compiling fails.
@@ -174,10 +170,10 @@ def compile_everything(write: Write) -> None:
 
 
 def compile_under_lock(part: KernelSet, work: Callable[[], None], should_stop: ShouldStop) -> None:
-    """Call `work`, which compiles a part, while holding the lock; or wait until another process has compiled it."""
+    """Call `work`, which compiles a kernel set, under the lock; or wait until another process has compiled it."""
     while can_cache() and not is_compiled(part) and not should_stop():
-        with compile_lock() as ours:
-            if ours:
+        with compile_lock() as acquired:
+            if acquired:
                 if not is_compiled(part):
                     work()
                 return  # even if the disk has kept no kernel: then each process compiles what it uses
@@ -186,16 +182,13 @@ def compile_under_lock(part: KernelSet, work: Callable[[], None], should_stop: S
 
 @contextmanager
 def compile_lock() -> Iterator[bool]:
-    """Try to take the compile lock for the block; yields whether this process may compile.
-
-    Where no disk supports locks every process may.
-    """
+    """Try to take the compile lock for the block; yields whether to compile, always True if no disk supports locks."""
     with ExitStack() as stack:
         yield try_compile_lock(stack)
 
 
 def try_compile_lock(stack: ExitStack) -> bool:
-    """Lock the cache folder, or the spare one where that disk has no locks; False when another process has the lock."""
+    """Lock the cache folder, or the fallback cache if that disk has no locks; False if another process has the lock."""
     for get_folder in (lambda: cache_folders()[0].parents[1], fallback_cache_dir):
         try:
             if (folder := get_folder()) is not None:
@@ -209,12 +202,10 @@ def try_compile_lock(stack: ExitStack) -> bool:
 
 
 def compile_kernel_set(part: KernelSet, write: Write, should_stop: ShouldStop) -> None:
-    """Compile a part and mark it as compiled."""
+    """Compile a kernel set and mark it as compiled."""
     started, groups = time.perf_counter(), compile_groups(part)
-    count = sum(len(group) for group in groups)
-    write(
-        f"kernels: compiling {count} into {cache_folders()[0].parents[1]}, only once on this machine (1 to 4 minutes)"
-    )
+    count, folder = sum(len(group) for group in groups), cache_folders()[0].parents[1]
+    write(f"kernels: compiling {count} into {folder}, only once on this machine (1 to 4 minutes)")
     if compile_in_processes(groups, write, should_stop):
         mark_compiled(part)
         write(f"kernels: {count} ready after {time.perf_counter() - started:.1f} s")
@@ -240,7 +231,7 @@ def compile_in_processes(groups: Sequence[Sequence[str]], write: Write, should_s
 
 
 def mark_finished_sets() -> None:
-    """Release the processes that wait only for a part whose entries are all ready."""
+    """Release the processes that wait only for a kernel set whose entries are all ready."""
     for part in (KernelSet.FIRST, KernelSet.REPLAY):
         ready, count = compile_progress(part)
         if ready == count and not is_compiled(part):
@@ -248,7 +239,7 @@ def mark_finished_sets() -> None:
 
 
 def mark_compiled(part: KernelSet) -> None:
-    """Mark a part as compiled, and remove the folders of old versions."""
+    """Mark a kernel set as compiled, and remove the folders of old versions."""
     for folder in cache_folders():
         with suppress(OSError):  # read-only, or full
             (folder / part).touch()
@@ -257,7 +248,7 @@ def mark_compiled(part: KernelSet) -> None:
 
 
 def mark_entry_ready(name: str) -> None:
-    """Note for `progress` that an entry is compiled."""
+    """Record for `compile_progress` that an entry is compiled."""
     with suppress(OSError):  # read-only, or full
         ready = cache_folders()[0] / READY
         ready.mkdir(exist_ok=True)

@@ -15,8 +15,8 @@ from pathlib import Path
 from ringrift_core.errors import StorageError
 
 COPY_BYTES = 1 << 20  # read and written at a time
-# So much of a large file is flushed at a time: others that flush a few bytes, as the log of the consensus does before
-# each answer, then wait for one piece, not for the whole file.
+# A large file is flushed in pieces of this size: writers that flush a few bytes, as the consensus log does before each
+# response, then wait for one piece, not for the whole file.
 FLUSHED_BYTES = 1 << 22
 TEMP_PREFIX = ".tmp-"  # prefix of the names of unfinished files
 ADVICE = {

@@ -18,9 +18,8 @@ ASCII_REPLACEMENTS = str.maketrans(
 
 def normalize_text(text: str) -> str:
     """The text in plain characters, with single spaces between its words and none around them."""
-    return " ".join(
-        normalize("NFKC", text).translate(ASCII_REPLACEMENTS).split()
-    )  # NFKC also replaces full-width characters
+    plain = normalize("NFKC", text).translate(ASCII_REPLACEMENTS)  # NFKC also replaces full-width characters
+    return " ".join(plain.split())
 
 
 def normalize_keyword(text: str) -> str:

@@ -17,25 +17,20 @@ def run_gate_command(mode: str, game: str | None, model: Path | None, seed: int,
     mode = normalize_keyword(mode)
     if mode not in list(ci_regression.GateMode):
         raise InvalidArgumentError(f"unknown mode {mode!r}; choose from {', '.join(ci_regression.GateMode)}")
-    how = ci_regression.GateMode(mode)
+    level = ci_regression.GateMode(mode)
     if output is not None:
         make_writable_folder(output.parent)
     agent = None
     if model is not None and game is not None:
         key = ConfigKey.parse(game)
         agent = ci_regression.load_model_agent(str(model), key)
-        matches = ci_regression.model_matches(key, agent.identity.name, how, GateThresholds(**promotion_win_rates()))
+        matches = ci_regression.model_matches(key, agent.identity.name, level, GateThresholds(**promotion_win_rates()))
     else:
-        names = (
-            (game,)
-            if game
-            else ci_regression.CI_GAMES
-            if how is ci_regression.GateMode.CI
-            else ci_regression.NIGHTLY_GAMES
-        )
-        matches = [match for name in names for match in ci_regression.built_in_matches(ConfigKey.parse(name), how)]
+        defaults = ci_regression.CI_GAMES if level is ci_regression.GateMode.CI else ci_regression.NIGHTLY_GAMES
+        names = (game,) if game else defaults
+        matches = [match for name in names for match in ci_regression.built_in_matches(ConfigKey.parse(name), level)]
     with progress_display() as line:
-        report = ci_regression.run_gate(matches, how, seed, agent, line.show)
+        report = ci_regression.run_gate(matches, level, seed, agent, line.show)
     if output is not None:
         write_atomic(output, (report.model_dump_json(indent=1) + "\n").encode())
         fsync_folder(output.parent)

@@ -54,10 +54,7 @@ def run_gauntlet_command(arguments: GauntletArguments, *, as_json: bool) -> int:
     with progress_display() as line:
         try:
             result = runner.run(
-                candidate,
-                opponents,
-                datetime.now(UTC),
-                lambda matchup: line.show(format_progress(arguments.candidate, matchup)),
+                candidate, opponents, datetime.now(UTC), lambda it: line.show(format_progress(arguments.candidate, it))
             )
         except KeyboardInterrupt:
             line.print_warning("stopped without a result; finished matches are saved")
@@ -82,7 +79,7 @@ def build_settings(arguments: GauntletArguments) -> GauntletSettings:
 
 
 def format_progress(candidate: str, progress: MatchupProgress) -> str:
-    """Describe the progress of a row in one line."""
+    """Describe the progress of a matchup in one line."""
     low, high = progress.bounds
     return (
         f"{candidate} against {progress.opponent} ({progress.name}): {progress.wins} of {progress.games} games "
@@ -91,13 +88,13 @@ def format_progress(candidate: str, progress: MatchupProgress) -> str:
 
 
 def format_result_table(result: GauntletResult) -> str:
-    """The result row by row, and the verdict."""
+    """One line per matchup, and the verdict."""
     lines = [f"{result.candidate.name} on {result.config_key}, seed {result.seed}, {result.book.name}", TABLE_HEADER]
-    for matchup in result.rows:
-        low, high = Sprt(matchup.h0, matchup.h1, matchup.alpha, matchup.beta).bounds
+    for it in result.rows:
+        low, high = Sprt(it.h0, it.h1, it.alpha, it.beta).bounds
         lines.append(
-            f"{matchup.opponent:10} {matchup.agent.name[:28]:28} {matchup.games:5} {matchup.wins:5} {matchup.share:6.1%}  "
-            f"{f'{matchup.low:.1%}-{matchup.high:.1%}':14} {matchup.h0:6.1%} {matchup.h1:6.1%} {matchup.llr:6.2f}  "
-            f"{f'{low:.2f} .. {high:.2f}':14} {matchup.outcome}"
+            f"{it.opponent:10} {it.agent.name[:28]:28} {it.games:5} {it.wins:5} {it.share:6.1%}  "
+            f"{f'{it.low:.1%}-{it.high:.1%}':14} {it.h0:6.1%} {it.h1:6.1%} {it.llr:6.2f}  "
+            f"{f'{low:.2f} .. {high:.2f}':14} {it.outcome}"
         )
     return "\n".join([*lines, f"{result.verdict}: {result.reason}"])

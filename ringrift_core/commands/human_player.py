@@ -1,4 +1,4 @@
-"""HumanPlayer: asks a person at the terminal for a ply, and answers the commands typed in between."""
+"""HumanPlayer: prompts a person at the terminal for a ply, and handles the commands typed in between."""
 
 import json
 from collections.abc import Callable, Iterable, Sequence
@@ -24,7 +24,7 @@ UNDO = "undo"
 RESIGN = "resign"
 SEAT_STYLES = {seat: f"bold {style.fill}" for seat, style in SEAT_COLOURS.items()}
 LISTED_PLIES_MAX = 40  # legal plies in one list
-MENU_MAX = 12  # legal plies that are listed without being asked for
+MENU_MAX = 12  # legal plies that are listed by default
 HELP = """\
 Type a number from the list, a move in notation, or just some of its cells:
   0,0 2      place 2 rings on 0,0
@@ -43,7 +43,7 @@ Or one of:
 
 
 class HumanPlayer:
-    """A person at the terminal, who is asked until the input is a legal ply."""
+    """A person at the terminal, who is prompted until the input is a legal ply."""
 
     def __init__(self, console: Console, read: Callable[[str], str]) -> None:
         self._console = console
@@ -54,25 +54,22 @@ class HumanPlayer:
     def choose(self, game: Game, task: str = "", hint: str = "") -> str | None:
         """Read commands until one is a legal ply, UNDO or RESIGN; None ends the session.
 
-        A lesson replaces the usual question with its `task`, and the computer's advice with its `hint`.
+        A lesson replaces the usual prompt with its `task`, and the computer's advice with its `hint`.
         """
         show_board(self._console, game)
         plies = game.legal_plies()
         print_plain(self._console, task or turn_prompt(game, plies), "bold")
         self._menu = ()
-        print_plain(
-            self._console, self._build_ply_menu(game, plies) if len(plies) <= MENU_MAX else _input_instructions(plies)
-        )
+        options = self._build_ply_menu(game, plies) if len(plies) <= MENU_MAX else _input_instructions(plies)
+        print_plain(self._console, options)
         while (line := self.prompt_line(f"seat {game.player}, {game.phase.replace('_', ' ')}> ")) is not None:
             if normalize_keyword(line) in {UNDO, RESIGN}:
                 return normalize_keyword(line)
             matches = self._match_plies(line, plies)
             if len(matches) == 1:
                 return matches[0]
-            print_plain(
-                self._console,
-                self._build_ply_menu(game, matches) if matches else self._handle_command(game, line, hint),
-            )
+            response = self._build_ply_menu(game, matches) if matches else self._handle_command(game, line, hint)
+            print_plain(self._console, response)
         return None
 
     def prompt_line(self, prompt: str) -> str | None:
@@ -130,12 +127,9 @@ def explain_phase(game: Game, prefix: str) -> str:
     """Explain the current phase and its legal plies by kind; with a `prefix`, list the plies that begin with it."""
     plies = game.legal_plies()
     if prefix:
-        found = [ply for ply in plies if ply.startswith(prefix)]
-        return (
-            "\n".join(found[:LISTED_PLIES_MAX]) + _truncation_note(found)
-            if found
-            else f"no legal move begins with {prefix!r}"
-        )
+        if matches := [ply for ply in plies if ply.startswith(prefix)]:
+            return "\n".join(matches[:LISTED_PLIES_MAX]) + _truncation_note(matches)
+        return f"no legal move begins with {prefix!r}"
     kinds = []
     for letter in legal_ply_prefixes(plies):
         of_kind = [ply for ply in plies if ply.split(" ", 1)[0] == letter]
@@ -160,7 +154,7 @@ def show_board(console: Console, game: Game) -> None:
 
 
 def save_game_file(path: Path, kind: str, game: Game) -> str:
-    """Write a picture (`kind` svg) or the record of a game, and say so; StorageError if that fails."""
+    """Write a picture (`kind` svg) or the record of a game, and return a confirmation; StorageError if that fails."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         text = game.svg() if kind == "svg" else json.dumps(game.to_json(path.stem)) + "\n"

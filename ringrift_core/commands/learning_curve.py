@@ -12,13 +12,13 @@ from ringrift_core.storage import make_folder, write_atomic
 
 def show_learning_curve(results: list[Path], svg: str | None, game: str | None, *, as_json: bool) -> str:
     """The points of the curve as text or JSON; `svg` is a path to write the picture to, or "-" to return it instead."""
-    found = build_learning_curve(read_tally(results, None if game is None else ConfigKey.parse_typed(game)))
+    curve = build_learning_curve(read_tally(results, None if game is None else ConfigKey.parse_typed(game)))
     if svg == "-":
-        return render_curve_svg(found)
+        return render_curve_svg(curve)
     if svg is not None:
         path = Path(svg)
         make_folder(path.parent)
-        write_atomic(path, render_curve_svg(found).encode())
+        write_atomic(path, render_curve_svg(curve).encode())
     if as_json:
-        return json.dumps(curve_to_json(found))
-    return format_curve_table(found) + (f"\npicture: {svg}" if svg else "")
+        return json.dumps(curve_to_json(curve))
+    return format_curve_table(curve) + (f"\npicture: {svg}" if svg else "")

@@ -1,4 +1,4 @@
-"""`ringrift match`: plays players of the roster against each other and reports win rates with 95 % intervals."""
+"""`ringrift match`: plays a match between named players and reports win rates with 95 % intervals."""
 
 import json
 from dataclasses import asdict
@@ -8,7 +8,7 @@ import numpy as np
 from ringrift_core.commands.play import parse_agent_names
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.matches.match import MatchResult, play_match
-from ringrift_core.evaluation.matches.variant_comparison import EloComparison, compare_players
+from ringrift_core.evaluation.matches.variant_comparison import compare_players
 from ringrift_core.evaluation.openings import choose_openings
 from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.factory import build_player
@@ -32,20 +32,13 @@ def run_match_command(game: str, agents: str, games: int, seed: int, *, as_json:
 
 
 def result_to_dict(result: MatchResult, names: list[str]) -> dict[str, object]:
-    """The JSON form."""
+    """The result for JSON output."""
+    scores = zip(names, result.names, result.wins, result.mean_ranks, strict=True)
     players = [
-        {
-            "agent": name,
-            "player": player,
-            "wins": wins,
-            "mean_rank": round(rank, 4),
-            **_win_rate_interval(result, number),
-        }
-        for number, (name, player, wins, rank) in enumerate(
-            zip(names, result.names, result.wins, result.mean_ranks, strict=True)
-        )
+        {"agent": name, "player": player, "wins": wins, "mean_rank": round(rank, 4), **_win_rate_interval(result, i)}
+        for i, (name, player, wins, rank) in enumerate(scores)
     ]
-    comparison = asdict(_compare_first_player(result))
+    comparison = asdict(compare_players(result.blocks()))
     return {"game": result.key, "games": len(result.games), "players": players, "comparison": comparison}
 
 
@@ -56,11 +49,7 @@ def format_result(result: MatchResult, names: list[str]) -> str:
         share, low, high = result.share(number)
         lines.append(f"{name:24} wins {result.wins[number]:5}  {share:6.1%}  [{low:.1%}, {high:.1%}]")
     base = names[1] if len(set(names[1:])) == 1 else "its average opponent"
-    return "\n".join([*lines, _compare_first_player(result).describe(names[0], base)])
-
-
-def _compare_first_player(result: MatchResult) -> EloComparison:
-    return compare_players(result.blocks())
+    return "\n".join([*lines, compare_players(result.blocks()).describe(names[0], base)])
 
 
 def _win_rate_interval(result: MatchResult, number: int) -> dict[str, float]:

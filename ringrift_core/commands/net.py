@@ -25,8 +25,8 @@ def create_net_file(
 ) -> str:
     """Write a net with random weights, or with those of the net in `start`; refuses to overwrite a file.
 
-    Without a `size` it is nano, or as large as the net in `start`. Without a `version` it has
-    that net's, or else 1, which every release reads and training converts.
+    `size` defaults to that of the net in `start`, or nano. `version` defaults to that net's, or 1, which every release
+    reads and training converts.
     """
     key = ConfigKey.parse(game)
     if path.exists():
@@ -49,13 +49,13 @@ def create_net_file(
         train={"steps": 0, "seed": seed},
     )
     digest = save_checkpoint(path, net, metadata)
-    made = "random weights" if source is None else f"the weights of a net for {source.net.key}"
+    weights = "random weights" if source is None else f"the weights of a net for {source.net.key}"
     count = count_parameters(str(key), net.arch.name, net.arch.version)
-    return f"wrote {path}: {net.arch.name} net for {key} with {made}, {count} parameters, sha256 {digest}"
+    return f"wrote {path}: {net.arch.name} net for {key} with {weights}, {count} parameters, sha256 {digest}"
 
 
 def show_net(path: Path, *, as_json: bool) -> str:
-    """Describe a checkpoint by its head, as text or as JSON."""
+    """Describe a checkpoint by its metadata, as text or as JSON."""
     checkpoint = load_checkpoint(path)
     summary = {
         "config_key": str(checkpoint.net.key),

@@ -28,23 +28,23 @@ class MoveChooser(Protocol):
 
 
 class ComputerPlayer:
-    """A player of the roster, asked decision by decision until a ply is complete."""
+    """Adapts a Player, which chooses single decisions, to whole plies."""
 
     def __init__(self, player: Player) -> None:
         self._player = player
 
     def choose(self, game: Game) -> str | None:
-        """Ask the player for decisions until they make up one ply, and return that ply."""
-        left = game.legal()
+        """Request decisions from the player until they make up one ply, and return that ply."""
+        candidates = game.legal()
         batch = GameBatch.of(game)
-        made = 0
-        while len(left) > 1:
+        depth = 0
+        while len(candidates) > 1:
             ids = batch.legal()[0]
             decision = int(ids[0] if len(ids) == 1 else self._player.choose(batch, np.zeros(1, np.int64))[0])
             batch.apply([decision])
-            left = {text: sequence for text, sequence in left.items() if sequence[made] == decision}
-            made += 1
-        return next(iter(left))
+            candidates = {text: sequence for text, sequence in candidates.items() if sequence[depth] == decision}
+            depth += 1
+        return next(iter(candidates))
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,10 +96,8 @@ class TerminalGame:
             if text in PASSES:
                 passed.append(f"{PASSES[text]} ({text})")
             else:
-                print_plain(
-                    self.console,
-                    f"Seat {seat} {narrate_ply(game.board, text, before, game.row)} (the only legal move).",
-                )
+                narration = narrate_ply(game.board, text, before, game.row)
+                print_plain(self.console, f"Seat {seat} {narration} (the only legal move).")
         if passed:
             print_plain(self.console, f"      automatic: {'; '.join(passed)}", "dim")
 
@@ -118,9 +116,8 @@ class TerminalGame:
         people = [number for number, agent in enumerate(self.agents, 1) if isinstance(agent, HumanPlayer)]
         who = "You win" if people == [outcome.winner_agent] else f"Seat {outcome.winner} wins"
         places = "" if len(self.agents) == 2 else f" Places: {', '.join(_format_ranking(outcome.ranks))}."
-        self.console.print(
-            f"{who} {describe_victory(self.game)}, after {self.game.turn} turns.{places}", soft_wrap=True
-        )
+        summary = f"{who} {describe_victory(self.game)}, after {self.game.turn} turns.{places}"
+        self.console.print(summary, soft_wrap=True)
 
 
 def _format_ranking(ranks: Sequence[int]) -> Iterator[str]:
@@ -132,7 +129,7 @@ def _format_ranking(ranks: Sequence[int]) -> Iterator[str]:
 def make_agents(
     names: list[str], key: ConfigKey, seed: int, console: Console, read: Callable[[str], str]
 ) -> list[MoveChooser]:
-    """Make the named agents: people and players of the roster; random players fill the remaining seats."""
+    """Build the named agents, people and computer players; random players fill the remaining seats."""
     if len(names) > key.players:
         raise InvalidArgumentError(f"too many agents ({len(names)}) for a game with {key.players} seats")
     chosen = names + ["random"] * (key.players - len(names))
@@ -154,6 +151,6 @@ def play_in_terminal(game: Game, agents: list[str], seed: int, record: Path | No
 
 
 def parse_agent_names(text: str) -> list[str]:
-    """Split a list of players at commas or spaces, and write each name as the roster does."""
+    """Split a list of players at commas or spaces, and normalize each name."""
     joined = re.sub(r"\s*([:\uff1a])\s*", r"\1", text)
     return [normalize_player(name) for name in re.split(r"[,\s]+", joined) if name]

@@ -11,7 +11,7 @@ REWRITES_PER_S = 2.0
 
 
 class ProgressLine:
-    """The progress line, and remarks that stay on the screen."""
+    """The progress line, and warnings that stay on the screen."""
 
     def __init__(self, live: Live) -> None:
         self._live = live
@@ -21,7 +21,7 @@ class ProgressLine:
         self._live.update(Text(line))
 
     def print_warning(self, text: str) -> None:
-        """Print a remark that stays on the screen."""
+        """Print a warning that stays on the screen."""
         self._live.console.print(Text(text, style="yellow"))
 
 

@@ -34,7 +34,7 @@ class WorkerTotals:
 
     latest: dict[int, dict[str, Any]] = field(default_factory=dict)
     started: float = field(default_factory=perf_counter)
-    devices: set[str] = field(default_factory=set)  # that have computed nets
+    devices: set[str] = field(default_factory=set)  # on which nets have run
 
     def record_report(self, number: int, report: dict[str, Any]) -> None:
         """Store a report of worker `number`."""

@@ -158,8 +158,7 @@ def show_shard(path: Path, number: int | None, write: Write, *, as_json: bool) -
     reject_original_data([path])
     shard = read_shard(path)
     if number is None:
-        text = json.dumps(_manifest_to_dict(shard.manifest), indent=None if as_json else 1)
-        write(text)
+        write(json.dumps(_manifest_to_dict(shard.manifest), indent=None if as_json else 1))
         return
     if not 0 <= number < len(shard):
         raise StorageError(f"{path}: no such game; the shard has {len(shard)} games, numbered 0 to {len(shard) - 1}")
@@ -190,9 +189,8 @@ def _replay_decisions(shard: Shard, number: int) -> tuple[Game, list[str], list[
     game = Game.start(header.config_key, swap=header.swap)
     game.advance()
     before, choices = game.plies, []
-    for choice, (action, flags) in enumerate(
-        zip(shard.columns.choices[played].tolist(), shard.columns.flags[played].tolist(), strict=True)
-    ):
+    decisions = zip(shard.columns.choices[played].tolist(), shard.columns.flags[played].tolist(), strict=True)
+    for choice, (action, flags) in enumerate(decisions):
         seat, agent, plies = game.player, game.agent_of_seat[game.player - 1], len(game.plies)
         game.decide(action)
         game.advance()

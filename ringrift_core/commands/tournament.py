@@ -42,16 +42,10 @@ def run_tournament_command(arguments: TournamentArguments, out: Path, report: Ca
         if agent.identity.id not in entrants:
             entrants[agent.identity.id], typed[agent.identity.id] = agent, name
         elif name in names:
-            report(
-                f"{name} is the same agent as {replace_unprintable(entrants[agent.identity.id].identity.name)}, so it plays "
-                "only once"
-            )
-    play_tournament(
-        Tournament(key, _disambiguate_names(entrants, typed), arguments.games, arguments.seed),
-        out,
-        lambda: datetime.now(UTC),
-        report,
-    )
+            first = replace_unprintable(entrants[agent.identity.id].identity.name)
+            report(f"{name} is the same agent as {first}, so it plays only once")
+    tournament = Tournament(key, _disambiguate_names(entrants, typed), arguments.games, arguments.seed)
+    play_tournament(tournament, out, lambda: datetime.now(UTC), report)
 
 
 def _disambiguate_names(entrants: dict[str, Agent], typed: dict[str, str]) -> list[Agent]:

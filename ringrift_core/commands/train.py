@@ -19,14 +19,9 @@ from ringrift_core.training.run_files.folder import RUN_FILE, read_run_settings
 
 SEED_BITS = 48
 THREADS_MAX = 256  # of a spec
-SPEC_FIELDS = {  # by the name of the setting in the section `training`
-    **{
-        name: name
-        for name in (*Hyperparameters.model_fields, "size", "net_version", "steps", "save_every", "precision")
-    },
-    "batch_size": "batch",
-    "ema_decay": "ema",
-}
+_SAME_NAMES = (*Hyperparameters.model_fields, "size", "net_version", "steps", "save_every", "precision")
+# The fields of a spec, by the name of the setting in the section `training`
+SPEC_FIELDS = {name: name for name in _SAME_NAMES} | {"batch_size": "batch", "ema_decay": "ema"}
 
 
 def run_train_command(options: dict[str, Any], *, seed: int | None, processes: int, as_json: bool) -> int:
@@ -37,9 +32,8 @@ def run_train_command(options: dict[str, Any], *, seed: int | None, processes: i
     options |= {"data": shard_folders(options["data"], str(options["game"]))}
     options["threads"] = min(processes * options["threads"], THREADS_MAX)  # a spec has those of all processes
     # a run that is continued keeps what the command does not set, even if the defaults have changed
-    inherited = {
-        name: previous[name] for name in ("ema", *Hyperparameters.model_fields) if name in previous.keys() - options
-    }
+    unset = previous.keys() - options
+    inherited = {name: previous[name] for name in ("ema", *Hyperparameters.model_fields) if name in unset}
     try:
         spec = TrainingSpec(**options, **inherited, seed=seed)
     except ValidationError as error:
@@ -65,7 +59,7 @@ def run_train_command(options: dict[str, Any], *, seed: int | None, processes: i
 
 
 def parse_training_overrides(assignments: Sequence[str]) -> dict[str, Any]:
-    """The fields of a spec that `--set` options change; RulesError for settings that do not describe one run."""
+    """The fields of a spec that `--set` options change; InvalidArgumentError for other settings."""
     options = {}
     for path, value in map(parse_override, assignments):
         section, _, name = path.partition(".")

@@ -16,9 +16,8 @@ from ringrift_core.play.lessons import FIRST_OPPONENT, GAME, LESSONS, Lesson
 def run_tutorial(first: Lesson, console: Console, read: Callable[[str], str]) -> None:
     """Teach the lessons from `first` on, until the learner quits."""
     learner = HumanPlayer(console, read)
-    print_plain(
-        console, f"You are seat 1. Each cell has its name below it. Type hint to see a solution.\nBoard: {LEGEND}"
-    )
+    introduction = "You are seat 1. Each cell has its name below it. Type hint to see a solution."
+    print_plain(console, f"{introduction}\nBoard: {LEGEND}")
     for number in range(LESSONS.index(first) + 1, len(LESSONS) + 1):
         lesson = LESSONS[number - 1]
         print_plain(console, f"\nLesson {number} of {len(LESSONS)}: {lesson.title}", "bold")
@@ -34,7 +33,7 @@ def run_tutorial(first: Lesson, console: Console, read: Callable[[str], str]) ->
 
 
 def _run_lesson(lesson: Lesson, learner: HumanPlayer, console: Console) -> bool:
-    """Ask for plies until the lesson is solved; False if the learner stops."""
+    """Prompt for plies until the lesson is solved; False if the learner stops."""
     attempt = LessonAttempt(lesson)
     while attempt.verdict != "solved":
         game, played = attempt.replay.game, len(attempt.replay.plies)

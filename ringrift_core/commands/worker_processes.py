@@ -25,49 +25,16 @@ JOB_ARGUMENTS = ["-m", "ringrift_core.jobs"]
 OnReport = Callable[[int, dict[str, Any]], None]
 
 
-def worker_gpus(device: str) -> tuple[str, ...]:
-    """The GPUs that workers take in turn, each as CUDA_VISIBLE_DEVICES names it; none if they compute on cores.
-
-    `device` is auto, cpu, cuda (all GPUs) or cuda:N (one of them). Loads torch, which counts the GPUs.
-    """
-    if device == "cpu":
-        return ()
-    from ringrift_core.nn.backends import cuda_devices  # noqa: PLC0415 - torch takes seconds to import
-
-    names = visible_gpu_names(visible_gpus(), cuda_devices.gpu_count())
-    return (names[int(device.partition(":")[2])],) if CUDA_DEVICE.fullmatch(device) else names
-
-
-def visible_gpu_names(visible: str | None, count: int) -> tuple[str, ...]:
-    """The names for a child process of the `count` GPUs that this process sees; `visible` is its CUDA_VISIBLE_DEVICES.
-
-    Without that variable the numbers of this process hold in the child too, since both count in the same order.
-    """
-    if visible is None:
-        return tuple(map(str, range(count)))
-    return tuple(name.strip() for name in visible.split(",")[:count])
-
-
 class WorkerError(RingriftError):
     """A worker process ended with an error."""
 
 
 class SignalReceived(BaseException):
-    """A signal asked the run to end."""
+    """A signal requested the end of the run."""
 
     def __init__(self, number: int) -> None:
         super().__init__(number)
         self.number = number
-
-
-def raise_on_signal(number: int, _frame: FrameType | None) -> NoReturn:
-    """Handle a signal by raising `SignalReceived`."""
-    raise SignalReceived(number)
-
-
-def worker_environment(gpu: str | None) -> dict[str, str]:
-    """The environment of a worker: that of this process, with one `gpu`; None: with the devices that it has."""
-    return process_environment() | ({} if gpu is None else {"CUDA_VISIBLE_DEVICES": gpu})
 
 
 class WorkerProcesses:
@@ -76,10 +43,7 @@ class WorkerProcesses:
     def __init__(
         self, specs: Sequence[BaseModel], arguments: Sequence[str] = JOB_ARGUMENTS, gpus: Sequence[str] = ()
     ) -> None:
-        """`arguments` are passed to Python before the path of the spec; the workers take one of `gpus` each, in turn.
-
-        Without `gpus` every worker sees the same devices as this process.
-        """
+        """`arguments` go to Python before the spec's path. Workers take `gpus` in turn; by default they see all."""
         self.signal = 0  # number of the signal that ended the run early
         self._specs = specs
         self._arguments = arguments
@@ -104,10 +68,10 @@ class WorkerProcesses:
                 self._start_worker(number, path, reports)
             try:
                 self._forward_reports(reports, on_report)
-            except SignalReceived as ended:
-                self.signal = ended.number
-                for again in (signal.SIGINT, signal.SIGTERM):
-                    signal.signal(again, signal.SIG_DFL)  # a second signal ends this process at once
+            except SignalReceived as received:
+                self.signal = received.number
+                for signal_number in (signal.SIGINT, signal.SIGTERM):
+                    signal.signal(signal_number, signal.SIG_DFL)  # a second signal ends this process at once
                 self._terminate_all()
                 self._forward_reports(reports, on_report)
             finally:
@@ -172,6 +136,39 @@ class WorkerProcesses:
                 process.wait()
         for reader in self._readers:
             reader.join(STOP_TIMEOUT_S)
+
+
+def worker_gpus(device: str) -> tuple[str, ...]:
+    """The GPUs that workers take in turn, each as CUDA_VISIBLE_DEVICES names it; none if they compute on cores.
+
+    `device` is auto, cpu, cuda (all GPUs) or cuda:N (one of them). Loads torch, which counts the GPUs.
+    """
+    if device == "cpu":
+        return ()
+    from ringrift_core.nn.backends import cuda_devices  # noqa: PLC0415 - torch takes seconds to import
+
+    names = visible_gpu_names(visible_gpus(), cuda_devices.gpu_count())
+    return (names[int(device.partition(":")[2])],) if CUDA_DEVICE.fullmatch(device) else names
+
+
+def visible_gpu_names(visible: str | None, count: int) -> tuple[str, ...]:
+    """The names for a child process of the `count` GPUs that this process sees; `visible` is its CUDA_VISIBLE_DEVICES.
+
+    Without that variable the numbers of this process hold in the child too, since both count in the same order.
+    """
+    if visible is None:
+        return tuple(map(str, range(count)))
+    return tuple(name.strip() for name in visible.split(",")[:count])
+
+
+def raise_on_signal(number: int, _frame: FrameType | None) -> NoReturn:
+    """Handle a signal by raising `SignalReceived`."""
+    raise SignalReceived(number)
+
+
+def worker_environment(gpu: str | None) -> dict[str, str]:
+    """The environment of a worker: that of this process, with one `gpu`; None: with the devices that it has."""
+    return process_environment() | ({} if gpu is None else {"CUDA_VISIBLE_DEVICES": gpu})
 
 
 def ended_by_signal(code: int, errors: str) -> bool:

@@ -36,9 +36,8 @@ def parse_address(text: str, default_port: int | None = None) -> str:
     if is_url and scheme.lower() not in SCHEMES:
         raise ValueError(f"{format_value(text)} is not a node address; use http://HOST:PORT or HOST:PORT")
     netloc = re.split("[/?#]", rest)[0] if is_url else text.removesuffix("/")
-    host, port = (
-        _split_ipv6_port(netloc) if netloc.startswith("[") or netloc.count(":") > 1 else _split_host_port(netloc)
-    )
+    is_ipv6 = netloc.startswith("[") or netloc.count(":") > 1
+    host, port = _split_ipv6_port(netloc) if is_ipv6 else _split_host_port(netloc)
     number = str(default_port) if port is None and default_port is not None else port
     if not (host and number is not None and PORT_TEXT.fullmatch(number) and int(number) <= PORT_MAX):
         raise ValueError(f"{format_value(text)} is not an address; use HOST:PORT, for example 10.0.0.1:{NODE_PORT}")
@@ -48,13 +47,13 @@ def parse_address(text: str, default_port: int | None = None) -> str:
 def parse_public_url(text: str) -> str:
     """The URL at which a web server serves a node, with a slash at its end; ValueError for other texts."""
     _reject_userinfo(text)
-    found = PUBLIC_URL.fullmatch(text)
-    if found is None:
+    match = PUBLIC_URL.fullmatch(text)
+    if match is None:
         raise ValueError(
             f"{format_value(text)} is not a valid URL, or has a query string; use one such as https://example.org/games/"
         )
-    parse_address(found[2], NODE_PORT)
-    return f"{found[1].lower()}://{found[2].lower()}{found[3]}/"
+    parse_address(match[2], NODE_PORT)
+    return f"{match[1].lower()}://{match[2].lower()}{match[3]}/"
 
 
 def split_list(text: str) -> tuple[str, ...]:
@@ -63,15 +62,12 @@ def split_list(text: str) -> tuple[str, ...]:
 
 
 def parse_peers(texts: Iterable[str]) -> tuple[str, ...]:
-    """HOST:PORT of each peer in texts with one or several peers, without duplicates; ValueError as in `parse_address`.
-
-    A peer without a port gets the default port.
-    """
-    found: dict[str, None] = {}
+    """The distinct peers in texts, as HOST:PORT (NODE_PORT by default); ValueError as in `parse_address`."""
+    peers: dict[str, None] = {}
     for text in texts:
         _reject_userinfo(text)  # before the text is split, perhaps at a comma in a password
-        found |= dict.fromkeys(parse_address(part, NODE_PORT) for part in split_list(text))
-    return tuple(found)
+        peers |= dict.fromkeys(parse_address(part, NODE_PORT) for part in split_list(text))
+    return tuple(peers)
 
 
 def parse_host(text: str) -> str:
@@ -95,45 +91,6 @@ def parse_listen_host(text: str) -> str:
     """As `parse_host`, but an IPv6 address may have brackets, as in a URL."""
     inner = text[1:-1] if text.startswith("[") and text.endswith("]") else ""
     return inner if _is_ipv6(inner) else parse_host(text)
-
-
-def _reject_userinfo(text: str) -> None:
-    if "@" in text:
-        raise ValueError(
-            f"{format_value(text)} contains a user name, which is not allowed in a node address; use HOST:PORT"
-        )
-
-
-def _split_host_port(netloc: str) -> tuple[str, str | None]:
-    host, colon, port = netloc.partition(":")
-    return host, port if colon else None
-
-
-def _split_ipv6_port(netloc: str) -> tuple[str, str | None]:
-    """Split forms such as `[::1]:8770`, `[::1]` and `::1` into host and port, None without a port."""
-    if netloc.startswith("["):
-        host, _, after = netloc[1:].partition("]")
-        if not _is_ipv6(host) or (after and not after.startswith(":")):
-            raise ValueError(
-                f"{format_value(netloc)} is not an address; put IPv6 addresses in brackets, for example [::1]:{NODE_PORT}"
-            )
-        return host, after[1:] if after else None
-    front, _, last = netloc.rpartition(":")
-    has_port = _is_ipv6(front) and PORT_TEXT.fullmatch(last) is not None
-    if has_port and _is_ipv6(netloc):
-        raise ValueError(
-            f"{format_value(netloc)} is ambiguous, because it may end in a port; put the IPv6 address in brackets: "
-            f"[{front}]:{last} or [{netloc}]"
-        )
-    return (front, last) if has_port else (netloc, None)
-
-
-def _is_ipv6(text: str) -> bool:
-    try:
-        ipaddress.IPv6Address(text)
-    except ValueError:
-        return False
-    return True
 
 
 def parse_private_network(value: object) -> object:
@@ -170,7 +127,7 @@ def is_in_network(address: str, network: str | None) -> bool:
 
 
 def parse_network(text: str) -> IPv4Network | IPv6Network:
-    """One network or address, public or private; ValueError says what to write."""
+    """One network or address, public or private; ValueError names the valid format."""
     if match := WILDCARD_NETWORK.fullmatch(text):
         text = f"{match[1]}/{8 * (match[1].count('.') + 1)}"
     if match := SHORT_NETWORK.fullmatch(text):
@@ -179,3 +136,41 @@ def parse_network(text: str) -> IPv4Network | IPv6Network:
         return ip_network(text.replace("[", "").replace("]", ""), strict=False)
     except ValueError:
         raise ValueError(f"use a network in CIDR notation, {NETWORK_EXAMPLE}") from None
+
+
+def _reject_userinfo(text: str) -> None:
+    if "@" in text:
+        raise ValueError(
+            f"{format_value(text)} contains a user name, which is not allowed in a node address; use HOST:PORT"
+        )
+
+
+def _split_host_port(netloc: str) -> tuple[str, str | None]:
+    host, colon, port = netloc.partition(":")
+    return host, port if colon else None
+
+
+def _split_ipv6_port(netloc: str) -> tuple[str, str | None]:
+    """Split forms such as `[::1]:8770`, `[::1]` and `::1` into host and port, None without a port."""
+    if netloc.startswith("["):
+        host, _, after = netloc[1:].partition("]")
+        if not _is_ipv6(host) or (after and not after.startswith(":")):
+            advice = f"put IPv6 addresses in brackets, for example [::1]:{NODE_PORT}"
+            raise ValueError(f"{format_value(netloc)} is not an address; {advice}")
+        return host, after[1:] if after else None
+    front, _, last = netloc.rpartition(":")
+    has_port = _is_ipv6(front) and PORT_TEXT.fullmatch(last) is not None
+    if has_port and _is_ipv6(netloc):
+        raise ValueError(
+            f"{format_value(netloc)} is ambiguous, because it may end in a port; put the IPv6 address in brackets: "
+            f"[{front}]:{last} or [{netloc}]"
+        )
+    return (front, last) if has_port else (netloc, None)
+
+
+def _is_ipv6(text: str) -> bool:
+    try:
+        ipaddress.IPv6Address(text)
+    except ValueError:
+        return False
+    return True

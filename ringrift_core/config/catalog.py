@@ -16,7 +16,7 @@ from ringrift_core.config.environment import ConfigError, format_value
 from ringrift_core.config.schema import ALIASES, CONFIGURATIONS, Settings
 from ringrift_core.config.section_base import SettingsSection
 
-SIMILARITY_MIN = 0.75  # similarity from which on an unknown path counts as misspelt; 1 is equality
+SIMILARITY_MIN = 0.75  # an unknown path at least this similar counts as misspelt; 1 is equality
 NUMBER_TYPE_NAMES = {"integer": "a whole number", "number": "a number"}
 
 
@@ -71,22 +71,17 @@ def unknown_setting_error(path: str) -> ConfigError:
     top = path.split(".", maxsplit=1)[0]
     if top in RETIRED_SECTIONS:
         return ConfigError(f"remove {top}: {RETIRED_SECTIONS[top]}")
-    near = suggest_setting(path)
-    if near:
+    if near := suggest_setting(path):
         return ConfigError(f"unknown setting {format_value(path)}; did you mean {near}?")
     section, _, _ = path.rpartition(".")
-    names = [
-        name.rpartition(".")[2] for name in (*all_sections(), *all_settings()) if name.rpartition(".")[0] == section
-    ]
+    known = (*all_sections(), *all_settings())
+    names = [name.rpartition(".")[2] for name in known if name.rpartition(".")[0] == section]
     where = f"{section} has" if names and section else "the sections are"
     return ConfigError(f"unknown setting {format_value(path)}; {where} {', '.join(names or all_sections())}")
 
 
 def suggest_setting(path: str) -> str | None:
-    """The setting that was probably meant.
-
-    Tries the same name in another section, then a similar name in this section, then a similar path.
-    """
+    """The setting probably meant: the same name in another section, a similar name in this one, or a similar path."""
     section, _, name = path.rpartition(".")
     known = [*all_settings(), *all_sections(), *ALIASES, CONFIGURATIONS]
     same = [other for other in known if other.rpartition(".")[2] == name]
@@ -112,10 +107,8 @@ def _walk_settings(model: type[SettingsSection], prefix: str) -> Iterator[Settin
         words = [it.get("enum", [it["const"]] if "const" in it else []) for it in variants]
         types = frozenset(str(it.get("type")) for it, fixed in zip(variants, words, strict=True) if not fixed)
         choices = tuple(word for fixed in words for word in fixed)
-        whole = {**spec, "$defs": schema.get("$defs", {})}
-        yield SettingInfo(
-            f"{prefix}{name}", _describe_allowed(spec), default, field.description or "", types, choices, whole
-        )
+        allowed, full_spec = _describe_allowed(spec), {**spec, "$defs": schema.get("$defs", {})}
+        yield SettingInfo(f"{prefix}{name}", allowed, default, field.description or "", types, choices, full_spec)
 
 
 def _walk_sections(model: type[SettingsSection], prefix: str) -> Iterator[tuple[str, str]]:
@@ -127,13 +120,10 @@ def _walk_sections(model: type[SettingsSection], prefix: str) -> Iterator[tuple[
 
 
 def _describe_allowed(spec: dict[str, Any]) -> str:
-    """The values that a JSON schema allows, in words."""
     if "allowed" in spec:
         return str(spec["allowed"])
     if "anyOf" in spec:
-        return " or ".join(
-            "null" if choice.get("type") == "null" else _describe_allowed(choice) for choice in spec["anyOf"]
-        )
+        return " or ".join("null" if it.get("type") == "null" else _describe_allowed(it) for it in spec["anyOf"])
     if "const" in spec:
         return str(spec["const"])
     if "enum" in spec:

@@ -95,9 +95,8 @@ def effective_values(explicit: Values) -> Values:
 
 def flatten_cluster_values(tree: Mapping[str, object]) -> dict[str, object]:
     """The cluster-wide values in nested sections, unchecked."""
-    return {
-        key: value for key, value in cluster_scope.flatten_sections(tree, "") if key in cluster_scope.cluster_keys()
-    }
+    keys = cluster_scope.cluster_keys()
+    return {key: value for key, value in cluster_scope.flatten_sections(tree, "") if key in keys}
 
 
 def find_differences(local: Values, in_force: Values) -> Values:
@@ -107,11 +106,8 @@ def find_differences(local: Values, in_force: Values) -> Values:
 
 def find_ignored_values(explicit: Values, in_force: Values) -> Values:
     """The explicit values of a node that have no effect, not even on its own jobs."""
-    return {
-        key: value
-        for key, value in find_differences(explicit, in_force).items()
-        if key not in cluster_scope.MACHINE_OVERRIDES
-    }
+    differences = find_differences(explicit, in_force)
+    return {key: value for key, value in differences.items() if key not in cluster_scope.MACHINE_OVERRIDES}
 
 
 def describe_differences(local: Values, in_force: Values, owner: str) -> str:
@@ -139,9 +135,8 @@ def _parse_value(key: str, value: Value) -> Value:
     entry = parse_yaml(value, f"the value of {key}") if isinstance(value, str) else ConfigEntry(value, UNCHANGED)
     if entry is None:
         raise ConfigError(f"{key} has no value; use {all_settings()[key].allowed}, or unset it")
-    return _entry_to_value(
-        key, coerce_entry(ConfigEntry(entry.value, UNCHANGED, written=entry.written), all_settings()[key])
-    )
+    coerced = coerce_entry(ConfigEntry(entry.value, UNCHANGED, written=entry.written), all_settings()[key])
+    return _entry_to_value(key, coerced)
 
 
 def _entry_to_value(key: str, entry: ConfigEntry) -> Value:

@@ -1,8 +1,8 @@
 """Defines and reads all environment variables of RingRift; no other module reads the environment.
 
-A node also accepts these variables from a file (readers/node_conf.py). An empty variable counts as not set. A variable that
-overrides a setting has the default of that setting (schema.py). Imports only the standard library, because the kernel
-cache needs its folder before anything else is loaded.
+A node also accepts these variables from a file (readers/node_conf.py). An empty variable counts as not set. A variable
+that overrides a setting has the default of that setting (schema.py). Imports only the standard library, because the
+kernel cache needs its folder before anything else is loaded.
 """
 
 import os
@@ -19,11 +19,9 @@ from urllib.parse import urlsplit
 
 COUNT_DIGITS_MAX = 9
 PORT_DIGITS_MAX = 5
-PORT_MAX = (
-    65_534  # nodes of release 4229e15 need the next port, too, and refuse a higher one in the record of another node
-)
+PORT_MAX = 65_534  # nodes of release 4229e15 also need the next port, and reject a peer with a higher one
 SECONDS_MAX = 86_400
-SIMILARITY_MIN = 0.8  # similarity from which on an unknown name counts as misspelt; 1 is equality
+SIMILARITY_MIN = 0.8  # an unknown name at least this similar counts as misspelt; 1 is equality
 SHOWN_CHARS_MAX = 60  # longest value that a message shows in full
 FALLBACK_CACHE = f"ringrift-cache-{os.getuid()}"  # folder in the system's folder for temporary files
 COMMENT = re.compile(r"(^|\s)#.*")
@@ -33,22 +31,15 @@ NO_HOME = Path("/nonexistent")  # the home folder of users without one
 GPU_LEASES = "RINGRIFT_JOB_GPU_LEASES"  # set by a node for its jobs, not by users
 BACKGROUND_JOB = "RINGRIFT_JOB_BACKGROUND"  # likewise
 DEFAULT_URL = "http://localhost:8770"
-URL_VARIABLES = (
-    "RINGRIFT_P2P_URL",
-    "P2P_ORCHESTRATOR_URL",
-    "RINGRIFT_COORDINATOR_URL",
-)  # the first one that is set applies
-
-PROVIDER_VARIABLES = (
-    ("PUBLIC_IPADDR", "VAST_TCP_PORT_"),
-    ("RUNPOD_PUBLIC_IP", "RUNPOD_TCP_PORT_"),
-)  # address, outer port of
+URL_VARIABLES = ("RINGRIFT_P2P_URL", "P2P_ORCHESTRATOR_URL", "RINGRIFT_COORDINATOR_URL")  # in order of precedence
+# For each provider: the variable with the public address, and the prefix of those with the public ports
+PROVIDER_VARIABLES = (("PUBLIC_IPADDR", "VAST_TCP_PORT_"), ("RUNPOD_PUBLIC_IP", "RUNPOD_TCP_PORT_"))
 
 Value = bool | int | float | str
 
 
 class ConfigError(Exception):
-    """A setting has an invalid value; the message says what to write. Several errors have one line each."""
+    """A setting has an invalid value; the message names the valid ones. Several errors have one line each."""
 
 
 @contextmanager
@@ -192,9 +183,7 @@ VARIABLES = {
         "coordinate and monitor, but start no jobs on this machine", BOOLEAN, "node.disable_local_tasks"
     ),
     "RINGRIFT_AUTO_PROMOTE": EnvVariable(
-        "promote nets that pass the gauntlet; false: wait for manual promotion",
-        BOOLEAN,
-        "promotion.auto_promote",
+        "promote nets that pass the gauntlet; false: wait for manual promotion", BOOLEAN, "promotion.auto_promote"
     ),
     "RINGRIFT_SKIP_GAUNTLET": EnvVariable(
         "promote every candidate without a gauntlet", BOOLEAN, "promotion.skip_gauntlet"
@@ -363,13 +352,13 @@ def fallback_cache_dir() -> Path | None:
     try:
         path = Path(tempfile.gettempdir()) / FALLBACK_CACHE
         path.mkdir(mode=0o700, exist_ok=True)
-        found = path.lstat()
-        if stat.S_ISDIR(found.st_mode) and found.st_uid == os.getuid() and found.st_mode & 0o077 == stat.S_IRWXG:
+        info = path.lstat()
+        if stat.S_ISDIR(info.st_mode) and info.st_uid == os.getuid() and info.st_mode & 0o077 == stat.S_IRWXG:
             path.chmod(0o700)  # Kubernetes' fsGroup opens every folder of a volume to the pod's group
-            found = path.lstat()
+            info = path.lstat()
     except OSError:
         return None
-    is_private = stat.S_ISDIR(found.st_mode) and found.st_uid == os.getuid() and not found.st_mode & 0o022
+    is_private = stat.S_ISDIR(info.st_mode) and info.st_uid == os.getuid() and not info.st_mode & 0o022
     return path if is_private else None
 
 
@@ -404,9 +393,9 @@ def gpu_lease_path(suffix: str) -> Path | None:
 
 
 def provider_public_address(port: int) -> str | None:
-    """HOST:PORT at which others reach a port of this rented container, as its provider says; None if it says nothing.
+    """The public HOST:PORT of a port of this rented container, from its provider's variables; None if unset.
 
-    The outer port is another one, and no outgoing connection tells it.
+    The public port differs from the local one, and an outgoing connection does not reveal it.
     """
     for host, outer in PROVIDER_VARIABLES:
         address, number = os.environ.get(host, "").strip(), os.environ.get(f"{outer}{port}", "").strip()

@@ -61,8 +61,8 @@ def _compose_accents(path: Path) -> Path:
     """
     if str(path).isascii():
         return path
-    there = next((it for it in (path, *path.parents) if os.path.lexists(it)), path)
-    return there / normalize("NFC", str(path.relative_to(there)))
+    existing = next((it for it in (path, *path.parents) if os.path.lexists(it)), path)
+    return existing / normalize("NFC", str(path.relative_to(existing)))
 
 
 Folder = Annotated[Path, BeforeValidator(parse_folder), AfterValidator(require_utf8_path)]

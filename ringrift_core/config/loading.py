@@ -79,13 +79,12 @@ def load_settings(
     """Load the settings of a node; ConfigError when a source cannot be read or has an invalid value.
 
     `overrides` and `profile` come from the command line; `overrides` has dotted paths. `environment` replaces that of
-    this process. `node_conf` is the file with this machine's variables, such as NODE_CONF (ringrift_core/config/readers/node_conf.py).
+    this process. `node_conf` is the file with this machine's variables, such as NODE_CONF (readers/node_conf.py).
     """
     variables = process_environment() if environment is None else environment
     errors: list[str] = []
-    from_cli = _resolve_paths(
-        ((path, ConfigEntry(value, COMMAND_LINE)) for path, value in (overrides or {}).items()), errors
-    )
+    cli_entries = ((path, ConfigEntry(value, COMMAND_LINE)) for path, value in (overrides or {}).items())
+    from_cli = _resolve_paths(cli_entries, errors)
     if profile is not None:
         from_cli["profile"] = coerce_entry(ConfigEntry(profile, COMMAND_LINE), all_settings()["profile"])
     in_file, migration = ({}, MigrationReport()) if file is None else read_settings_file(file, variables, errors)
@@ -129,7 +128,7 @@ def read_settings_file(
 
 
 def parse_override(text: str) -> tuple[str, Plain]:
-    """Split a string such as `training.steps=1500` into path and YAML value; ConfigError when it has another form."""
+    """Split a string such as `training.steps=1500` into path and YAML value; ConfigError when it has another format."""
     path, equals, value = text.partition("=")
     if not equals or not path.strip():
         raise ConfigError(
@@ -175,12 +174,12 @@ def _resolve_paths(pairs: Iterable[tuple[str, ConfigEntry]], errors: list[str]) 
             errors.append(f"{entry.source}: {path} is already set in {entries[canonical].source}; keep one of them")
         else:
             with collect_error(errors):
-                entries[canonical] = (
-                    _configurations_to_games(entry)
-                    if path == CONFIGURATIONS
-                    else coerce_entry(entry, all_settings()[canonical])
-                )
-                if path != CONFIGURATIONS and _is_omitted(entry, all_settings()[canonical]):
+                if path == CONFIGURATIONS:
+                    entries[canonical] = _configurations_to_games(entry)
+                    continue
+                setting = all_settings()[canonical]
+                entries[canonical] = coerce_entry(entry, setting)
+                if _is_omitted(entry, setting):
                     del entries[canonical]
     return entries
 
@@ -191,17 +190,16 @@ def _is_omitted(entry: ConfigEntry, setting: SettingInfo) -> bool:
 
 
 def _configurations_to_games(entry: ConfigEntry) -> ConfigEntry:
-    """Convert the value of `configurations` to that of `games`."""
     games: list[Plain] = []
     for item in entry.value if isinstance(entry.value, tuple) else (None,):
         try:
-            one = GameConfigEntry.model_validate(coerce_fields(item, GameConfigEntry))
+            config = GameConfigEntry.model_validate(coerce_fields(item, GameConfigEntry))
         except ValidationError:
             raise ConfigError(
                 f"{entry.source}: {CONFIGURATIONS} is not a list of games; "
                 "use entries such as `- {board_type: hex8, num_players: [2, 3]}`"
             ) from None
-        games += [f"{one.board_type}_{players}p" for players in one.num_players]
+        games += [f"{config.board_type}_{players}p" for players in config.num_players]
     return ConfigEntry(tuple(games), entry.source)
 
 
@@ -226,7 +224,7 @@ def build_settings(entries: Mapping[str, ConfigEntry]) -> Settings:
         return Settings.model_validate({"node": {}, **nest_entries(entries)})
     except ValidationError as error:
         messages: dict[tuple[int | str, ...], str] = {}
-        for detail in error.errors():  # a value has one fault for each type that it may have
+        for detail in error.errors():  # a value has one error for each type that it may have
             path, field = _locate_error(detail)
             is_consequence = not field and any(key[0] == path for key in messages)
             if not is_consequence:
@@ -249,13 +247,10 @@ def nest_entries(entries: Mapping[str, ConfigEntry]) -> dict[str, object]:
 
 
 def _locate_error(detail: ErrorDetails) -> tuple[str, tuple[int | str, ...]]:
-    """The setting or section of a fault, and for a list of records the index and the field."""
+    """The setting or section of an error, and for a list of records the index and the field."""
     names = [str(name) for name in detail["loc"]]
-    path = next(
-        path
-        for end in range(len(names), -1, -1)
-        if (path := ".".join(names[:end])) in {*all_settings(), *all_sections()}
-    )
+    prefixes = (".".join(names[:end]) for end in range(len(names), -1, -1))
+    path = next(prefix for prefix in prefixes if prefix in all_settings() or prefix in all_sections())
     within = detail["loc"][path.count(".") + 1 :]
     return path, within[:2] if len(within) > 1 and isinstance(within[0], int) else ()
 

@@ -31,7 +31,7 @@ class MachineRequest(SettingsSection):
 
     @property
     def label(self) -> str:
-        """It in a few words, which also distinguish it from the other entries."""
+        """A short description, which also distinguishes this entry from the others."""
         what = f"{self.gpus}x {self.gpu or 'any GPU'}" if self.gpus else "without GPU"
         return f"{self.provider}, {what}{', spot' if self.spot else ''}"
 
@@ -93,10 +93,7 @@ class RentalSettings(RentalPlan):
         default=20, gt=0, le=1000, description="time allowed for a rented machine to start and join the cluster"
     )
     drain_minutes: float = Field(
-        default=10,
-        ge=0,
-        le=1000,
-        description="time allowed for a machine to finish its jobs and have its files copied",
+        default=10, ge=0, le=1000, description="time allowed for a machine to finish its jobs and have its files copied"
     )
     lost_minutes: int = Field(
         default=30,

@@ -40,10 +40,9 @@ def _reject_retired_backend(backend: object) -> object:
 
 def _parse_player_counts(players: object) -> object:
     """Numbers of players as a tuple; accepts a single one, and numbers in quotes."""
-    several = parse_list(players) if isinstance(players, str) else players
-    return tuple(
-        int(it) if it in PLAYER_DIGITS else it for it in (several if isinstance(several, tuple) else (several,))
-    )
+    parsed = parse_list(players) if isinstance(players, str) else players
+    counts = parsed if isinstance(parsed, tuple) else (parsed,)
+    return tuple(int(count) if count in PLAYER_DIGITS else count for count in counts)
 
 
 def _lowercase(name: object) -> object:

@@ -15,11 +15,9 @@ class SettingsSection(BaseModel):
 
     def __eq__(self, other: object) -> bool:
         """Compare values as they are written: `auto` equals its nominal number, but is a different setting."""
-        return (
-            isinstance(other, SettingsSection)
-            and super().__eq__(other)
-            and self._field_values() == other._field_values()
-        )
+        if not isinstance(other, SettingsSection):
+            return False
+        return super().__eq__(other) and self._field_values() == other._field_values()
 
     def __hash__(self) -> int:
         return hash(self._field_values())

@@ -22,7 +22,7 @@ from ringrift_core.config.section_base import DAY_S, SettingsSection
 MACHINES_MAX = 8  # that share a training run; all weights pass through the link of one of them
 GPU_SLOTS_MAX = 64  # jobs that share a GPU
 GpuSlots = Annotated[int, Field(ge=1, le=GPU_SLOTS_MAX)]
-TrustLevelName = Literal["own", "rented", "invited"]  # machines, each with those before it
+TrustLevelName = Literal["own", "rented", "invited"]  # each level includes the machines of those before it
 SyncStrategyName = Literal["hybrid", "broadcast", "ephemeral", "auto"]
 Sims = Annotated[int, Field(ge=0, le=100_000)]
 Steps = Annotated[int, Field(ge=0, le=10_000_000)]
@@ -80,10 +80,7 @@ class SelfplaySettings(SettingsSection):
     previous_share: float = Field(default=0, ge=0, le=1, description="share of games against the previous champion")
     heuristic_share: float = Field(default=0, ge=0, le=1, description="share of selfplay against the heuristic")
     minimum_share_of_cores: float = Field(
-        default=0.5,
-        ge=0,
-        le=1,
-        description="share of cores reserved for selfplay, even when other jobs are waiting",
+        default=0.5, ge=0, le=1, description="share of cores reserved for selfplay, even when other jobs are waiting"
     )
 
     @model_validator(mode="after")
@@ -221,10 +218,7 @@ class EvaluationSettings(SettingsSection):
         description="maximum number of parts of a gauntlet that other nodes may play at the same time; 0: none",
     )
     proving_games: int = Field(
-        default=64,
-        ge=0,
-        le=100_000,
-        description="canary games that a new champion plays right after it is installed",
+        default=64, ge=0, le=100_000, description="canary games that a new champion plays right after it is installed"
     )
 
     @model_validator(mode="after")
@@ -489,17 +483,18 @@ def split_urls(value: object) -> object:
     return () if value is None else value
 
 
+WebhookUrl = Annotated[SecretStr, AfterValidator(validate_webhook_url)]
+
+
 class NotifySettings(SettingsSection):
     """Messages to another program about troubles and new champions."""
 
-    url: Annotated[SecretStr, AfterValidator(validate_webhook_url)] | None = Field(
+    url: WebhookUrl | None = Field(
         default=None,
         description="URL to which the leader posts problems and new champions; treated as a secret; null: none",
         json_schema_extra={"allowed": "an http:// or https:// URL or null; for several, notify.urls"},
     )
-    urls: Annotated[
-        tuple[Annotated[SecretStr, AfterValidator(validate_webhook_url)], ...], BeforeValidator(split_urls)
-    ] = Field(
+    urls: Annotated[tuple[WebhookUrl, ...], BeforeValidator(split_urls)] = Field(
         default=(),
         max_length=8,
         description="more URLs that get the same messages; treated as secrets",

@@ -1,7 +1,7 @@
 """Normalizes setting values that are written in a different form than the schema expects.
 
-input_coercion.py accepts the unambiguous forms; this file adds what is particular to YAML. A name that YAML reads as a number,
-and a number that people and YAML read differently, are errors that say what to write. The schema checks the rest.
+input_coercion.py accepts the unambiguous spellings; this file adds what is particular to YAML. A name that YAML reads
+as a number, and a number that people and YAML read differently, are errors with advice. The schema checks the rest.
 """
 
 import re
@@ -22,14 +22,14 @@ def coerce_entry(entry: ConfigEntry, setting: SettingInfo) -> ConfigEntry:
     """The entry with its value in the form that the setting needs; ConfigError when the value is ambiguous."""
     if entry.value is None and setting.default == "[]":
         return replace(entry, value=())
-    chosen = input_coercion.coerce_value(entry.value, setting.schema, setting.path)
-    if chosen in setting.choices or (setting.choices and not setting.types):
-        return replace(entry, value=chosen)
+    coerced = input_coercion.coerce_value(entry.value, setting.schema, setting.path)
+    if coerced in setting.choices or (setting.choices and not setting.types):
+        return replace(entry, value=coerced)
     if "string" in setting.types:
         _reject_unquoted_string(entry, setting)
         return entry
     if not setting.types & {"integer", "number", "boolean"}:
-        return replace(entry, value=chosen)
+        return replace(entry, value=coerced)
     is_text = isinstance(entry.value, str)
     written = normalize("NFKC", str(entry.value)[: NUMBER_CHARS_MAX + 1]).strip() if is_text else entry.written
     _reject_ambiguous_number(written, entry, setting)
@@ -38,7 +38,6 @@ def coerce_entry(entry: ConfigEntry, setting: SettingInfo) -> ConfigEntry:
 
 
 def _reject_unquoted_string(entry: ConfigEntry, setting: SettingInfo) -> None:
-    """ConfigError when a string has no quotes and YAML reads it as another type."""
     is_home = entry.written == "~" and "null" not in setting.types
     kind = "null" if is_home else TYPE_NAMES.get(type(entry.value))
     if kind is not None and entry.written:
@@ -49,7 +48,6 @@ def _reject_unquoted_string(entry: ConfigEntry, setting: SettingInfo) -> None:
 
 
 def _reject_ambiguous_number(written: str, entry: ConfigEntry, setting: SettingInfo) -> None:
-    """ConfigError for a number that people and YAML may read differently."""
     if LEADING_ZERO.fullmatch(written):
         advice = f"use {written.lstrip('-+0_') or '0'}, without a leading 0"
     elif WITH_COMMA.fullmatch(written):
@@ -64,7 +62,7 @@ def _reject_ambiguous_number(written: str, entry: ConfigEntry, setting: SettingI
 def _parse_quoted_scalar(written: str, entry: ConfigEntry) -> Plain:
     """Parse a string in quotes as a number or boolean; if it is neither, return it unchanged."""
     try:
-        read = parse_yaml(written, entry.source)
+        parsed = parse_yaml(written, entry.source)
     except ConfigError:
         return entry.value
-    return read.value if read is not None and isinstance(read.value, bool | int | float) else entry.value
+    return parsed.value if parsed is not None and isinstance(parsed.value, bool | int | float) else entry.value

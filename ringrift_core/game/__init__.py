@@ -20,11 +20,11 @@ if TYPE_CHECKING:
 
 __all__ = ["Board", "Game", "GameBatch", "RulesError"]
 
-DOORS = {"Board": "board", "Game": "game", "GameBatch": "batch"}
+MODULE_BY_CLASS = {"Board": "board", "Game": "game", "GameBatch": "batch"}
 
 
 def __getattr__(name: str) -> object:
     """Import a class of the public API when it is first used."""
-    if name not in DOORS:
+    if name not in MODULE_BY_CLASS:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(import_module(f"{__name__}.{DOORS[name]}"), name)
+    return getattr(import_module(f"{__name__}.{MODULE_BY_CLASS[name]}"), name)

@@ -25,7 +25,7 @@ class ActionKind(StrEnum):
     LINE_SEG = "line_seg"  # first cell of the window, number = axis
     ELIM = "elim"  # cell
     REGION = "region"  # lowest cell, number = border colour relative to the mover 0..3, 4 = none
-    SPECIAL = "special"  # number = one of Special
+    SPECIAL = "special"  # number = one of SpecialAction
 
 
 class SpecialAction(StrEnum):

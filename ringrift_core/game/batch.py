@@ -103,13 +103,12 @@ class GameBatch:
     GLOBAL_FIELDS = observation.GLOBAL_FIELDS
 
     def __init__(self, board: Board, variant: GameVariant, states: Int16Array) -> None:
-        """Wrap existing state rows [batch, words], usually without copying: the caller must not use them afterwards."""
+        """Wrap state vectors [batch, words], usually without copying: the caller must not use them afterwards."""
         self.board = board
         self.variant = variant
-        if states.dtype != np.int16 or states.ndim != 2 or states.shape[1] != state_length(board, variant.players):
-            raise RulesError(
-                f"the states of a batch must be int16 rows of {state_length(board, variant.players)} words"
-            )
+        length = state_length(board, variant.players)
+        if states.dtype != np.int16 or states.ndim != 2 or states.shape[1] != length:
+            raise RulesError(f"the states of a batch must be int16 rows of {length} words")
         self._states = np.ascontiguousarray(states)
         self._lists: Uint16Array = np.zeros((len(states), board.actions.size), np.uint16)
         self._counts = np.full(len(states), -1, np.int64)  # length of each list; -1: not computed for this state
@@ -136,7 +135,7 @@ class GameBatch:
 
     @property
     def states(self) -> Int16Array:
-        """The state rows, [batch, words], as a view that cannot be written to."""
+        """The state vectors, [batch, words], as a view that cannot be written to."""
         view = self._states.view()
         view.flags.writeable = False
         return view
@@ -201,7 +200,7 @@ class GameBatch:
     def observe(self, rows: GameIndices = None) -> tuple[Int8Array, Int16Array]:
         """Raw observations: cell fields int8 [k, len(CELL_FIELDS), cells], global fields int16 [k, len(GLOBAL_FIELDS)].
 
-        Seats are relative to the mover; counts are clipped at 127. The net turns them into planes (nn/input_features.py).
+        Seats are relative to the mover; counts are clipped at 127. nn/input_features.py turns them into planes.
         """
         which = self._unique_indices(rows)
         cells = np.zeros((len(which), len(self.CELL_FIELDS) * self.board.cell_count), np.int8)
@@ -232,14 +231,9 @@ class GameBatch:
             bad = batch_ops.apply_many(*self._kernel_args(which), *(jit.as_kernel_arg(array) for array in arrays))
         if bad != at.NONE:
             listed = self.legal(which[bad : bad + 1])[0]
-            raise RulesError(
-                f"game {which[bad]}: decision {chosen[bad]} is not legal; "
-                + (
-                    f"there are {len(listed)} legal decisions, such as {listed[:8].tolist()}"
-                    if len(listed)
-                    else "the game is over"
-                )
-            )
+            legal = f"there are {len(listed)} legal decisions, such as {listed[:8].tolist()}"
+            reason = legal if len(listed) else "the game is over"
+            raise RulesError(f"game {which[bad]}: decision {chosen[bad]} is not legal; {reason}")
         self._counts[which] = -1
 
     def advance(self, rows: GameIndices = None) -> RaggedIds:
@@ -247,15 +241,9 @@ class GameBatch:
         which = self._unique_indices(rows)
         forced: Uint16Array = np.zeros((len(which), FORCED_PER_CALL), np.uint16)
         played = np.zeros(len(which), np.int64)
+        arrays = (self._scratch, self._lists, self._counts, forced, played)
         with limit_kernel_threads(len(which)):
-            batch_ops.advance_many(
-                *self._kernel_args(which),
-                jit.as_kernel_arg(self._scratch),
-                jit.as_kernel_arg(self._lists),
-                jit.as_kernel_arg(self._counts),
-                jit.as_kernel_arg(forced),
-                jit.as_kernel_arg(played),
-            )
+            batch_ops.advance_many(*self._kernel_args(which), *(jit.as_kernel_arg(array) for array in arrays))
         ragged = self._gather_ragged(forced, np.arange(len(which)), played)
         unfinished = np.flatnonzero(played == FORCED_PER_CALL)
         if not len(unfinished):
@@ -277,15 +265,10 @@ class GameBatch:
             raise RulesError(f"each of the {len(self)} games needs a seed between 1 and {LEHMER_MODULUS - 1}")
         if type(plies) is not int:
             raise RulesError(f"plies must be an integer, not {plies!r}")
+        arrays = (self.board.flat, self._states, self._scratch, self._out, values)
         with limit_kernel_threads():
-            playout.play_random(
-                jit.as_kernel_arg(self.board.flat),
-                jit.as_kernel_arg(self._states),
-                jit.as_kernel_arg(self._scratch),
-                jit.as_kernel_arg(self._out),
-                jit.as_kernel_arg(values),
-                plies,
-            )
+            table, states, scratch, out, generators = (jit.as_kernel_arg(array) for array in arrays)
+            playout.play_random(table, states, scratch, out, generators, plies)
         self._counts[:] = -1
         return values
 
@@ -311,11 +294,8 @@ class GameBatch:
         which = self._unique_indices(rows)
         images = np.zeros((len(which), self._states.shape[1]), np.int16)
         with limit_kernel_threads(len(which)):
-            batch_ops.map_states(
-                *self._kernel_args(which),
-                jit.as_kernel_arg(self._validate_symmetries(symmetries, which)),
-                jit.as_kernel_arg(images),
-            )
+            numbers = self._validate_symmetries(symmetries, which)
+            batch_ops.map_states(*self._kernel_args(which), jit.as_kernel_arg(numbers), jit.as_kernel_arg(images))
         return GameBatch(self.board, self.variant, images)
 
     def map_ids(self, symmetries: npt.ArrayLike, lists: RaggedIds, rows: GameIndices = None) -> Uint16Array:
@@ -330,13 +310,8 @@ class GameBatch:
             )
         ids = lists.ids.copy()
         with limit_kernel_threads(len(which)):
-            batch_ops.map_actions(
-                *self._kernel_args(which),
-                jit.as_kernel_arg(self._validate_symmetries(symmetries, which)),
-                jit.as_kernel_arg(self._scratch),
-                jit.as_kernel_arg(lists.offsets),
-                jit.as_kernel_arg(ids),
-            )
+            arrays = (self._validate_symmetries(symmetries, which), self._scratch, lists.offsets, ids)
+            batch_ops.map_actions(*self._kernel_args(which), *(jit.as_kernel_arg(array) for array in arrays))
         return ids
 
     # ---- arguments ----
@@ -358,7 +333,6 @@ class GameBatch:
         return jit.as_kernel_arg(self.board.flat), jit.as_kernel_arg(self._states), jit.as_kernel_arg(which)
 
     def _fill_legal_cache(self, which: IntArray) -> None:
-        """Make the legal lists of the games that have none for their state."""
         unknown = which[self._counts[which] < 0]
         if len(unknown):
             arrays = (self._scratch, self._lists, self._counts)
@@ -371,9 +345,7 @@ class GameBatch:
         np.cumsum(counts, out=offsets[1:])
         ids: Uint16Array = np.zeros(offsets[-1], np.uint16)
         with limit_kernel_threads(len(which)):
-            batch_ops.gather_many(
-                jit.as_kernel_arg(lists), jit.as_kernel_arg(which), jit.as_kernel_arg(offsets), jit.as_kernel_arg(ids)
-            )
+            batch_ops.gather_many(*(jit.as_kernel_arg(array) for array in (lists, which, offsets, ids)))
         return RaggedIds(ids, offsets)
 
 

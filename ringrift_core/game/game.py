@@ -63,7 +63,7 @@ class Game:
     def from_state(cls, game: str | ConfigKey, state: dict[str, Any]) -> "Game":
         """Start a game, without the swap option, from a JSON position at the start of a turn.
 
-        docs/formats/game-record.md describes the JSON form. RulesError says why a state is not a valid position.
+        docs/formats/game-record.md describes the JSON format. RulesError says why a state is not a valid position.
         """
         key = game if isinstance(game, ConfigKey) else ConfigKey.parse(game)
         if type(state) is not dict:
@@ -76,7 +76,7 @@ class Game:
     def from_json(cls, record: GameRecord, *, plies: int | None = None) -> "Game":
         """Replay the first `plies` plies of a record (docs/formats/game-record.md); None: all, then check its end.
 
-        RulesError names the illegal ply or says what is wrong with the head or the end.
+        RulesError names the illegal ply or says what is wrong with the header or the end.
         """
         header = parse_header(record)
         if header.start_state is None:
@@ -108,13 +108,13 @@ class Game:
             return
         if not isinstance(end, dict):
             raise RulesError("invalid game record: 'end' must be a JSON object or null")
-        here = {
+        actual = {
             "r": END_REASONS[self._position.fields[at.REASON]] if self.over else "truncated",
             "w": self._position.fields[at.WINNER] or None,
             "n": len(self._record),
             "hash": f"{self.hash():016x}",
         }
-        for key, value in here.items():
+        for key, value in actual.items():
             if key in end and coerce_int(end[key]) != value:
                 raise RulesError(
                     f"the game record has an inconsistent end: {key} is {end[key]!r}, but replaying the plies "
@@ -122,7 +122,7 @@ class Game:
                 )
 
     def to_json(self, game_id: str) -> GameRecord:
-        """The record of the game: head, plies, end (null while the game is active)."""
+        """The record of the game: header, plies, end (null while the game is active)."""
         header: GameRecord = {
             "record_version": RECORD_VERSION,
             "id": game_id,
@@ -207,11 +207,11 @@ class Game:
 
     @property
     def row(self) -> StateVector:
-        """A copy of the state row (rules/array_layout.py)."""
+        """A copy of the state vector (rules/array_layout.py)."""
         return self._position.state.copy()
 
     def state(self) -> dict[str, Any]:
-        """The state in the JSON form of game records."""
+        """The state in the JSON format of game records."""
         return state_to_json(self.board, self._position.state)
 
     def hash(self) -> int:
@@ -226,9 +226,8 @@ class Game:
         state = self._position.state
         entry_points.ranking(self._position.s, self._position.w)
         ranks = list(self._position.w[: self.variant.players])
-        hands = (
-            seat_values(state, at.HAND) if state[at.REASON] >= at.STALEMATE_TERRITORY else [0] * self.variant.players
-        )
+        is_stalemate = state[at.REASON] >= at.STALEMATE_TERRITORY
+        hands = seat_values(state, at.HAND) if is_stalemate else [0] * self.variant.players
         winner = int(state[at.WINNER])
         return GameOutcome(
             reason=END_REASONS[state[at.REASON]],
@@ -252,12 +251,8 @@ class Game:
         """Text and ids of every legal ply; during an unfinished ply, only of the plies that complete it."""
         if not self._pending_ids:
             return {format_ply(self._position, ids): ids for ids in iter_legal_plies(self._position)}
-        before = self._position_before_ply()
-        return {
-            format_ply(before, ids): ids
-            for ids in iter_legal_plies(before)
-            if ids[: len(self._pending_ids)] == self._pending_ids
-        }
+        before, pending = self._position_before_ply(), self._pending_ids
+        return {format_ply(before, ids): ids for ids in iter_legal_plies(before) if ids[: len(pending)] == pending}
 
     def legal_plies(self) -> list[str]:
         """Texts of the legal plies, sorted by code point."""
@@ -293,10 +288,8 @@ class Game:
         legal = self._position.legal_decisions()
         if number not in legal:
             kind = self.board.actions.kind(number)
-            raise RulesError(
-                f"decision {number} ({kind}) is not legal in {self.phase}; "
-                + (f"there are {len(legal)}: {_format_first_ids(legal)}" if legal else "the game is over")
-            )
+            reason = f"there are {len(legal)}: {_format_first_ids(legal)}" if legal else "the game is over"
+            raise RulesError(f"decision {number} ({kind}) is not legal in {self.phase}; {reason}")
         self.decide_legal(number)
 
     def advance(self) -> list[int]:
@@ -334,13 +327,10 @@ class Game:
     def _parse_simple_ply(self, text: str) -> Ids | None:
         """The decision of a legal placement, move, capture or skip, found without writing out all legal plies."""
         action_id = None if self._pending_ids or len(text) > SHORT_PLY_CHARS else guess_action_id(self.board, text)
-        if (
-            action_id is None
-            or action_id not in self._position.legal_decisions()
-            or self._position.leaves_ply_open(action_id)
-        ):
+        position = self._position
+        if action_id is None or action_id not in position.legal_decisions() or position.leaves_ply_open(action_id):
             return None
-        return (action_id,) if format_ply(self._position, (action_id,)) == text else None
+        return (action_id,) if format_ply(position, (action_id,)) == text else None
 
     def _position_before_ply(self) -> Position:
         return self._position.before_ply() if self._pending_ids else self._position

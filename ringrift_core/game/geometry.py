@@ -1,7 +1,7 @@
 """Computes the cells, rays, neighbours, axes and symmetries of each board type (R001, R020, R061).
 
-Plain numpy and Python, no kernels. board.py calls these functions once per process and board type; `pack_kernel_tables` packs the
-tables into the array `g` that the kernels read (rules/array_layout.py lists its fields).
+Plain numpy and Python, no kernels. board.py calls these functions once per process and board type;
+`pack_kernel_tables` packs the tables into the array `g` that the kernels read (rules/array_layout.py lists its fields).
 """
 
 from dataclasses import dataclass
@@ -100,10 +100,7 @@ def symmetry_matrices(shape: BoardSpec) -> tuple[Matrix, ...]:
 
 
 def cell_symmetries(
-    shape: BoardSpec,
-    cells: tuple[Cell, ...],
-    index: dict[Cell, int],
-    matrices: tuple[Matrix, ...],
+    shape: BoardSpec, cells: tuple[Cell, ...], index: dict[Cell, int], matrices: tuple[Matrix, ...]
 ) -> Int32Array:
     """Image of every cell under every symmetry, [symmetries, cells]."""
     far = 0 if shape.hexagonal else shape.size - 1

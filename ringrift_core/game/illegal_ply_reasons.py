@@ -102,7 +102,8 @@ def _explain_placement(position: Position, cells: list[int], rest: str) -> str:
     code, count = position.fields[at.CODE + cells[0]], int(rest.rsplit(maxsplit=1)[-1])
     hand = position.fields[at.HAND + position.fields[at.PLAYER]]
     if at.EMPTY < code <= at.MARKER_LAST or code > at.COLLAPSED:
-        return f"the cell holds {_describe_cell(position, cells[0])}; rings can be placed only on empty cells or stacks (R080)"
+        content = _describe_cell(position, cells[0])
+        return f"the cell holds {content}; rings can be placed only on empty cells or stacks (R080)"
     if not 1 <= count <= at.PLACE_MAX:
         return f"you can place 1 to {at.PLACE_MAX} rings, not {count} (R080)"
     if code > at.MARKER_LAST and count > 1:
@@ -139,12 +140,9 @@ def _explain_movement(position: Position, cells: list[int], _rest: str) -> str:
     between = _cells_between(position, source, landing)
     if between is None:
         return "the two cells are not in a straight line (R091)"
-    tall = len(rings_at(position.board, position.state, source))
-    if len(between) + 1 < tall:
-        return (
-            f"a stack of height {tall} must move at least {tall} cells, but this move covers only "
-            f"{len(between) + 1} (R091)"
-        )
+    tall, length = len(rings_at(position.board, position.state, source)), len(between) + 1
+    if length < tall:
+        return f"a stack of height {tall} must move at least {tall} cells, but this move covers only {length} (R091)"
     return _explain_blocked_path(position, [*between, landing])
 
 
@@ -164,10 +162,8 @@ def _explain_capture(position: Position, cells: list[int], _rest: str) -> str:
         return "the three cells must be in a straight line, in the order from, over, to (R101)"
     rings, targets = rings_at(position.board, position.state, source), rings_at(position.board, position.state, target)
     if not targets:
-        return (
-            f"{position.board.cell_text[target]} holds {_describe_cell(position, target)}, so nothing can be captured "
-            "there (R101)"
-        )
+        name = position.board.cell_text[target]
+        return f"{name} holds {_describe_cell(position, target)}, so nothing can be captured there (R101)"
     cap, other = (len(r) - len(r.rstrip(r[-1])) for r in (rings, targets))
     if cap < other:
         return f"a stack with cap height {cap} cannot capture one with cap height {other} (R101)"
@@ -198,10 +194,8 @@ def _explain_recovery_slide(_position: Position, _cells: list[int], _rest: str) 
 
 
 def _explain_elimination(position: Position, cells: list[int], _rest: str) -> str:
-    return (
-        f"{position.board.cell_text[cells[0]]} holds {_describe_cell(position, cells[0])}, so it cannot pay the "
-        "required rings (R122, R145, R100)"
-    )
+    name, content = position.board.cell_text[cells[0]], _describe_cell(position, cells[0])
+    return f"{name} holds {content}, so it cannot pay the required rings (R122, R145, R100)"
 
 
 def _generic_reason(_position: Position, _cells: list[int], _rest: str) -> str:
@@ -225,12 +219,8 @@ def _suggest_plies(legal: Collection[str], text: str) -> str:
         return ""
 
     def distance(ply: str) -> tuple[int, str]:
-        common = 0
-        for a, b in zip(ply, text, strict=False):
-            if a != b:
-                break
-            common += 1
-        return -common, ply
+        differences = (i for i, (a, b) in enumerate(zip(ply, text, strict=False)) if a != b)
+        return -next(differences, min(len(ply), len(text))), ply
 
     near = sorted(legal, key=distance)[:SUGGESTIONS_MAX]
     more = f" (of {len(legal)})" if len(legal) > len(near) else ""

@@ -32,11 +32,11 @@ SPECIAL_NUMBERS = {
     **{text: list(SpecialAction).index(special) for special, text in SPECIAL_TEXT.items()},
     **dict.fromkeys(NO_ACTION_TEXT.values(), at.NO_ACTION),
 }
-ID_CACHE_SIZE = 1 << 15  # whose ids are remembered
+ID_CACHE_SIZE = 1 << 15  # ply texts whose ids are cached
 
 
 class Position:
-    """One state row together with the scratch arrays that the kernels need."""
+    """One state vector together with the scratch arrays that the kernels need."""
 
     def __init__(self, board: Board, state: StateVector) -> None:
         self.board = board
@@ -82,11 +82,9 @@ class Position:
 
     def leaves_ply_open(self, action_id: int) -> bool:
         """True when this legal decision does not complete its ply: it begins or continues a recovery slide."""
-        if self.fields[at.PENDING]:
-            return (
-                self.fields[at.PENDING] == at.LINE_OPTION and self.board.actions.kind(action_id) is ActionKind.LINE_ALL
-            )
         actions = self.board.actions
+        if self.fields[at.PENDING]:
+            return self.fields[at.PENDING] == at.LINE_OPTION and actions.kind(action_id) is ActionKind.LINE_ALL
         if actions.kind(action_id) is not ActionKind.RAY:
             return False
         source, _ = actions.ray_endpoints(action_id)

@@ -1,4 +1,4 @@
-"""Says in plain words what a ply does, and what the player to move is asked to do (docs/formats/notation.md)."""
+"""Describes in plain English what a ply does, and what the player to move has to do (docs/formats/notation.md)."""
 
 import re
 from collections.abc import Callable, Collection
@@ -28,8 +28,6 @@ PHASE_PROMPTS = {
     "territory_processing": "Claim an enclosed region, or skip.",
     "forced_elimination": "You had no legal move this turn. Choose a stack to lose its top rings.",
 }
-
-
 ENDINGS = {
     "ring": "by eliminating {rings} rings",
     "territory": "by owning more than half of the board",
@@ -60,23 +58,23 @@ def describe_ply(board: Board, state: StateVector, text: str) -> str:
 
 
 def describe_gains(text: str, territory: int, eliminated: int) -> str:
-    """What a ply gained for its player, to append to what `describe_ply` says; "" if nothing.
+    """What a ply gained for its player, to append to the text of `describe_ply`; "" if nothing.
 
     `territory` and `eliminated` are the cells and rings that the player gained by it.
     """
     letter, _, rest = text.partition(" ")
-    found = []
+    gains = []
     if letter in {"M", "C", "K"}:
         if territory:
-            found.append(f"{_count_noun(territory, 'marker')} on the way {_conjugate_become(territory)} territory")
+            gains.append(f"{_count_noun(territory, 'marker')} on the way {_conjugate_become(territory)} territory")
         if eliminated:
-            found.append("landing on a marker eliminates the top ring, which scores for the mover")
+            gains.append("landing on a marker eliminates the top ring, which scores for the mover")
     elif letter == "T":
         if border := territory - len(rest.split()):
-            found.append(f"{_count_noun(border, 'marker')} around it {_conjugate_become(border)} territory too")
+            gains.append(f"{_count_noun(border, 'marker')} around it {_conjugate_become(border)} territory too")
         if eliminated:
-            found.append(f"{_count_noun(eliminated, 'ring')} in it {'is' if eliminated == 1 else 'are'} eliminated")
-    return "".join(f"; {it}" for it in found)
+            gains.append(f"{_count_noun(eliminated, 'ring')} in it {'is' if eliminated == 1 else 'are'} eliminated")
+    return "".join(f"; {it}" for it in gains)
 
 
 def turn_prompt(game: Game, legal: Collection[str]) -> str:

@@ -9,9 +9,8 @@ from ringrift_core.text_normalization import normalize_text
 SPACED_SIGN = re.compile(r" ?([,>*]|->) ?|(?<=@) ")
 JOINED = re.compile(r"^([A-Za-z]{1,2})(?=-?[0-9]+,)")  # the letter of a ply without a space before the first cell
 CELL_LISTS = frozenset({"L", "O1", "O2", "T", "RL2"})  # plies that list any number of cells
-ABBREVIATED_PLY = re.compile(
-    r"(?:([A-Z][A-Z12]{0,2}) )?(-?\d+,-?\d+(?: -?\d+,-?\d+)*)(?: (\d))?"
-)  # letter, cells, rings
+# Letter, cells, rings
+ABBREVIATED_PLY = re.compile(r"(?:([A-Z][A-Z12]{0,2}) )?(-?\d+,-?\d+(?: -?\d+,-?\d+)*)(?: (\d))?")
 
 
 def normalise_ply(text: str) -> str:

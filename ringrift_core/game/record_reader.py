@@ -1,8 +1,7 @@
 """Reads files of game records and checks their structure (docs/formats/game-record.md).
 
 Games recorded by the reference engine ("traces", with the legal plies and the state of every ply) and our own records
-(plies only) have the same head, so one reader handles both. `Game.from_json` replays a record, `Game.to_json` writes
-one.
+(plies only) have the same header, so one reader handles both. `Game.from_json` replays them, `Game.to_json` writes one.
 """
 
 import gzip
@@ -52,9 +51,8 @@ def _iter_file_records(path: Path) -> Iterator[tuple[int, GameRecord]]:
                 if record is not None:
                     yield number, record
                 elif not line.isspace():
-                    yield from _parse_multiline_records(
-                        path, number, line + lines.read(WHOLE_BYTES_MAX + 1 - len(line))
-                    )
+                    rest = line + lines.read(WHOLE_BYTES_MAX + 1 - len(line))
+                    yield from _parse_multiline_records(path, number, rest)
     except FileNotFoundError:
         raise StorageError(f"{path}: this file does not exist") from None
     except (OSError, EOFError, zlib.error) as error:
@@ -87,11 +85,8 @@ def _parse_multiline_records(path: Path, first: int, content: bytes) -> Iterator
     except RecursionError:
         raise StorageError(f"{path}:{first}: the JSON is nested too deeply to be a game record") from None
     except json.JSONDecodeError as error:
-        location = (
-            f"column {error.colno}, {error.doc[error.pos :][:SHOWN_CHARS_MAX]!r}"
-            if error.pos < len(error.doc)
-            else "its end"
-        )
+        excerpt = error.doc[error.pos :][:SHOWN_CHARS_MAX]
+        location = f"column {error.colno}, {excerpt!r}" if excerpt else "its end"
         raise StorageError(f"{path}:{first + error.lineno - 1}: not valid JSON: {error.msg}, at {location}") from None
     except ValueError as error:
         raise StorageError(str(error)) from None
@@ -100,8 +95,8 @@ def _parse_multiline_records(path: Path, first: int, content: bytes) -> Iterator
 def _iter_json_values(text: str) -> Iterator[tuple[int, object]]:
     """Yield (line number from 0, value) for every JSON value of a string."""
     line = counted = 0
-    while found := VALUE_START.search(text, counted):
-        start = found.start()
+    while match := VALUE_START.search(text, counted):
+        start = match.start()
         line += text.count("\n", counted, start)
         value, end = DECODER.raw_decode(text, start)
         yield line, value
@@ -119,19 +114,17 @@ class RecordHeader:
 
 
 def parse_header(record: GameRecord) -> RecordHeader:
-    """Parse the head of a record; RulesError says what is missing or wrong."""
+    """Parse the header of a record; RulesError says what is missing or wrong."""
     if not isinstance(record, dict):
         raise RulesError("invalid game record: it must be a JSON object")
     if coerce_int(version := record.get("record_version", 1)) != RECORD_VERSION:
         raise RulesError(f"the game record has the unknown version {repr(version)[:SHOWN_CHARS_MAX]}: upgrade RingRift")
     board_type, players, swap = record.get("bd"), coerce_int(record.get("n")), coerce_int(record.get("sw", 0))
     if not isinstance(board_type, str) or type(players) is not int or swap not in (0, 1):
-        found = ", ".join(
-            f"{key} {repr(record.get(key))[:SHOWN_CHARS_MAX]}" for key in ("bd", "n", "sw") if key in record
-        )
+        given = (f"{key} {repr(record[key])[:SHOWN_CHARS_MAX]}" for key in ("bd", "n", "sw") if key in record)
         raise RulesError(
             "invalid game record: it needs bd (board type), n (players) and sw (0 or 1), but has "
-            f"{found or 'none of them'}"
+            f"{', '.join(given) or 'none of them'}"
         )
     state, length = record.get("init"), coerce_int(record.get("L"))
     if "init" in record and not isinstance(state, dict):
@@ -154,7 +147,6 @@ def coerce_int(value: object) -> object:
 
 
 def _coerce_nested_ints(value: object) -> object:
-    """Apply `coerce_int` to a value of a state, or to the items of a list or mapping."""
     if isinstance(value, list):
         return [coerce_int(item) for item in value]
     if isinstance(value, dict):

@@ -1,7 +1,7 @@
-"""Creates state rows and converts them from and to JSON (docs/formats/game-record.md).
+"""Creates state vectors and converts them from and to JSON (docs/formats/game-record.md).
 
-A state row is one flat int16 array (rules/array_layout.py). `load_json_state` checks states that come from files: it rejects
-impossible positions and says what is wrong with them.
+A state vector is one flat int16 array (rules/array_layout.py). `load_json_state` checks states that come from files: it
+rejects impossible positions and says what is wrong with them.
 """
 
 import re
@@ -52,7 +52,7 @@ class GameVariant:
 
 
 def state_length(board: Board, players: int) -> int:
-    """Length of a state row in int16 words."""
+    """Length of a state vector in int16 words."""
     return at.CODE + 1 + CELL_FIELDS * board.cell_count + 2 * players * board.shape.rings_per_player
 
 
@@ -79,7 +79,7 @@ def initial_state(board: Board, variant: GameVariant) -> StateVector:
 
 
 def seat_values(vector: StateVector, block: int) -> list[int]:
-    """Values of a per-seat block of the row, such as at.HAND, seat 1 first."""
+    """Values of a per-seat block, such as at.HAND, seat 1 first."""
     values: list[int] = vector[block + 1 : block + 1 + vector[at.SEATS]].tolist()
     return values
 
@@ -107,7 +107,7 @@ def rings_at(board: Board, vector: StateVector, cell: int) -> str:
 
 
 def state_to_json(board: Board, vector: StateVector) -> dict[str, Any]:
-    """The state in the JSON form of game records, without player `p` and phase `f`; flags that are off are absent."""
+    """The state as JSON for game records, without player `p` and phase `f`; flags that are off are absent."""
     stacks, markers, collapsed = {}, {}, {}
     for cell, code in enumerate(cell_codes(board, vector)):
         if code == at.EMPTY:
@@ -140,10 +140,10 @@ def state_to_json(board: Board, vector: StateVector) -> dict[str, Any]:
 
 
 def load_json_state(board: Board, vector: StateVector, state: dict[str, Any], *, complete: bool = True) -> None:
-    """Write a JSON state into a new row; RulesError says what is wrong with it.
+    """Write a JSON state into a new vector; RulesError says what is wrong with it.
 
     With `complete`, ring and territory counts must add up (R052), as they do in every position of a real game. Without
-    it, the row can be used to check single plies, but not to play on.
+    it, the vector can be used to check single plies, but not to play on.
     """
     unknown = sorted(map(str, set(state) - STATE_KEYS))
     if unknown:
@@ -153,10 +153,9 @@ def load_json_state(board: Board, vector: StateVector, state: dict[str, Any], *,
         vector[block + 1 : block + 1 + players] = _parse_seat_counts(state, key, players)
     for text, rings in _parse_cell_map(state, "s"):
         _write_stack(board, vector, _parse_empty_cell(board, vector, "s", text), text, rings)
-    for text, owner in _parse_cell_map(state, "m"):
-        _write_marker_or_territory(board, vector, "m", text, owner)
-    for text, owner in _parse_cell_map(state, "c"):
-        _write_marker_or_territory(board, vector, "c", text, owner)
+    for key in ("m", "c"):
+        for text, owner in _parse_cell_map(state, key):
+            _write_marker_or_territory(board, vector, key, text, owner)
     _write_player_and_phase(board, vector, state)
     _check_ring_counts(board, vector, complete=complete)
     for seat in range(1, players + 1):
@@ -225,11 +224,9 @@ def _write_stack(board: Board, vector: StateVector, cell: int, text: str, rings:
 
 
 def _write_marker_or_territory(board: Board, vector: StateVector, key: str, text: str, owner: object) -> None:
-    cell = _parse_empty_cell(board, vector, key, text)
-    if type(owner) is not int or not 1 <= owner <= vector[at.SEATS]:
-        raise RulesError(
-            f"invalid game state: {key!r}: {text} must belong to a seat 1..{vector[at.SEATS]}, not {owner!r}"
-        )
+    cell, players = _parse_empty_cell(board, vector, key, text), int(vector[at.SEATS])
+    if type(owner) is not int or not 1 <= owner <= players:
+        raise RulesError(f"invalid game state: {key!r}: {text} must belong to a seat 1..{players}, not {owner!r}")
     if key == "m":
         vector[at.CODE + cell] = owner
         vector[at.MARKERS + owner] += 1
@@ -238,11 +235,9 @@ def _write_marker_or_territory(board: Board, vector: StateVector, key: str, text
 
 
 def _write_player_and_phase(board: Board, vector: StateVector, state: dict[str, Any]) -> None:
-    player = state.get("p", 1)
-    if type(player) is not int or not 1 <= player <= vector[at.SEATS]:
-        raise RulesError(
-            f"invalid game state: 'p' must be a seat 1..{vector[at.SEATS]} (the player to move), not {player!r}"
-        )
+    player, players = state.get("p", 1), int(vector[at.SEATS])
+    if type(player) is not int or not 1 <= player <= players:
+        raise RulesError(f"invalid game state: 'p' must be a seat 1..{players} (the player to move), not {player!r}")
     phase = state.get("f", "rp")
     if phase not in PHASE_CODES:
         raise RulesError(f"invalid game state: 'f' must be one of the phases {' '.join(PHASE_CODES)}, not {phase!r}")

@@ -21,7 +21,7 @@ class SeatStyle:
 
 
 # Colour-blind people can tell these fills apart: any two are at least 18 apart in OKLab (x 100), also in protan, deutan
-# and tritan sight. Shapes and hatches say the same without colour.
+# and tritan vision. Shapes and hatches convey the same without colour.
 SEAT_COLOURS = {
     1: SeatStyle("#c9381a", "#6d1a08", "M0 -9L9 0L0 9L-9 0z", 45),
     2: SeatStyle("#4d69b3", "#223768", "M-7.5 0a7.5 7.5 0 1 0 15 0a7.5 7.5 0 1 0 -15 0z", 135),
@@ -60,7 +60,7 @@ class BoardLayout:
 
 
 def layout_board(board: Board) -> tuple[BoardLayout, float, float]:
-    """The view and the width and height of the board area without margins."""
+    """The layout, and the width and height of the board area without margins."""
     unit = UNIT_PX[board.board_type]
     if not board.shape.hexagonal:
         side = unit * board.shape.size
@@ -134,7 +134,6 @@ def _escape_xml(text: str) -> str:
 
 
 def _cell_corners(view: BoardLayout, cell: int, scale: float) -> str:
-    """Corner points of a cell, scaled by `scale` around its centre."""
     x, y = view.cell_centre(cell)
     if view.board.shape.hexagonal:
         corners = [(view.unit * scale, pi / 6 + i * pi / 3) for i in range(6)]
@@ -161,9 +160,8 @@ def _draw_coordinates(view: BoardLayout) -> list[str]:
             row = [board.index[cell] for cell in board.cells if cell[1] == y]
             for cell, shift in ((row[0], -0.82), (row[-1], 0.82)):
                 cx, cy = view.cell_centre(cell)
-                parts.append(
-                    f"<text x='{cx + shift * view.cell_spacing:.1f}' y='{cy + size / 3:.1f}'>{board.cell_text[cell]}</text>"
-                )
+                x = cx + shift * view.cell_spacing
+                parts.append(f"<text x='{x:.1f}' y='{cy + size / 3:.1f}'>{board.cell_text[cell]}</text>")
         return [*parts, "</g>"]
     for i in range(board.shape.size):
         middle = unit * (i + 0.5)
@@ -182,18 +180,18 @@ def _draw_last_ply(game: GameView, view: BoardLayout) -> list[str]:
         source, landing = view.board.actions.ray_endpoints(ids[0])
         (ax, ay), (bx, by) = view.cell_centre(source), view.cell_centre(landing)
         length = sqrt((bx - ax) ** 2 + (by - ay) ** 2)
-        back = min(0.30 * view.cell_spacing / length, 0.4)
+        back, width = min(0.30 * view.cell_spacing / length, 0.4), view.cell_spacing * 0.075
         bx, by = bx - (bx - ax) * back, by - (by - ay) * back
         return [
-            f"<polygon points='{_cell_corners(view, landing, 0.93)}' fill='none' stroke='{ACCENT}' stroke-width='2.5'/>",
+            _draw_outline(view, landing),
             f"<line x1='{ax:.1f}' y1='{ay:.1f}' x2='{bx:.1f}' y2='{by:.1f}' stroke='{ACCENT}' "
-            f"stroke-width='{view.cell_spacing * 0.075:.1f}' stroke-linecap='round' opacity='.55' marker-end='url(#head)'/>",
+            f"stroke-width='{width:.1f}' stroke-linecap='round' opacity='.55' marker-end='url(#head)'/>",
         ]
-    named = [view.board.parse_cell(word) for word in text.split() if "," in word]
-    return [
-        f"<polygon points='{_cell_corners(view, cell, 0.93)}' fill='none' stroke='{ACCENT}' stroke-width='2.5'/>"
-        for cell in named
-    ]
+    return [_draw_outline(view, view.board.parse_cell(word)) for word in text.split() if "," in word]
+
+
+def _draw_outline(view: BoardLayout, cell: int) -> str:
+    return f"<polygon points='{_cell_corners(view, cell, 0.93)}' fill='none' stroke='{ACCENT}' stroke-width='2.5'/>"
 
 
 def _draw_legal_targets(game: GameView, view: BoardLayout) -> list[str]:
@@ -222,18 +220,13 @@ def _draw_pieces(game: GameView, view: BoardLayout) -> list[str]:
     parts = []
     for _, cell, code in sorted(occupied):
         if code <= at.MARKER_LAST:
-            parts.append(_draw_marker(view, cell, code))
+            parts.append(_draw_seat_symbol(code, *view.cell_centre(cell), view.cell_spacing * 0.165))
         else:
             parts.append(_draw_stack(view, cell, rings_at(game.board, game.row, cell)))
     return parts
 
 
-def _draw_marker(view: BoardLayout, cell: int, seat: int) -> str:
-    return _draw_seat_symbol(seat, *view.cell_centre(cell), view.cell_spacing * 0.165)
-
-
 def _draw_seat_symbol(seat: int, x: float, y: float, radius: float) -> str:
-    """The sign of a seat."""
     style, scale = SEAT_COLOURS[seat], radius / 9
     return (
         f"<path d='{style.marker}' transform='translate({x:.1f} {y:.1f}) scale({scale:.3f})' fill='{style.fill}' "
@@ -243,10 +236,10 @@ def _draw_seat_symbol(seat: int, x: float, y: float, radius: float) -> str:
 
 def _draw_stack(view: BoardLayout, cell: int, rings: str) -> str:
     """A stack of rings seen from the front, labelled with height/cap when it has more than one ring."""
-    x, y = view.cell_centre(cell)
-    rx, ry = view.cell_spacing * 0.30, view.cell_spacing * 0.155
-    thick = view.cell_spacing * 0.11
-    lift = min(view.cell_spacing * 0.105, view.cell_spacing * 0.46 / max(len(rings) - 1, 1))
+    (x, y), spacing = view.cell_centre(cell), view.cell_spacing
+    rx, ry = spacing * 0.30, spacing * 0.155
+    thick = spacing * 0.11
+    lift = min(spacing * 0.105, spacing * 0.46 / max(len(rings) - 1, 1))
     base = y + lift * (len(rings) - 1) / 2
     parts = ["<g>"]
     for i, owner in enumerate(rings):
@@ -259,9 +252,9 @@ def _draw_stack(view: BoardLayout, cell: int, rings: str) -> str:
             )
     if len(rings) > 1:
         cap = len(rings) - len(rings.rstrip(rings[-1]))
-        size = max(8.0, view.cell_spacing * 0.185)
+        size = max(8.0, spacing * 0.185)
         parts.append(
-            f"<text x='{x + view.cell_spacing * 0.47:.1f}' y='{y + view.cell_spacing * 0.44:.1f}' font-size='{size:.1f}' "
+            f"<text x='{x + spacing * 0.47:.1f}' y='{y + spacing * 0.44:.1f}' font-size='{size:.1f}' "
             f"font-weight='600' text-anchor='end' fill='{INK}' paint-order='stroke' stroke='{PAPER}' "
             f"stroke-width='2.4'>{len(rings)}/{cap}</text>"
         )

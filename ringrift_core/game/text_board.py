@@ -38,22 +38,22 @@ def render_text_board(game: GameView, *, named: bool = False, cell_width: int = 
     board, is_narrow = game.board, cell_width < CELL_WIDTH
     columns = sorted({x for x, _ in board.cells})
 
-    def spread(texts: Iterable[object]) -> str:
+    def join_cells(texts: Iterable[object]) -> str:
         return "".join(str(it).center(cell_width) for it in texts)
 
-    lines = [] if board.shape.hexagonal else [" " * 6 + spread(x if is_narrow else f"x={x}" for x in columns)]
+    lines = [] if board.shape.hexagonal else [" " * 6 + join_cells(x if is_narrow else f"x={x}" for x in columns)]
     for y in sorted({y for _, y in board.cells}):
         row = [x for x in columns if (x, y) in board.index]
-        tokens = spread(format_cell(game, board.index[x, y]) for x in row)
+        tokens = join_cells(format_cell(game, board.index[x, y]) for x in row)
         indent = " " * (cell_width * abs(y) // 2)
         if not board.shape.hexagonal:
             lines.append(f"y={y}".ljust(6) + tokens)
         elif not named:
             lines.append(f"y={y}".ljust(6) + f"{indent}{tokens}  x={row[0]}..{row[-1]}")
         elif is_narrow:
-            lines += [f"y={y}".ljust(3 + len(indent)) + tokens, f"   {indent}{spread(row)}"]
+            lines += [f"y={y}".ljust(3 + len(indent)) + tokens, f"   {indent}{join_cells(row)}"]
         else:
-            lines += [indent + tokens, indent + spread(f"{x},{y}" for x in row)]
+            lines += [indent + tokens, indent + join_cells(f"{x},{y}" for x in row)]
     return "\n".join([*lines, "", *format_seat_scores(game)])
 
 

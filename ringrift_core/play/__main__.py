@@ -1,7 +1,7 @@
 """`python -m ringrift_core.play SETTINGS`: replays recorded games and plays with people, for a node.
 
-Each line on standard input is a request: a JSON object with `do` and the arguments. Each answer is a line with an HTTP
-status and a number of bytes, followed by as many bytes of JSON; the answers come in the order of the requests. The
+Each line on standard input is a request: a JSON object with `do` and the arguments. Each response is a line with an
+HTTP status and a number of bytes, followed by as many bytes of JSON; responses come in the order of the requests. The
 process exits when its standard input closes.
 """
 
@@ -40,61 +40,56 @@ HTTP_STATUS_BY_ERROR: Mapping[type[RingriftError], int] = {
     GameStateError: 409,
     RulesError: 400,
 }  # all others: 503
-KERNELS_BY_REQUEST = {
-    "games": None,
-    **dict.fromkeys(("live", "game", "lesson"), KernelSet.REPLAY),
-}  # others need all kernels
+# All other requests need all kernels
+KERNELS_BY_REQUEST = {"games": None, **dict.fromkeys(("live", "game", "lesson"), KernelSet.REPLAY)}
 
 logger = logging.getLogger(__name__)
 
 
 class PlayRequestHandler:
-    """Answers requests; the methods named `do_...` are what can be asked."""
+    """Handles requests: each method `do_...` handles one kind."""
 
     def __init__(self, settings: Mapping[str, Any]) -> None:
-        folders = GameFolders(
-            settings["node"], *(Path(settings[name]) for name in ("games", "results", "shards", "fetched"))
-        )
-        self._folders = folders
+        paths = (Path(settings[name]) for name in ("games", "results", "shards", "fetched"))
+        self._folders = folders = GameFolders(settings["node"], *paths)
         self._archive = GameArchive(folders, unix_time)
         engine = PlayEngine(np.random.default_rng())
-        self.tables = PlaySessions(folders.node, folders.games, settings["bytes_max"], engine, unix_time)
-        self.studies = AnalysisQueue(PlayEngine(np.random.default_rng()))
-        self.missing: set[KernelSet] = set()  # kernels that are not compiled yet
+        self.sessions = PlaySessions(folders.node, folders.games, settings["bytes_max"], engine, unix_time)
+        self.analyses = AnalysisQueue(PlayEngine(np.random.default_rng()))
+        self.missing_kernels: set[KernelSet] = set()  # not compiled yet
 
     def handle(self, request: dict[str, Any]) -> tuple[int, bytes]:
-        """The HTTP status and the JSON of the answer."""
-        what = request.pop("do")
-        if (needed := KERNELS_BY_REQUEST.get(what, KernelSet.ALL)) is not None and needed in self.missing:
+        """The HTTP status and the JSON of the response."""
+        action = request.pop("do")
+        if (needed := KERNELS_BY_REQUEST.get(action, KernelSet.ALL)) is not None and needed in self.missing_kernels:
             ready, count = compile_progress(needed)
             return 503, encode_error(
                 f"preparing the game engine, only once on each machine ({ready} of {count} parts are ready); "
                 "try again in a minute"
             )
         try:
-            found: BaseModel = getattr(self, f"do_{what}")(**request)
+            response: BaseModel = getattr(self, f"do_{action}")(**request)
         except MissingGameError as missing:
             return 404, encode_error(str(missing), stem=missing.stem, node=missing.node)
-        except RingriftError as refused:
-            return next(
-                (code for kind, code in HTTP_STATUS_BY_ERROR.items() if isinstance(refused, kind)), 503
-            ), encode_error(str(refused))
+        except RingriftError as error:
+            status = next((code for kind, code in HTTP_STATUS_BY_ERROR.items() if isinstance(error, kind)), 503)
+            return status, encode_error(str(error))
         except Exception:
-            logger.exception("%s failed", what)
+            logger.exception("%s failed", action)
             return 500, encode_error("internal error: see logs/play.log")
-        return 200, found.model_dump_json(by_alias=True).encode()
+        return 200, response.model_dump_json(by_alias=True).encode()
 
     def compile_kernels(self) -> None:
         """Compile the kernels, or wait until another process has."""
         for part in (KernelSet.REPLAY, KernelSet.ALL):
             ensure_compiled(part, lambda line: print(line, file=sys.stderr, flush=True))  # noqa: T201
-            self.missing.discard(part)
+            self.missing_kernels.discard(part)
 
     # ---- recorded games ----
 
-    def do_games(self, after: list[Any] | None, **wanted: Any) -> GamesResponse:  # noqa: ANN401 - fields of GamesQuery
+    def do_games(self, after: list[Any] | None, **fields: Any) -> GamesResponse:  # noqa: ANN401 - of GamesQuery
         """A page of games."""
-        return self._archive.list_games(GamesQuery(after=None if after is None else (after[0], after[1]), **wanted))
+        return self._archive.list_games(GamesQuery(after=None if after is None else (after[0], after[1]), **fields))
 
     def do_live(self) -> LiveGamesResponse:
         """The games that jobs play now."""
@@ -116,41 +111,41 @@ class PlayRequestHandler:
     # ---- games in play ----
 
     def do_begin(self, game: str, agents: list[dict[str, Any]], plies: list[str], hints_by: str) -> BaseModel:
-        """Begin a game."""
+        """Start a play session."""
         participants = [SessionPlayer(it["who"], SeatInfo.model_validate(it["row"])) for it in agents]
-        return self.tables.start_game(game, participants, plies, hints_by)
+        return self.sessions.start_game(game, participants, plies, hints_by)
 
     def do_state(self, table: str, first: int) -> BaseModel:
         """A game in play."""
-        return self.tables.state(table, first)
+        return self.sessions.state(table, first)
 
     def do_ply(self, table: str, text: str) -> BaseModel:
         """Play a ply."""
-        return self.tables.play(table, text)
+        return self.sessions.play(table, text)
 
     def do_undo(self, table: str) -> BaseModel:
         """Take back a choice."""
-        return self.tables.undo(table)
+        return self.sessions.undo(table)
 
     def do_takeback(self, table: str) -> BaseModel:
         """Take back a turn."""
-        return self.tables.takeback(table)
+        return self.sessions.takeback(table)
 
     def do_resign(self, table: str) -> BaseModel:
         """Give up a game."""
-        return self.tables.resign(table)
+        return self.sessions.resign(table)
 
     def do_hint(self, table: str) -> BaseModel:
         """Search the present position."""
-        return self.tables.hint(table)
+        return self.sessions.hint(table)
 
     def do_save(self, table: str) -> BaseModel:
-        """Keep a finished game."""
-        return self.tables.save(table)
+        """Save a finished game."""
+        return self.sessions.save(table)
 
     def do_end(self, table: str) -> BaseModel:
         """End a game."""
-        return PlayEndResponse(ended=self.tables.end_game(table))
+        return PlayEndResponse(ended=self.sessions.end_game(table))
 
     # ---- learning ----
 
@@ -159,10 +154,10 @@ class PlayRequestHandler:
         return build_lesson_state(find_lesson(lesson), plies)
 
     def do_study(self, kind: str, game: str, key: str = "", plies: list[str] | None = None) -> BaseModel:
-        """The review or the puzzles of a finished game, as far as they are done; with `plies` the work is begun."""
+        """The review or the puzzles of a finished game, as far as they are done; `plies` starts the analysis."""
         if plies is not None:
-            self.studies.enqueue(kind, game, key, plies)
-        return self.studies.poll(kind, game)
+            self.analyses.enqueue(kind, game, key, plies)
+        return self.analyses.poll(kind, game)
 
 
 def encode_error(message: str, **more: str) -> bytes:
@@ -176,7 +171,7 @@ def unix_time() -> float:
 
 
 def serve_requests(handler: PlayRequestHandler, requests: BinaryIO, responses: BinaryIO) -> None:
-    """Answer requests until the input ends."""
+    """Handle requests until the input ends."""
     for line in requests:
         status, content = handler.handle(json.loads(line))
         responses.write(b"%d %d\n%s" % (status, len(content), content))
@@ -190,19 +185,19 @@ def exit_on_thread_error(failure: threading.ExceptHookArgs) -> None:
 
 
 def main() -> None:
-    """Answer the node's requests on the standard streams."""
+    """Serve the node's requests on the standard streams."""
     os.nice(NICE)
     disable_openmp_spinning()
     numba.set_num_threads(1)
     responses = os.fdopen(os.dup(1), "wb")
-    os.dup2(2, 1)  # so that nothing else gets between the answers
+    os.dup2(2, 1)  # so that nothing else gets between the responses
     threading.excepthook = exit_on_thread_error
     handler = PlayRequestHandler(json.loads(sys.argv[1]))
     if can_cache() and not is_compiled(KernelSet.ALL):
-        handler.missing = {part for part in KernelSet if not is_compiled(part)}
+        handler.missing_kernels = {part for part in KernelSet if not is_compiled(part)}
         threading.Thread(target=handler.compile_kernels, daemon=True).start()
-    threading.Thread(target=handler.tables.run_computer_players, daemon=True).start()
-    threading.Thread(target=handler.studies.run, daemon=True).start()
+    threading.Thread(target=handler.sessions.run_computer_players, daemon=True).start()
+    threading.Thread(target=handler.analyses.run, daemon=True).start()
     serve_requests(handler, sys.stdin.buffer, responses)
     os._exit(0)  # without waiting for a search
 

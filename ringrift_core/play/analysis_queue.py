@@ -1,4 +1,4 @@
-"""AnalysisQueue: the reviews and puzzles that people have asked for.
+"""AnalysisQueue: the reviews and puzzles that people have requested.
 
 They take seconds, so a separate thread computes them one at a time, and requests only poll their progress.
 """
@@ -26,12 +26,12 @@ CACHED_MAX = 256
 
 
 class MissingAnalysisError(RingriftError):
-    """The study was not begun, or is no longer kept."""
+    """The analysis was not started, or is no longer cached."""
 
 
 @dataclass(slots=True)
 class GameAnalysis:
-    """The work on one game."""
+    """The analysis of one game."""
 
     work: Analyser
     key: str
@@ -40,12 +40,12 @@ class GameAnalysis:
     error: str = ""  # why it has failed
 
     def set_progress(self, progress: float) -> None:
-        """Show how far the work is."""
+        """Publish the share of the work that is done."""
         self.response = self.response.model_copy(update={"progress": round(progress, 2)})
 
 
 class AnalysisQueue:
-    """The latest CACHED_MAX studies. Only one thread may call `begin` and `answer`, and another one `run`."""
+    """The latest CACHED_MAX analyses. Only one thread may call `enqueue` and `poll`, and another one `run`."""
 
     def __init__(self, engine: PlayEngine) -> None:
         self._engine = engine
@@ -53,7 +53,7 @@ class AnalysisQueue:
         self._waiting: SimpleQueue[GameAnalysis] = SimpleQueue()
 
     def enqueue(self, kind: str, game_id: str, key: str, plies: Sequence[str]) -> None:
-        """Queue a study unless it exists; PlayBusyError if too many are waiting."""
+        """Queue an analysis unless it exists; PlayBusyError if too many are waiting."""
         if (kind, game_id) in self._analyses:
             return
         if self._waiting.qsize() >= WAITING_MAX:
@@ -65,7 +65,7 @@ class AnalysisQueue:
             del self._analyses[next(iter(self._analyses))]
 
     def poll(self, kind: str, game_id: str) -> AnalysisResponse:
-        """A study as far as it is done; StorageError if it has failed, and then it can be begun again."""
+        """An analysis as far as it is done; StorageError if it has failed, and then it can be queued again."""
         analysis = self._analyses.get((kind, game_id))
         if analysis is None:
             raise MissingAnalysisError("this game has not been analysed")
@@ -75,12 +75,12 @@ class AnalysisQueue:
         return analysis.response
 
     def run(self) -> None:
-        """Compute studies for ever."""
+        """Compute analyses forever."""
         while True:
             self.compute_next()
 
     def compute_next(self) -> None:
-        """Wait for a study, and compute it."""
+        """Wait for an analysis, and compute it."""
         analysis = self._waiting.get()
         try:
             analysis.response = analysis.work(analysis.key, analysis.plies, self._engine, analysis.set_progress)

@@ -157,7 +157,7 @@ class PlayState(GameRecording):
     legal: tuple[LegalPly, ...]  # empty unless a person is to move
     may_undo: bool
     may_take_back: bool = False  # a person has made a choice, and the game is not over
-    changes: int  # of the game so far: an answer with fewer is older
+    changes: int  # of the game so far: a response with fewer is older
 
 
 class HintResponse(PlayApiModel):
@@ -308,17 +308,17 @@ def format_cursor(at: float, game_id: str) -> str:
 
 
 def parse_cursor(cursor: str) -> tuple[float, str]:
-    """The time and the id in a cursor; ValueError if it is none."""
+    """The time and the id in a cursor; ValueError if it is invalid."""
     at, _, game_id = cursor.partition("_")
     return float(at), game_id
 
 
 def paginate_games(rows: Iterable[GameRow], end: str, limit: int) -> GamesResponse:
     """The first `limit` of some rows that are complete up to the cursor `end`; "": no more rows follow."""
-    found = sorted(rows, key=newest_first_key)
+    games = sorted(rows, key=newest_first_key)
     if end:
         at, game_id = parse_cursor(end)
-        found = [row for row in found if newest_first_key(row) <= (-at, game_id)]
-    if len(found) > limit:
-        end = format_cursor(found[limit - 1].at, found[limit - 1].id)
-    return GamesResponse(games=tuple(found[:limit]), next=end or None)
+        games = [row for row in games if newest_first_key(row) <= (-at, game_id)]
+    if len(games) > limit:
+        end = format_cursor(games[limit - 1].at, games[limit - 1].id)
+    return GamesResponse(games=tuple(games[:limit]), next=end or None)

@@ -30,23 +30,22 @@ def find_gauntlet_match(results: Path, new: str, old: str) -> Path | None:
 
     `results` has a folder for each configuration; the nets are named by the first digits of their digests.
     """
-    found = []
+    matches = []
     for path in results.glob(f"*/{FOLDER}/[!.]*.json"):
         with suppress(StorageError):
             result = read_gauntlet(path)
             if result.candidate.sha256.startswith(new):
                 matchups = (matchup for matchup in result.rows if matchup.agent.sha256.startswith(old))
-                found += [(result.created_at, path.parent.parent / f"{matchup.match}.json") for matchup in matchups]
-    return max(found)[1] if found else None
+                matches += [(result.created_at, path.parent.parent / f"{matchup.match}.json") for matchup in matchups]
+    return max(matches)[1] if matches else None
 
 
 def find_decisive_positions(path: Path) -> DecisivePositionsResponse:
     """The positions of a stored match, those late in a game first, because openings decide least."""
     match = read_match(path)
-    found = islice(
-        (split for split in sorted(iter_divergences(match), reverse=True) if _is_decisive(match, split)), POSITIONS_MAX
-    )
-    return DecisivePositionsResponse(positions=tuple(_build_position(path.stem, match, split) for split in found))
+    decisive = (split for split in sorted(iter_divergences(match), reverse=True) if _is_decisive(match, split))
+    positions = (_build_position(path.stem, match, split) for split in islice(decisive, POSITIONS_MAX))
+    return DecisivePositionsResponse(positions=tuple(positions))
 
 
 def iter_divergences(match: StoredMatch) -> Iterator[GameDivergence]:
@@ -66,9 +65,8 @@ def _is_decisive(match: StoredMatch, split: GameDivergence) -> bool:
     replay = GameReplay(match.config_key)
     replay.play_recorded(won.decisions[: split.at], {}, complete=True)
     agent = replay.game.agent_of_seat[replay.game.player - 1]
-    return agent_to_player(won, agent, match.players) == NEW and (
-        agent_to_player(lost, agent, match.players) not in {NEW, lost.winner}
-    )
+    in_won, in_lost = (agent_to_player(game, agent, match.players) for game in (won, lost))
+    return in_won == NEW and in_lost not in {NEW, lost.winner}
 
 
 def agent_to_player(game: StoredGame, agent: int, players: int) -> int:
@@ -81,14 +79,8 @@ def _build_position(stem: str, match: StoredMatch, split: GameDivergence) -> Dec
     new, old = (_replay_ply_at(match, games[number].decisions, split.at) for number in (split.won, split.lost))
     players = NEW, agent_to_player(games[split.lost], old.agent, match.players)
     names = [short_player_name(match.agents[player].name) for player in players]
-    return DecisivePosition(
-        id=f"{stem}.{split.won}",
-        ply=new.ply,
-        seat=new.seat,
-        new=new.choice,
-        old=old.choice,
-        says=f"{names[0]} {new.says} and wins. {names[1]} {old.says} and loses.",
-    )
+    game_id, says = f"{stem}.{split.won}", f"{names[0]} {new.says} and wins. {names[1]} {old.says} and loses."
+    return DecisivePosition(id=game_id, ply=new.ply, seat=new.seat, new=new.choice, old=old.choice, says=says)
 
 
 class _ReplayedPly(NamedTuple):

@@ -1,7 +1,6 @@
-"""Searches for computer players, hints and the evaluation of positions; the most recently used nets stay loaded.
+"""PlayEngine: runs the searches for computer players, hints and the evaluation of positions.
 
-The most recently used nets stay loaded. Each search gets its own arrays and frees them, so that idle games take no
-memory.
+The most recently used nets stay loaded. Each search allocates and frees its own arrays, so idle games take no memory.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -76,7 +75,7 @@ class EngineMove(NamedTuple):
 
 
 class PositionAnalysis(NamedTuple):
-    """What a search thinks of a position."""
+    """A search's evaluation of a position."""
 
     values: Sequence[float]  # chance to win by agent, after the best decision
     line: Sequence[int]  # the best decision and those expected after it
@@ -85,7 +84,7 @@ class PositionAnalysis(NamedTuple):
 
 
 class PlayEngine:
-    """Chooses for any player; may be called by several threads."""
+    """Chooses moves for any player; may be called by several threads."""
 
     def __init__(self, rng: np.random.Generator) -> None:
         self._rng = rng
@@ -101,19 +100,15 @@ class PlayEngine:
         RulesError or StorageError if the player is unknown.
         """
         if sims is None and seconds is None and (who in BUILT_IN_PLAYERS or who.startswith(LEVEL_PREFIX)):
-            return EngineMove(
-                int(
-                    self._create_player(who, position.config_key, self._rng).choose(position.to_batch(), ONLY_INDEX)[0]
-                ),
-                None,
-            )
+            player = self._create_player(who, position.config_key, self._rng)
+            return EngineMove(int(player.choose(position.to_batch(), ONLY_INDEX)[0]), None)
         loaded = self._load_evaluator(who, position.config_key)
         search = create_search(position.board, position.variant.players, 1, SETTINGS)
         seeds = self._rng.integers(1, LEHMER_MODULUS, 1)
-        most = sims or 0 if seconds is None else SEARCHED_CELLS_MAX // position.board.cell_count
-        roots = SearchLimit(most, seconds).run(search, loaded.evaluator, ONLY_INDEX, position.state[None], seeds)
-        found = summarize_root(search, roots, 0, 0)
-        findings = SearchSummary(values=tuple(found.values), top=tuple(found.top))
+        sims_max = sims or 0 if seconds is None else SEARCHED_CELLS_MAX // position.board.cell_count
+        roots = SearchLimit(sims_max, seconds).run(search, loaded.evaluator, ONLY_INDEX, position.state[None], seeds)
+        summary = summarize_root(search, roots, 0, 0)
+        findings = SearchSummary(values=tuple(summary.values), top=tuple(summary.top))
         return EngineMove(int(roots.best[0]), findings, _build_analysis(search, roots, 0, position).line)
 
     def analyse(self, positions: Sequence[PositionSnapshot], sims: int) -> Iterator[PositionAnalysis]:
@@ -135,9 +130,7 @@ class PlayEngine:
 
         `start` is at a choice, or over.
         """
-        player = self._create_player(
-            LEVEL_PREFIX + level, PositionSnapshot.from_game(start).config_key, np.random.default_rng(games)
-        )
+        player = self._create_player(LEVEL_PREFIX + level, start.config_key, np.random.default_rng(games))
         batch = GameBatch.of(start, games)
         while len(rows := np.flatnonzero(~batch.over)):
             batch.apply(player.choose(batch, rows), rows)
@@ -147,16 +140,13 @@ class PlayEngine:
     def _create_player(self, who: str, key: ConfigKey, rng: np.random.Generator) -> Player:
         if who in BUILT_IN_PLAYERS:
             return build_player(who, key, rng)
-        return create_level_player(
-            find_level(key, who.removeprefix(LEVEL_PREFIX)), self._load_evaluator(EXPERT_V1, key).evaluator, rng
-        )
+        level = find_level(key, who.removeprefix(LEVEL_PREFIX))
+        return create_level_player(level, self._load_evaluator(EXPERT_V1, key).evaluator, rng)
 
     def _load_evaluator(self, who: str, key: ConfigKey) -> NamedEvaluator:
         with self._loading:
-            loaded = self._evaluators.pop((who, key), None) or load_evaluator(
-                who, key, device="cpu", deterministic=True
-            )
-            self._evaluators[who, key] = loaded
+            cached = self._evaluators.pop((who, key), None)
+            loaded = self._evaluators[who, key] = cached or load_evaluator(who, key, device="cpu", deterministic=True)
             while len(self._evaluators) > CACHED_EVALUATORS_MAX:
                 del self._evaluators[next(iter(self._evaluators))]
             return loaded
@@ -179,15 +169,13 @@ def _build_analysis(
 def compute_hint(game: Game, engine: PlayEngine, who: str) -> HintResponse:
     """What the player `who` finds in a position with a choice."""
     position = PositionSnapshot.from_game(game)
-    found = engine.choose_move(position, who, HINT_SIMS)
-    assert found.findings is not None, "a search was asked for"
-    values, plies = (
-        win_chance_by_seat(position.state, found.findings),
-        preview_turn(game, found.line or [found.decision]),
-    )
+    move = engine.choose_move(position, who, HINT_SIMS)
+    assert move.findings is not None, "a search was asked for"
+    values = win_chance_by_seat(position.state, move.findings)
+    plies = preview_turn(game, move.line or [move.decision])
     return HintResponse(
         values=values,
-        searched=searched_plies(Position(position.board, position.state), found.findings),
+        searched=searched_plies(Position(position.board, position.state), move.findings),
         says=f"In your place, the computer {'. Then it '.join(ply.says for ply in plies)}. Against itself it would win "
         f"{values[game.player - 1]:.0%} of the games from here.",
         plies=tuple(ply.text for ply in plies),

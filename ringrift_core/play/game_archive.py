@@ -66,7 +66,7 @@ class GameSourceFile(NamedTuple):
 
 
 class GameArchive:
-    """Lists and replays games; it reads the disk at each call, and keeps what it made of the latest files."""
+    """Lists and replays games; it reads the disk at each call, and caches the results for the latest files."""
 
     def __init__(self, folders: GameFolders, wall: Callable[[], float]) -> None:
         """`wall`: unix seconds, as the times of files."""
@@ -79,17 +79,17 @@ class GameArchive:
 
     def list_games(self, query: GamesQuery) -> GamesResponse:
         """A page of games, newest first; it is short if FILES_READ_MAX files had too few."""
-        found: list[GameRow] = []
+        rows: list[GameRow] = []
         end, unread = "", FILES_READ_MAX
         for source in sorted(self._iter_source_files(query), key=lambda it: -it.at):
             if query.after is not None and source.at > query.after[0]:
                 continue
-            if unread == 0 or (len(found) > query.limit and source.at < found[-1].at):
+            if unread == 0 or (len(rows) > query.limit and source.at < rows[-1].at):
                 end = format_cursor(source.at, "")
                 break
             unread -= source.path not in self._row_cache
-            found += self._matching_rows(source, query)
-        return paginate_games(found, end, query.limit)
+            rows += self._matching_rows(source, query)
+        return paginate_games(rows, end, query.limit)
 
     def list_live_games(self) -> tuple[GameRow, ...]:
         """The games that jobs of this node play now, with their plies so far."""
@@ -100,21 +100,18 @@ class GameArchive:
         return tuple(rows)
 
     def _live_files(self) -> list[Path]:
-        found = []
+        files = []
         for path in (self._folders.games / LIVE).glob("*"):
             with suppress(OSError):
                 at = path.stat().st_mtime
                 if self._wall() - at > LIVE_TIMEOUT_S:
                     path.unlink(missing_ok=True)
                 elif path.name.endswith(SUFFIX):
-                    found.append((at, path))
-        return [path for _, path in sorted(found, reverse=True)]
+                    files.append((at, path))
+        return [path for _, path in sorted(files, reverse=True)]
 
     def _iter_source_files(self, query: GamesQuery) -> Iterator[GameSourceFile]:
-        """The files to list.
-
-        Shards and matches count only if all games of a net are asked for, or if there are none with search data.
-        """
+        """Shards and matches count only if all games of a net are requested, or if none has search data."""
         folders = self._folders
         for kind in KINDS if query.kind is None else (query.kind,):
             recorded = list(_scan_folder(folders.games / kind, SUFFIX, None, GameArchive._list_game_file))
@@ -177,7 +174,7 @@ class GameArchive:
     # ---- one game ----
 
     def replay_game(self, game_id: str) -> tuple[GameMetadata, GameReplay]:
-        """Replay a game; RulesError for an id of another form, StorageError if the game is not here or damaged."""
+        """Replay a game; InvalidArgumentError for a malformed id, StorageError if the game is missing or damaged."""
         stem, number, node = parse_game_id(game_id)
         if number is None:
             return self._find_and_replay_file(stem, node)
@@ -195,7 +192,7 @@ class GameArchive:
         raise MissingGameError(f"the game {game_id}", stem=stem)
 
     def get_recording(self, game_id: str, first: int = 0) -> GameRecording:
-        """A game with its plies from `first` on; errors as `open`."""
+        """A game with its plies from `first` on; errors as `replay_game`."""
         meta, replay = self.replay_game(game_id)
         return GameRecording(
             **dict(meta),
@@ -256,18 +253,18 @@ class GameArchive:
         at, shard = _mtime(path.with_suffix(MANIFEST_SUFFIX)), read_shard(path)
         if number >= len(shard):
             raise MissingGameError(f"the game {path.stem}.{number}")
-        meta, columns = shard.manifest.header, shard.columns
+        header, columns = shard.manifest.header, shard.columns
         first = int(columns.counts[:number].sum())
         chosen = slice(first, first + int(columns.counts[number]))
         full = np.flatnonzero(columns.flags[chosen] & FULL)
         sample = int((columns.flags[:first] & FULL != 0).sum())
         values = columns.root_values[sample : sample + len(full)].astype(float).tolist()
         findings = {int(at): SearchSummary(values=tuple(it)) for at, it in zip(full, values, strict=True)}
-        replay = GameReplay(meta.config_key, swap=meta.swap)
+        replay = GameReplay(header.config_key, swap=header.swap)
         replay.play_recorded(columns.choices[chosen].tolist(), findings, complete=False)
         return _verify_replay(self._shard_metadata(shard, number, at), replay, int(columns.plies[number]))
 
-    # ---- heads: seats are those of the start, and the winner is an agent, until a replay has seen a swap ----
+    # ---- metadata: seats are those of the start, and the winner is an agent, until a replay has seen a swap ----
 
     def _file_metadata(self, path: Path, game: GameFile, at: float) -> GameMetadata:
         return GameMetadata(
@@ -324,14 +321,14 @@ class MissingGameError(StorageError):
 
 
 def parse_game_id(game_id: str) -> tuple[str, int | None, str]:
-    """The name of the file, the number of the game in it and the node that has it; RulesError for another text.
+    """The file name, the number of the game in it and the node that has it; InvalidArgumentError if malformed.
 
     Either the number is None, or the node is "": any node that has the file.
     """
-    found = GAME_ID.fullmatch(game_id)
-    if found is None:
+    match = GAME_ID.fullmatch(game_id)
+    if match is None:
         raise InvalidArgumentError(f"{game_id[:80]!r} is not a game id; GET /games lists them")
-    stem, number, node = found.groups()
+    stem, number, node = match.groups()
     return stem, None if number is None else int(number), node or ""
 
 
@@ -354,7 +351,7 @@ def _shard_seat_infos(manifest: ShardManifest, players: list[int]) -> tuple[Seat
             name=table[it].name,
             sha256=table[it].sha256,
             search=search if isinstance(search, int) else 1,
-            version=None if (found := versions[it]) is None else int(found[1]),
+            version=None if (match := versions[it]) is None else int(match[1]),
             sims=sims if type(sims) is int else None,
         )
         for it in players
@@ -362,7 +359,7 @@ def _shard_seat_infos(manifest: ShardManifest, players: list[int]) -> tuple[Seat
 
 
 def _mtime(path: Path) -> float:
-    """When a file was last changed; StorageError if it is gone. Ask before reading it: it may be deleted meanwhile."""
+    """When a file was last changed; StorageError if it is gone. Call it before the read, as files get deleted."""
     try:
         return path.stat().st_mtime
     except OSError as error:
@@ -385,7 +382,7 @@ def _upset_score(chances: Iterable[float]) -> int | None:
 
 
 def _verify_replay(meta: GameMetadata, replay: GameReplay, plies: int | None) -> tuple[GameMetadata, GameReplay]:
-    """The head with what the replay shows; StorageError if the game ends otherwise than recorded."""
+    """The metadata, updated from the replay; StorageError if the game ends otherwise than recorded."""
     outcome, agents = replay.game.outcome, replay.game.agent_of_seat
     winner, reason = (None, None) if outcome is None else (outcome.winner_agent, outcome.reason)
     if outcome is None and meta.reason == RESIGNED:

@@ -1,6 +1,6 @@
 """Reads and writes recorded games: one game in a file, with what the search saw (docs/formats/recorded-game.md).
 
-Jobs keep a sample of their games in this form, and people save theirs. The files are only for viewing: nothing is
+Jobs keep a sample of their games in this format, and people save theirs. The files are only for viewing: nothing is
 learned or rated from them, so a damaged one is left out, and none is synced to the disk.
 """
 
@@ -112,16 +112,16 @@ def read_game(path: Path) -> GameFile:
 
 def prune_oldest_games(folder: Path, bytes_max: int) -> None:
     """Delete the oldest games of a folder until the others have at most `bytes_max` bytes; disk errors are ignored."""
-    found = []
+    files = []
     with suppress(OSError):
         for path in folder.iterdir():
             if not (path.name.endswith(SUFFIX) or path.name.startswith(TEMP_PREFIX)):
                 continue  # the original AI service stores its databases below `data/games` too
             with suppress(OSError):  # another process has deleted it
-                state = path.stat()
-                found.append((state.st_mtime, state.st_size, path))
+                stat = path.stat()
+                files.append((stat.st_mtime, stat.st_size, path))
     total = 0
-    for _, size, path in sorted(found, reverse=True):
+    for _, size, path in sorted(files, reverse=True):
         total += size
         if total > bytes_max:
             with suppress(OSError):

@@ -40,14 +40,14 @@ class GameRecorder:
         self._live_path: Path | None = None  # the live file that exists now
 
     def begin(self, players: Sequence[int], choices: Sequence[int]) -> None:
-        """Go on with another game; `players` are by agent, `choices` grows with every decision that is not forced."""
+        """Start another game; `players` are by agent, `choices` grows with every decision that is not forced."""
         self._id = new_game_id()
         self._agents = [self.players[number].model_dump() for number in players]
         self._choices = choices
         self._searches = {}
 
     def record_search(self, found: RootSummary) -> None:
-        """Note what the search found before the next choice."""
+        """Record what the search found before the next choice."""
         self._searches[len(self._choices)] = {"values": found.values, "top": found.top}
         now = self._clock()
         if now >= self._due:
@@ -55,7 +55,7 @@ class GameRecorder:
             self._due = self._clock() + max(WRITE_INTERVAL_S, (self._clock() - now) / TIME_SHARE_MAX)
 
     def finish_game(self, *, winner: int, reason: str, plies: int) -> None:
-        """Keep the game, which has ended; `winner` is an agent."""
+        """Save the game, which has ended; `winner` is an agent."""
         end = {"winner": winner, "reason": reason, "plies": plies}
         self._write_live_file(end)
         path = game_file_path(self._folder, self._kind, self._game, self._id)

@@ -25,7 +25,7 @@ SUSPECTS_MAX = 12
 LOSS_MIN = 0.15  # of the chance to win
 MISTAKES_MAX = 6
 PLAYOUT_LEVEL = "intermediate"
-PLAYOUT_PLIES_MAX = 4  # plies that are played out, for each of the two reasons to doubt one
+PLAYOUT_PLIES_MAX = 4  # plies that are played out, for each of the two reasons to suspect one
 SIMS_PER_PLAYOUT = 4  # 48 games after a ply, and three times as many new ones if it looks like a mistake
 PLAYOUT_LOSS_MIN = 0.25  # four standard errors of the second round
 FIRST_SHARE = 0.25  # of the work, in the search of every position
@@ -53,24 +53,24 @@ class EvaluatedPly(NamedTuple):
 
 
 def review_game(
-    key: str, plies: Sequence[str], engine: PlayEngine, note: ProgressCallback, sims: int | None = None
+    key: str, plies: Sequence[str], engine: PlayEngine, report: ProgressCallback, sims: int | None = None
 ) -> ReviewResponse:
     """The review of a game; RulesError if a ply is not legal."""
     choices, end = list_chosen_plies(key, plies)
     is_small = end.board.cell_count <= SMALL_CELLS
     sims = sims or (SIMS if is_small else LARGE_SIMS)
     searched = []
-    for found in engine.analyse([PositionSnapshot.from_game(it.before) for it in choices], sims):
-        searched.append(found)
-        note(FIRST_SHARE * len(searched) / len(choices))
+    for analysis in engine.analyse([PositionSnapshot.from_game(it.before) for it in choices], sims):
+        searched.append(analysis)
+        report(FIRST_SHARE * len(searched) / len(choices))
     values = [*(it.values for it in searched), *evaluate_games([end], engine, sims)]
     steps = [_evaluate_ply(played, searched[i], values[i + 1]) for i, played in enumerate(choices)]
     suspects = sorted(steps, key=lambda it: it.next_chance - it.chance)[:SUSPECTS_MAX]
-    mistakes = _find_mistakes_by_search([it.played for it in suspects], engine, RECHECK_FACTOR * sims, note)
+    mistakes = _find_mistakes_by_search([it.played for it in suspects], engine, RECHECK_FACTOR * sims, report)
     if is_small:
         marked = {it.ply for it in mistakes}
         unsure = _select_for_playouts([it for it in steps if it.played.number not in marked])
-        mistakes += _find_mistakes_by_playout(unsure, engine, max(1, sims // SIMS_PER_PLAYOUT), note)
+        mistakes += _find_mistakes_by_playout(unsure, engine, max(1, sims // SIMS_PER_PLAYOUT), report)
     worst = sorted(mistakes, key=lambda it: it.chance - it.better_chance)[:MISTAKES_MAX]
     curve: list[tuple[float, ...]] = []
     for number, by_agent in zip([*(it.number for it in choices), len(plies)], values, strict=True):
@@ -118,8 +118,8 @@ def _evaluate_ply(played: ChosenPly, found: PositionAnalysis, next_values: Seque
 def _find_mistakes_by_search(
     suspects: Sequence[ChosenPly], engine: PlayEngine, sims: int, report: ProgressCallback
 ) -> list[Mistake]:
-    found = engine.analyse([PositionSnapshot.from_game(it.before) for it in suspects], sims)
-    turns = ((played, preview_turn(played.before, it.line)) for played, it in zip(suspects, found, strict=True))
+    analyses = engine.analyse([PositionSnapshot.from_game(it.before) for it in suspects], sims)
+    turns = ((played, preview_turn(played.before, it.line)) for played, it in zip(suspects, analyses, strict=True))
     differing = [(played, turn) for played, turn in turns if turn[0].text != played.text]
     report((FIRST_SHARE + SEARCH_SHARE) / 2)
     ends = [

@@ -1,4 +1,4 @@
-"""Which games a list is to have."""
+"""Filters and paging for lists of games."""
 
 from typing import NamedTuple
 

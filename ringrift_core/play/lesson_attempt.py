@@ -1,4 +1,4 @@
-"""LessonAttempt: a learner's progress through one lesson, judged ply by ply."""
+"""LessonAttempt: a learner's progress through one lesson, checked ply by ply."""
 
 from collections.abc import Sequence
 from fnmatch import fnmatchcase
@@ -25,7 +25,7 @@ class LessonAttempt:
         self.lesson = lesson
         self.replay = GameReplay(game)
         self.verdict: LessonVerdict = "open"
-        self._tasks_done = 0  # tasks
+        self._tasks_done = 0
 
     @property
     def message(self) -> str:
@@ -40,11 +40,11 @@ class LessonAttempt:
         """The legal plies that solve the present task."""
         if self.verdict != "open":
             return []
-        right = self.lesson.tasks[self._tasks_done].solutions
-        return [text for text in self.replay.game.legal_plies() if any(fnmatchcase(text, it) for it in right)]
+        patterns = self.lesson.tasks[self._tasks_done].solutions
+        return [text for text in self.replay.game.legal_plies() if any(fnmatchcase(text, it) for it in patterns)]
 
     def play(self, text: str) -> None:
-        """Play a ply and the forced ones after it; PreconditionError if it is not legal, or the attempt has ended."""
+        """Play a ply and the forced ones after it; RulesError if it is illegal, PreconditionError after the end."""
         if self.verdict != "open":
             raise PreconditionError("this attempt has ended; start the lesson again")
         solutions, number = self.solutions, len(self.replay.plies)
@@ -65,6 +65,7 @@ def build_lesson_state(lesson: Lesson, plies: Sequence[str]) -> LessonState:
         attempt.play(text)
     game = attempt.replay.game
     board, state = game.board, game.row
+    legal = game.legal_plies() if attempt.verdict == "open" else []
     return LessonState(
         board=build_board_shape(board),
         limits=game_limits(game),
@@ -73,9 +74,7 @@ def build_lesson_state(lesson: Lesson, plies: Sequence[str]) -> LessonState:
         plies=tuple(attempt.replay.plies),
         verdict=attempt.verdict,
         says=attempt.message,
-        legal=tuple(build_legal_ply(board, state, text) for text in game.legal_plies())
-        if attempt.verdict == "open"
-        else (),
+        legal=tuple(build_legal_ply(board, state, text) for text in legal),
         solution=next(iter(attempt.solutions), None),
     )
 

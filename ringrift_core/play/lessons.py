@@ -114,9 +114,7 @@ LESSONS = (
         before=(),
         tasks=(
             LessonTask(
-                "Take control of your opponent's stack.",
-                ("P 0,0 1",),
-                "Place your ring on top of the stack on 0,0.",
+                "Take control of your opponent's stack.", ("P 0,0 1",), "Place your ring on top of the stack on 0,0."
             ),
         ),
         success="The stack is yours now, with two of your opponent's rings buried in it. It has to move 3 cells.",
@@ -289,11 +287,7 @@ LESSONS = (
         stacks={"2,-4": "122"},
         markers={"-2,0": 1, "-1,0": 1, "0,0": 1, "1,1": 1},
         tasks=(
-            LessonTask(
-                "Slide a marker to complete a line.",
-                ("RL1 1,1>1,0 *",),
-                "Slide the marker on 1,1 to 1,0.",
-            ),
+            LessonTask("Slide a marker to complete a line.", ("RL1 1,1>1,0 *",), "Slide the marker on 1,1 to 1,0."),
         ),
         success="The line became your territory, and your buried ring paid for it.",
     ),
@@ -305,9 +299,8 @@ def find_lesson(name: str) -> Lesson:
     for number, lesson in enumerate(LESSONS, 1):
         if name in {lesson.id, str(number)}:
             return lesson
-    raise InvalidArgumentError(
-        f"unknown lesson {name[:40]!r}; choose 1 to {len(LESSONS)}, or {', '.join(it.id for it in LESSONS)}"
-    )
+    ids = ", ".join(lesson.id for lesson in LESSONS)
+    raise InvalidArgumentError(f"unknown lesson {name[:40]!r}; choose 1 to {len(LESSONS)}, or {ids}")
 
 
 def lessons_for_plies(legal: Iterable[str]) -> list[Lesson]:

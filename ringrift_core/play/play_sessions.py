@@ -72,9 +72,9 @@ class PlaySession:
     replay: GameReplay
     agents: Sequence[SessionPlayer]
     hints_by: str
-    last_request_at: float  # of the latest request
+    last_request_at: float
     chosen: list[int] = field(default_factory=list)  # numbers of the plies that people have chosen
-    changes: int = 0  # counts them
+    changes: int = 0  # number of changes to the game so far
     error: str = ""  # why a computer player cannot continue
     saved: api_records.GameRow | None = None
     resigned: int | None = None  # the seat that gave up
@@ -122,7 +122,7 @@ class PlaySessions:
         self._engine = engine
         self._wall = wall
         self._sessions: dict[str, PlaySession] = {}
-        self._lock = Lock()  # protects the tables while the other thread works
+        self._lock = Lock()  # protects the sessions while the other thread works
         self._waiting: SimpleQueue[PlaySession] = SimpleQueue()  # for a computer player
 
     # ---- requests ----
@@ -130,7 +130,7 @@ class PlaySessions:
     def start_game(
         self, game: str, agents: Sequence[SessionPlayer], plies: Sequence[str], hints_by: str
     ) -> api_records.PlayState:
-        """Begin a game, after the given plies if it continues a recorded one; `agents` by seat in the position then."""
+        """Start a game, after the given plies if it continues a recorded one; `agents` by seat in the position then."""
         replay = GameReplay(game)
         if len(agents) != replay.game.variant.players:
             raise InvalidArgumentError(f"{game} has {replay.game.variant.players} seats, not {len(agents)}")
@@ -197,7 +197,7 @@ class PlaySessions:
         return compute_hint(game, self._engine, session.hints_by)
 
     def save(self, session_id: str) -> api_records.GameRow:
-        """Keep a finished game among the recorded ones; once saved, it stays the same one."""
+        """Save a finished game among the recorded ones; once saved, it stays the same one."""
         with self._lock:
             session = self._get_session(session_id)
             if session.result is None:
@@ -219,7 +219,7 @@ class PlaySessions:
     # ---- the other thread ----
 
     def run_computer_players(self) -> None:
-        """Compute the decisions of computer players for ever, one for each game in turn."""
+        """Compute the decisions of computer players forever, one for each game in turn."""
         while True:
             self._play_computer_move(self._waiting.get())
 
@@ -227,23 +227,20 @@ class PlaySessions:
         with self._lock:
             if session.id not in self._sessions or not session.is_computer_turn:
                 return
-            player, position, changes = (
-                session.player_to_move,
-                PositionSnapshot.from_game(session.replay.game),
-                session.changes,
-            )
+            player, changes = session.player_to_move, session.changes
+            position = PositionSnapshot.from_game(session.replay.game)
         try:
-            found = self._engine.choose_move(position, player.who, player.info.sims, player.info.seconds)
+            move = self._engine.choose_move(position, player.who, player.info.sims, player.info.seconds)
         except (RingriftError, MemoryError) as error:
             session.error = f"{player.info.name} cannot play: {str(error) or 'not enough memory'}"
             return
         with self._lock:
             if session.changes == changes:
-                session.replay.decide(found.decision, found.findings)
+                session.replay.decide(move.decision, move.findings)
                 session.replay.play_forced()
                 self._queue_computer_move(session)
 
-    # ---- tables ----
+    # ---- sessions ----
 
     def _get_session(self, session_id: str) -> PlaySession:
         session = self._sessions.get(session_id)
@@ -316,7 +313,7 @@ class PlaySessions:
             winner=winner,
             reason=reason,
             turns=game.turn,
-            searched=any(made.findings for made in session.replay.choices),
+            searched=any(choice.findings for choice in session.replay.choices),
         )
 
 
@@ -355,6 +352,5 @@ def build_legal_ply(board: Board, state: StateVector, text: str) -> api_records.
             fields["from"] = cells[0]
         case "line" | "region":
             fields["cells"] = cells
-    return api_records.LegalPly.model_validate(
-        {"text": text, "says": describe_ply(board, state, text), "kind": kind, **fields}
-    )
+    says = describe_ply(board, state, text)
+    return api_records.LegalPly.model_validate({"text": text, "says": says, "kind": kind, **fields})

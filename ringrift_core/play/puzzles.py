@@ -5,7 +5,7 @@ so that no second solution is missed; a longer one then has to agree. The lower 
 harder the puzzle.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from ringrift_core.game import Game
 from ringrift_core.game.ply_descriptions import turn_prompt
@@ -33,26 +33,23 @@ HARD_PRIOR = 0.1
 
 
 def find_puzzles(
-    key: str, plies: Sequence[str], engine: PlayEngine, note: ProgressCallback, sims: int = SIMS
+    key: str, plies: Sequence[str], engine: PlayEngine, report: ProgressCallback, sims: int = SIMS
 ) -> PuzzlesResponse:
     """The puzzles of a game; RulesError if a ply is not legal."""
     choices = [it for it in list_chosen_plies(key, plies)[0] if _is_puzzle_candidate(it.before)][-POSITIONS_MAX:]
-    found = engine.analyse([PositionSnapshot.from_game(it.before) for it in choices], sims // 2)
-    promising = [
-        pair for pair in zip(choices, found, strict=True) if _has_clear_winner(list(pair[1].chances.values()), 0.1)
-    ]
+    analyses = engine.analyse([PositionSnapshot.from_game(it.before) for it in choices], sims // 2)
+    pairs = zip(choices, analyses, strict=True)
+    promising = [pair for pair in pairs if _has_clear_winner(pair[1].chances.values(), 0.1)]
     promising.sort(key=lambda pair: pair[1].priors[pair[1].line[0]])  # hard ones are rare, so they come first
     puzzles: dict[Difficulty, Puzzle] = {}  # one of each: within a game the same idea often wins turn after turn
     for number, (played, first) in enumerate(promising[:CHECKED_MAX], 1):
-        note(number / (CHECKED_MAX + 1))
+        report(number / (CHECKED_MAX + 1))
         if _rate_difficulty(first.priors[first.line[0]]) in puzzles:
             continue
-        if not _has_clear_winner(
-            list(win_chance_by_ply(played.before, engine, sims // PRESCREEN_DIVISOR).values()), 0.05
-        ):
+        if not _has_clear_winner(win_chance_by_ply(played.before, engine, sims // PRESCREEN_DIVISOR).values(), 0.05):
             continue
         chances = win_chance_by_ply(played.before, engine, sims)
-        if _has_clear_winner(list(chances.values())):
+        if _has_clear_winner(chances.values()):
             puzzle = _build_puzzle(played, chances, first, engine, sims)
             puzzles[puzzle.difficulty] = puzzle
     return PuzzlesResponse(progress=1, puzzles=tuple(puzzles.values()))
@@ -71,7 +68,7 @@ def _is_puzzle_candidate(game: Game) -> bool:
     return count in LEGAL_PLY_COUNTS and all(len(ids) == 1 for ids in game.legal().values())
 
 
-def _has_clear_winner(chances: Sequence[float], slack: float = 0.0) -> bool:
+def _has_clear_winner(chances: Iterable[float], slack: float = 0.0) -> bool:
     """Whether one chance wins and stands out; short searches get some `slack`."""
     best, second, *_ = *sorted(chances, reverse=True), 0.0
     return best >= WIN_CHANCE_MIN - slack and best - second >= GAP_MIN - 2 * slack

@@ -70,22 +70,19 @@ class GameReplay:
         if self._is_mid_ply:
             return
         text, found, before = game.plies[-1], self._findings, self._state
-        self.plies.append(
-            PlyDetails(
-                seat=seat,
-                phase=PHASES[phase],
-                turn=turn,
-                text=text,
-                says=narrate_ply(self.board, text, before, after),
-                changes=changed_cells(self.board, before, after),
-                standing=seat_scores(after),
-                values=None if found is None else win_chance_by_seat(before, found),
-                searched=searched_plies(Position(self.board, before), found)
-                if found is not None and found.top
-                else None,
-                forced=not self.choices or self.choices[-1].ply != len(self.plies),
-            )
+        ply = PlyDetails(
+            seat=seat,
+            phase=PHASES[phase],
+            turn=turn,
+            text=text,
+            says=narrate_ply(self.board, text, before, after),
+            changes=changed_cells(self.board, before, after),
+            standing=seat_scores(after),
+            values=None if found is None else win_chance_by_seat(before, found),
+            searched=searched_plies(Position(self.board, before), found) if found is not None and found.top else None,
+            forced=not self.choices or self.choices[-1].ply != len(self.plies),
         )
+        self.plies.append(ply)
         self._state, self._findings = after, None
 
     def play_forced(self) -> None:
@@ -153,7 +150,7 @@ def narrate_ply(board: Board, text: str, before: StateVector, after: StateVector
 
 
 def preview_turn(start: Game, line: Iterable[int]) -> list[PlyDetails]:
-    """The plies of the present turn that do something, as far as a line of a search (search/principal_variation.py) shows them."""
+    """The plies of this turn that do something, as far as the principal variation `line` shows them."""
     replay = GameReplay(start)
     for action_id in line:
         replay.decide(action_id)
@@ -185,7 +182,7 @@ def seat_scores(state: StateVector) -> tuple[SeatScore, ...]:
 
 
 def searched_plies(position: Position, findings: SearchSummary) -> tuple[SearchedPly, ...]:
-    """The plies that a search looked at in a position, most visits first."""
+    """The plies that a search visited in a position, most visits first."""
     texts = (decision_to_ply_text(position, id_) for id_, _, _ in findings.top)
     return tuple(
         SearchedPly(text=text, cells=parse_ply_cells(position.board, text), prior=prior, visits=visits)

@@ -1,4 +1,1 @@
-"""What the operating system allows this process: usable cores and memory, cgroup limits, CPU throttling and priority.
-
-Open first: capacity.py.
-"""
+"""What the OS allows this process: cores, memory, cgroup limits, throttling and priority. Open first: capacity.py."""

@@ -1,6 +1,6 @@
 """Finds out how many cores and how much memory this process may use: all of the machine, or less inside a limit.
 
-No other module asks the system for them. Limits come from the process's CPU affinity and its control groups; the
+No other module queries the system for them. Limits come from the process's CPU affinity and its control groups; the
 smallest one applies. They may change while a process runs, so nothing is cached here.
 """
 
@@ -102,19 +102,16 @@ class CpuMeter:
         """
         cpus, groups = _allowed_cpus(), read_cgroups(self._root)
         quota = min((it.quota_cores for it in groups if it.quota_cores), default=float("inf"))
-        limited_first = sorted(
-            groups, key=lambda it: it.quota_cores != quota
-        )  # version 1 may count in another hierarchy
+        limited_first = sorted(groups, key=lambda it: it.quota_cores != quota)  # v1 may count in another hierarchy
         used_s = next((it.cpu_used_s for it in limited_first if it.cpu_used_s is not None), None)
         if quota < len(cpus) and used_s is not None:
             return used_s, quota
         times = psutil.cpu_times(percpu=True)
-        mine = [it for number, it in enumerate(times) if number in cpus] or times
-        return sum(getattr(it, kind, 0.0) for it in mine for kind in BUSY_CPU_TIMES), len(mine)
+        allowed = [it for number, it in enumerate(times) if number in cpus] or times
+        return sum(getattr(it, kind, 0.0) for it in allowed for kind in BUSY_CPU_TIMES), len(allowed)
 
 
 def _allowed_cpus() -> set[int]:
-    """The numbers of the CPUs that this process may run on."""
     if hasattr(os, "sched_getaffinity"):  # not on every system
         return os.sched_getaffinity(0)  # noqa: TID251 - the one place
     return set(range(os.cpu_count() or 1))  # noqa: TID251 - the one place

@@ -58,14 +58,12 @@ class CgroupStats:
 def read_cgroups(root: Path = FS_ROOT) -> list[CgroupStats]:
     """The group of this process and all groups above it, in each hierarchy; empty on systems without groups."""
     top = "" if root == FS_ROOT else str(root)
-    folders = cgroup_folders(
-        _read_kernel_file(f"{top}/proc/self/mountinfo"), _read_kernel_file(f"{top}/proc/self/cgroup")
-    )
-    found = (_read_cgroup_files(f"{top}{folder}") for folder in folders)
-    return [parse_cgroup(files) for files in found if files]
+    mountinfo, cgroup = (_read_kernel_file(f"{top}/proc/self/{name}") for name in ("mountinfo", "cgroup"))
+    groups = (_read_cgroup_files(f"{top}{folder}") for folder in cgroup_folders(mountinfo, cgroup))
+    return [parse_cgroup(files) for files in groups if files]
 
 
-@lru_cache(maxsize=4)  # a node asks every second, and moves between groups seldom
+@lru_cache(maxsize=4)  # a node calls this every second, and seldom moves between groups
 def cgroup_folders(mountinfo: str, cgroup: str) -> tuple[str, ...]:
     """Folders of a process's groups, from the contents of /proc/PID/mountinfo and /proc/PID/cgroup."""
     paths = dict[str, str]()  # by controller; "" stands for version 2
@@ -82,14 +80,14 @@ def cgroup_folders(mountinfo: str, cgroup: str) -> tuple[str, ...]:
 
 
 def parse_cgroup(found: Mapping[str, str]) -> CgroupStats:
-    """Build a Group from the contents of its files, by file name; any of them may be missing."""
+    """Parse a group from the contents of its files, by file name; any of them may be missing."""
     files = {**dict.fromkeys(FILES, ""), **found}
     quota, period = [*files["cpu.max"].split(), "", ""][:2]
     quota_us = _parse_count(quota) or _parse_count(files["cpu.cfs_quota_us"])
     period_us = _parse_count(period) or _parse_count(files["cpu.cfs_period_us"])
     usage = _parse_counters(files["cpu.stat"])
     used_us, used_ns = usage.get("usage_usec"), _parse_count(files["cpuacct.usage"])
-    stopped_us, stopped_ns = usage.get("throttled_usec"), usage.get("throttled_time")
+    throttled_us, throttled_ns = usage.get("throttled_usec"), usage.get("throttled_time")
     memory = _parse_counters(files["memory.stat"])
     limits = [
         _parse_count(files["memory.max"]),
@@ -105,7 +103,7 @@ def parse_cgroup(found: Mapping[str, str]) -> CgroupStats:
         quota_cores=quota_us / period_us if quota_us and period_us else None,
         cpus=_count_cpus(files["cpuset.cpus.effective"] or files["cpuset.effective_cpus"]),
         cpu_used_s=_to_seconds(used_us, used_ns),
-        cpu_throttled_s=_to_seconds(stopped_us, stopped_ns),
+        cpu_throttled_s=_to_seconds(throttled_us, throttled_ns),
         memory_bytes=min((it for it in limits if it is not None), default=None),
         memory_used_bytes=max(0, next(used, 0)),
         oom_kills=_parse_counters(files["memory.events"] or files["memory.oom_control"]).get("oom_kill"),
@@ -159,7 +157,6 @@ def _parse_count(text: str) -> int | None:
 
 
 def _read_cgroup_files(folder: str) -> dict[str, str]:
-    """The contents of those FILES that exist in a folder, by name."""
     try:
         return {name: _read_kernel_file(f"{folder}/{name}") for name in {*os.listdir(folder)}.intersection(FILES)}
     except OSError:

@@ -52,12 +52,11 @@ class ThrottlingMeter:
         tightest = min(limited, key=lambda it: it.quota_cores or 0.0, default=None)
         used_s = None if tightest is None else tightest.cpu_used_s
         stopped_s = None if tightest is None else tightest.cpu_throttled_s
-        self._sample = _CounterSample(now, used_s, stopped_s, _read_heat_throttled_s(self._root / HEAT_FILE))
+        self._sample = after = _CounterSample(now, used_s, stopped_s, _read_heat_throttled_s(self._root / HEAT_FILE))
         if before is not None:
             quota = None if tightest is None else tightest.quota_cores
-            self._latest = CpuThrottling(
-                quota, _quota_throttled_share(before, self._sample), _heat_throttled_share(before, self._sample)
-            )
+            stopped_share, hot_share = _quota_throttled_share(before, after), _heat_throttled_share(before, after)
+            self._latest = CpuThrottling(quota, stopped_share, hot_share)
         return self._latest
 
 

@@ -1,4 +1,1 @@
-"""`ringrift bench`: speed measurements of the rules engine, the search, selfplay and training on this machine.
-
-Open first: engine.py.
-"""
+"""`ringrift bench`: measures the speed of the rules engine, search, selfplay and training. Open first: engine.py."""

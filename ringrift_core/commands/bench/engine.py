@@ -23,7 +23,7 @@ RUNS = 5
 
 @dataclass(frozen=True, slots=True)
 class EngineBenchResult:
-    """Figures of one configuration; the JSON form has these keys (docs/reference/cli.md)."""
+    """Figures of one configuration; the JSON output has these keys (docs/reference/cli.md)."""
 
     game: str
     plies_per_s_per_core: float
@@ -52,10 +52,10 @@ def bench_engine(key: ConfigKey, *, games: int | None = None, seed: int = 1, run
     checksums = set()
     plies = 0
     for _ in range(runs):
-        for threads, taken in times.items():
+        for threads, durations in times.items():
             numba.set_num_threads(threads)
             batch, elapsed_s = _time_random_games(key, count, seed)
-            taken.append(elapsed_s)
+            durations.append(elapsed_s)
             checksums.add(final_state_checksum(batch))
             plies = int(batch.plies.sum(dtype=np.int64))
     numba.set_num_threads(allowed)
@@ -87,7 +87,7 @@ def final_state_checksum(batch: GameBatch) -> str:
 
 
 def ratio_to_baseline(runs: Sequence[float], baseline: Sequence[float]) -> float:
-    """Median ratio of a run's rate to the mean rate of the bare loop before and after that run, bare [runs + 1]."""
+    """Median ratio of a run's rate to the mean rate of the baseline before and after it; `baseline` is [runs + 1]."""
     around = zip(runs, baseline[:-1], baseline[1:], strict=True)
     return round(median(rate / ((before + after) / 2) for rate, before, after in around), 4)
 

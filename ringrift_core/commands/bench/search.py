@@ -1,4 +1,4 @@
-"""`ringrift bench search`: measures how fast a search of n simulations is with a judge, and how much it judges."""
+"""`ringrift bench search`: measures the speed of a search of n simulations, and how many positions it evaluates."""
 
 from dataclasses import asdict, dataclass
 from time import perf_counter
@@ -23,13 +23,13 @@ class SearchBenchResult:
     sims: int
     decisions_per_s: float
     simulations_per_s: float
-    judged_per_decision: float  # positions sent to the judge
+    judged_per_decision: float  # positions sent to the evaluator
     distinct_per_decision: float  # distinct positions in the tree, the root included
-    cached_share: float  # judgements from the cache, of all judgements
+    cached_share: float  # share of the evaluations that came from the cache
     ended_share: float  # simulations that reached the end of a game
     batch_fill: float
-    forced_judged: int  # judged positions with only one legal decision; 0 unless the search is wrong
-    judge_share: float  # share of the time that the judge took
+    forced_judged: int  # evaluated positions with only one legal decision; 0 unless the search is wrong
+    judge_share: float  # share of the time spent in the evaluator
 
 
 @dataclass(slots=True)

@@ -43,7 +43,7 @@ class SelfplayBenchResult:
     judged_per_s: float  # by selfplay
     forward_per_s: float  # by a bare forward pass of PyTorch with the legal gather, on encoded batches
     evaluate_per_s: float  # by the evaluator: encoding, forward and reading back
-    share_of_forward: float  # median over the runs of judged / mean of the bare forwards before and after
+    share_of_forward: float  # median over the runs of selfplay / mean of the bare forwards before and after
     share_of_evaluate: float
     batch_fill: float
     cached_share: float
@@ -64,7 +64,7 @@ class RecordingEvaluator:
     ticks: int = 0
 
     def evaluate(self, positions: Positions) -> Evaluation:
-        """Evaluate the positions; record a copy of every KEEP_EVERYth batch until there are RECORDED_BATCHES."""
+        """Evaluate the positions; record a copy of every RECORD_EVERYth batch until there are RECORDED_BATCHES."""
         self.ticks += 1
         if self.ticks % RECORD_EVERY == 0 and len(self.batches) < RECORDED_BATCHES:
             states = positions.states[positions.rows].copy()
@@ -87,9 +87,8 @@ def measure_selfplay(key: ConfigKey, arch: str, sims: int, seconds: float, runs:
     net = Net(key, arch, NET_VERSION)
     evaluator = make_evaluator(net, choose_device("auto"))
     recorder = RecordingEvaluator(evaluator, [])
-    selfplay = Selfplay(
-        key, [recorder], SelfplaySettings(sims=sims, opening_max=OPENING_MAX), slots=evaluator.batch, seed=seed
-    )
+    settings = SelfplaySettings(sims=sims, opening_max=OPENING_MAX)
+    selfplay = Selfplay(key, [recorder], settings, slots=evaluator.batch, seed=seed)
     playing = selfplay.play(itertools.count())
     while len(recorder.batches) < RECORDED_BATCHES:
         next(playing)
@@ -103,9 +102,9 @@ def measure_selfplay(key: ConfigKey, arch: str, sims: int, seconds: float, runs:
     evaluates = [_positions_per_s(evaluator.evaluate, recorder.batches, sizes, seconds)]
     played_s = 0.0
     for _ in range(runs):
-        rate, took = _time_selfplay(playing, selfplay, seconds)
+        rate, elapsed_s = _time_selfplay(playing, selfplay, seconds)
         rates.append(rate)
-        played_s += took
+        played_s += elapsed_s
         forwards.append(_positions_per_s(bare, inputs, sizes, seconds))
         evaluates.append(_positions_per_s(evaluator.evaluate, recorder.batches, sizes, seconds))
     decisions, distinct, cached, positions = (a - b for a, b in zip(_read_counters(selfplay), before, strict=True))
@@ -140,19 +139,17 @@ def _time_selfplay(playing: Iterator[list[PlayedGame]], selfplay: Selfplay, seco
     started = perf_counter()
     while perf_counter() - started < seconds:
         next(playing)
-    took = perf_counter() - started
-    return (selfplay.search.counters.evaluated - before) / took, took
+    elapsed_s = perf_counter() - started
+    return (selfplay.search.counters.evaluated - before) / elapsed_s, elapsed_s
 
 
-def _positions_per_s(
-    evaluate: Callable[[Batch], object], batches: list[Batch], sizes: list[int], seconds: float
-) -> float:
-    """Positions per second through `evaluate`, for half as long as a run of selfplay."""
+def _positions_per_s(run: Callable[[Batch], object], batches: list[Batch], sizes: list[int], seconds: float) -> float:
+    """Positions per second through `run`, measured for half of `seconds`."""
     count = 0
     started = perf_counter()
     while perf_counter() - started < seconds / 2:
         for batch, size in zip(batches, sizes, strict=True):
-            evaluate(batch)
+            run(batch)
             count += size
     return count / (perf_counter() - started)
 

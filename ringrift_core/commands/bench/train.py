@@ -1,10 +1,11 @@
 """`ringrift bench train`: compares the trainer with a bare PyTorch loop, and each precision and thread count.
 
-All combinations take turns in one process. One that is less than half as fast as the fastest gets only one turn.
-
 Trainer and bare loop take turns, in fp32 on one thread. The bare loop does forward, losses, backward and AdamW step on
-a few batches that are ready in memory. The trainer also replays shards, draws and shuffles rows, applies symmetries,
+a few batches that are ready in memory. The trainer also replays shards, draws and shuffles samples, applies symmetries,
 encodes, clips gradients and keeps a moving average of the weights.
+
+All combinations of precision and threads then take turns in one process. One that is less than half as fast as the
+fastest gets only one turn.
 """
 
 import itertools
@@ -13,7 +14,6 @@ from collections.abc import Iterator
 from copy import deepcopy
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
-from itertools import cycle
 from pathlib import Path
 from statistics import median
 from time import perf_counter
@@ -48,10 +48,11 @@ from ringrift_core.training.replay_window.window import ShardReader, build_repla
 from ringrift_core.training.run_files.folder import TUNED_FILE
 from ringrift_core.training.trainer import Trainer
 
-TURN_S = 1.0
-Batches = list[tuple[NetInputs, TrainingTargets]]
+TURN_S = 1.0  # how long one combination of precision and threads is measured at a time
 GAMES = 400  # played if no shards are given
 PRELOADED_BATCHES = 8  # batches that the bare loop uses in turn
+
+Batches = list[tuple[NetInputs, TrainingTargets]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,59 +62,6 @@ class TrainingSpeed:
     precision: str
     threads: int
     samples_per_s: float
-
-
-def measure_run_settings(
-    net: Net, device: torch.device, batches: Batches, threads_max: int, runs: int
-) -> list[TrainingSpeed]:
-    """Measure all combinations in turns, `runs` times each."""
-    precisions = PRECISIONS if device.type == "cpu" else GPU_PRECISIONS
-    modes = [(precision, threads) for threads in doubling_counts(threads_max) for precision in precisions]
-    trainers = {
-        mode: Trainer(deepcopy(net), SETTINGS, device, bf16=mode[0] == "bf16", fp16=mode[0] == "fp16") for mode in modes
-    }
-    for mode in modes:
-        measure_samples_per_s(trainers[mode], mode[1], batches[:1], 0.0)  # the first step also sets things up
-    first = {mode: measure_samples_per_s(trainers[mode], mode[1], batches) for mode in modes}
-    quick = [mode for mode in modes if SLOWDOWN_MAX * first[mode] >= max(first.values())]
-    turns: dict[tuple[str, int], list[float]] = {mode: [] for mode in modes}
-    for mode in quick * runs:
-        turns[mode].append(measure_samples_per_s(trainers[mode], mode[1], batches))
-    return [TrainingSpeed(*mode, round(median(turns[mode] or [first[mode]]), 1)) for mode in modes]
-
-
-def doubling_counts(most: int) -> Iterator[int]:
-    """Yield 1, 2, 4, ... and finally `most`."""
-    count = 1
-    while count < most:
-        yield count
-        count *= 2
-    yield most
-
-
-def measure_samples_per_s(trainer: Trainer, threads: int, batches: Batches, turn_s: float = TURN_S) -> float:
-    """Samples per second in one turn of at least one step."""
-    torch.set_num_threads(threads)
-    samples, started = 0, perf_counter()
-    for inputs, targets in cycle(batches):
-        samples += len(targets.value)
-        float(trainer.step(inputs, targets).total)  # reading the loss waits for the device
-        if perf_counter() - started >= turn_s:
-            break
-    return samples / (perf_counter() - started)
-
-
-def tuning_report(speeds: list[TrainingSpeed], choice: RunSettings) -> dict[str, object]:
-    """The JSON form: all speeds, the job's choice, and its speed relative to the fastest and to the other precision."""
-    chosen = next(speed for speed in speeds if (speed.precision, speed.threads) == (choice.precision, choice.threads))
-    best = max(speed.samples_per_s for speed in speeds)
-    rival = max(speed.samples_per_s for speed in speeds if speed.threads == chosen.threads)
-    return {
-        "ways": [asdict(speed) for speed in speeds],
-        "choice": {"precision": chosen.precision, "threads": chosen.threads},
-        "choice_share": round(chosen.samples_per_s / best, 4),
-        "precision_share": round(chosen.samples_per_s / rival, 4),
-    }
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,14 +96,14 @@ def bench_train(
     key = ConfigKey.parse(game)
     numba.set_num_threads(1)
     torch.set_num_threads(1)
-    with tempfile.TemporaryDirectory(prefix="ringrift-") as made:
+    with tempfile.TemporaryDirectory(prefix="ringrift-") as temporary:
         if folder is None:
-            folder = Path(made)
+            folder = Path(temporary)
             spec = SelfplaySpec(game=game, model="heuristic", out=folder, seed=1, games=GAMES, sims=0)
             run_selfplay(spec, lambda _report: None, lambda: False)
-        store = ShardReader((folder,))
-        window = build_replay_window(store, key, datetime.now(UTC), None)
-        stream, device = SampleStream(store, window, batch, seed=1, root_share=0.2), choose_device("auto")
+        reader = ShardReader((folder,))
+        window = build_replay_window(reader, key, datetime.now(UTC), None)
+        stream, device = SampleStream(reader, window, batch, seed=1, root_share=0.2), choose_device("auto")
         feed = BatchFeed(stream, BatchBuilder(key, device))
         results = [
             asdict(measure_trainer(Net(key, arch, NET_VERSION), device, feed, steps, runs))
@@ -171,8 +119,8 @@ def bench_run_settings(net: Net, device: torch.device, feed: BatchFeed, runs: in
     cores, batch = usable_cores(), feed.stream.batch
     preloaded = list(itertools.islice(feed.batches(), PRELOADED_BATCHES))
     with tempfile.TemporaryDirectory(prefix="ringrift-") as folder:
-        steps = StepTimer(net, device, batch, make_benchmark_batches(feed.stream, feed.assembler))
-        choice = tune_training_settings(steps, TuningOptions("auto", cores), Path(folder) / TUNED_FILE)
+        timer = StepTimer(net, device, batch, make_benchmark_batches(feed.stream, feed.assembler))
+        choice = tune_training_settings(timer, TuningOptions("auto", cores), Path(folder) / TUNED_FILE)
     speeds = measure_run_settings(net, device, preloaded, cores, runs)
     torch.set_num_threads(1)
     return tuning_report(speeds, choice)
@@ -191,9 +139,8 @@ def measure_trainer(net: Net, device: torch.device, feed: BatchFeed, steps: int,
             trainer.step(inputs, targets)
         trained.append(batch * steps / (perf_counter() - started))
         bares.append(bare.samples_per_s(preloaded, steps, batch))
-    return TrainBenchResult(
-        net.arch.name, batch, round(median(trained), 1), round(median(bares), 1), ratio_to_baseline(trained, bares)
-    )
+    share = ratio_to_baseline(trained, bares)
+    return TrainBenchResult(net.arch.name, batch, round(median(trained), 1), round(median(bares), 1), share)
 
 
 class BareTrainingLoop:
@@ -203,7 +150,7 @@ class BareTrainingLoop:
         self._net = net.train()
         self._optimiser = torch.optim.AdamW(net.parameters(), lr=SETTINGS.learning_rate)
 
-    def samples_per_s(self, batches: list[tuple[NetInputs, TrainingTargets]], steps: int, batch: int) -> float:
+    def samples_per_s(self, batches: Batches, steps: int, batch: int) -> float:
         """Samples per second over some steps."""
         started = perf_counter()
         for inputs, targets in itertools.islice(itertools.cycle(batches), steps):
@@ -215,6 +162,59 @@ class BareTrainingLoop:
         if next(self._net.parameters()).device.type == "cuda":
             torch.cuda.synchronize()
         return batch * steps / (perf_counter() - started)
+
+
+def measure_run_settings(
+    net: Net, device: torch.device, batches: Batches, threads_max: int, runs: int
+) -> list[TrainingSpeed]:
+    """Measure all combinations in turns, `runs` times each."""
+    precisions = PRECISIONS if device.type == "cpu" else GPU_PRECISIONS
+    modes = [(precision, threads) for threads in doubling_counts(threads_max) for precision in precisions]
+    trainers = {
+        mode: Trainer(deepcopy(net), SETTINGS, device, bf16=mode[0] == "bf16", fp16=mode[0] == "fp16") for mode in modes
+    }
+    for mode in modes:
+        measure_samples_per_s(trainers[mode], mode[1], batches[:1], 0.0)  # the first step also sets things up
+    first = {mode: measure_samples_per_s(trainers[mode], mode[1], batches) for mode in modes}
+    quick = [mode for mode in modes if SLOWDOWN_MAX * first[mode] >= max(first.values())]
+    turns: dict[tuple[str, int], list[float]] = {mode: [] for mode in modes}
+    for mode in quick * runs:
+        turns[mode].append(measure_samples_per_s(trainers[mode], mode[1], batches))
+    return [TrainingSpeed(*mode, round(median(turns[mode] or [first[mode]]), 1)) for mode in modes]
+
+
+def doubling_counts(most: int) -> Iterator[int]:
+    """Yield 1, 2, 4, ... and finally `most`."""
+    count = 1
+    while count < most:
+        yield count
+        count *= 2
+    yield most
+
+
+def measure_samples_per_s(trainer: Trainer, threads: int, batches: Batches, turn_s: float = TURN_S) -> float:
+    """Samples per second in one turn of at least one step."""
+    torch.set_num_threads(threads)
+    samples, started = 0, perf_counter()
+    for inputs, targets in itertools.cycle(batches):
+        samples += len(targets.value)
+        float(trainer.step(inputs, targets).total)  # reading the loss waits for the device
+        if perf_counter() - started >= turn_s:
+            break
+    return samples / (perf_counter() - started)
+
+
+def tuning_report(speeds: list[TrainingSpeed], choice: RunSettings) -> dict[str, object]:
+    """JSON fields: all speeds, the job's choice, and its speed relative to the fastest and to the other precision."""
+    chosen = next(speed for speed in speeds if (speed.precision, speed.threads) == (choice.precision, choice.threads))
+    best = max(speed.samples_per_s for speed in speeds)
+    rival = max(speed.samples_per_s for speed in speeds if speed.threads == chosen.threads)
+    return {
+        "ways": [asdict(speed) for speed in speeds],
+        "choice": {"precision": chosen.precision, "threads": chosen.threads},
+        "choice_share": round(chosen.samples_per_s / best, 4),
+        "precision_share": round(chosen.samples_per_s / rival, 4),
+    }
 
 
 def format_train_report(report: dict[str, Any]) -> str:
@@ -231,7 +231,6 @@ def format_train_report(report: dict[str, Any]) -> str:
         choice = it["choice"]
         lines.append(
             f"  a training job would use {choice['precision']}, threads {choice['threads']}; its speed is "
-            f"{it['choice_share']:.3f} of the fastest option and {it['precision_share']:.3f} of the faster "
-            "precision"
+            f"{it['choice_share']:.3f} of the fastest option and {it['precision_share']:.3f} of the faster precision"
         )
     return "\n".join(lines)

@@ -1,5 +1,1 @@
-"""Commands that replay files to verify them: traces and test vectors of the reference engine, stored matches and
-gauntlets.
-
-Open first: traces.py.
-"""
+"""Commands that verify files by replay: traces, test vectors, stored matches and gauntlets. Open first: traces.py."""

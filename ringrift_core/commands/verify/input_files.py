@@ -8,14 +8,14 @@ from ringrift_core.storage import walk_files
 
 def find_input_files(paths: list[Path], suffixes: tuple[str, ...]) -> list[Path]:
     """The files themselves, and those with one of the suffixes below each folder, sorted by name."""
-    found: list[Path] = []
+    files: list[Path] = []
     for path in paths:
         if path.is_dir():
-            found += [file for file in walk_files(path) if file.name.lower().endswith(suffixes)]
+            files += [file for file in walk_files(path) if file.name.lower().endswith(suffixes)]
         elif path.exists():
-            found.append(path)
+            files.append(path)
         else:
             raise StorageError(f"{path}: this file or folder does not exist")
-    if not found:
+    if not files:
         raise StorageError(f"no files ending in {' or '.join(suffixes)} under {', '.join(map(str, paths))}")
-    return found
+    return files

@@ -62,14 +62,11 @@ def _absent_matches(gauntlet: Path) -> list[str]:
     folder = gauntlet.resolve().parent.parent
     if not (folder.parent.parent / NODE_DATABASE).exists():
         return []
-    return [
-        matchup.match for matchup in read_gauntlet(gauntlet).rows if not (folder / f"{matchup.match}.json").exists()
-    ]
+    return [it.match for it in read_gauntlet(gauntlet).rows if not (folder / f"{it.match}.json").exists()]
 
 
 @contextmanager
 def _errors_with_path(path: Path) -> Iterator[None]:
-    """Add the path of the file to a StorageError that is raised in the block."""
     try:
         yield
     except StorageError as error:

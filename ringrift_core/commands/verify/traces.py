@@ -46,18 +46,16 @@ def verify_traces(paths: list[Path], write: Callable[[str], None]) -> int:
     total = TraceCounts()
     for path in find_input_files(paths, (".jsonl", ".jsonl.gz")):
         if RAW in path.name:
-            write(
-                f"{path.name}: skipped: it was recorded with the unpatched reference engine, which does not find "
-                "lines of 3"
-            )
+            reason = "it was recorded with the unpatched reference engine, which does not find lines of 3"
+            write(f"{path.name}: skipped: {reason}")
             continue
-        tally, first = verify_file(path)
-        write(f"{path.name}: {tally}")
+        counts, first = verify_file(path)
+        write(f"{path.name}: {counts}")
         if first and not total.mismatches:
             write(f"first mismatch: {first}")
-        total.games += tally.games
-        total.plies += tally.plies
-        total.mismatches += tally.mismatches
+        total.games += counts.games
+        total.plies += counts.plies
+        total.mismatches += counts.mismatches
     write(str(total))
     if not total.games and not total.mismatches:
         raise StorageError("no game was verified")
@@ -65,20 +63,20 @@ def verify_traces(paths: list[Path], write: Callable[[str], None]) -> int:
 
 
 def verify_file(path: Path) -> tuple[TraceCounts, str]:
-    """The tally of one file and its first mismatch; a damaged file counts as one mismatch."""
-    tally, first = TraceCounts(), ""
+    """The counts of one file and its first mismatch; a damaged file counts as one mismatch."""
+    counts, first = TraceCounts(), ""
     try:
         for line, record in read_records(path):
-            tally.games += 1
+            counts.games += 1
             try:
-                tally.plies += verify_game(record)
+                counts.plies += verify_game(record)
             except RingriftError as error:
-                tally.mismatches += 1
+                counts.mismatches += 1
                 first = first or f"{path.name}:{line}: {record.get('id')}: {error}"
     except StorageError as error:
-        tally.mismatches += 1
+        counts.mismatches += 1
         first = first or str(error)
-    return tally, first
+    return counts, first
 
 
 def verify_game(record: GameRecord) -> int:
@@ -132,11 +130,8 @@ def _verify_end(game: Game, end: object) -> None:
     _require_equal("end: reason string ts", end.get("ts"), TRACE_REASONS[outcome.reason])
     _require_equal("end: ranking values sc", end.get("sc"), {**_final_seat_counts(game), "e": outcome.eliminated})
     if outcome.reason.startswith("stalemate"):
-        _require_equal(
-            "end: stalemate leaders wx (rule R173)",
-            end.get("wx"),
-            _stalemate_leaders(outcome.territory, outcome.eliminated, outcome.markers),
-        )
+        leaders = _stalemate_leaders(outcome.territory, outcome.eliminated, outcome.markers)
+        _require_equal("end: stalemate leaders wx (rule R173)", end.get("wx"), leaders)
 
 
 def _final_seat_counts(game: Game) -> dict[str, list[Any]]:
@@ -150,9 +145,9 @@ def _final_seat_counts(game: Game) -> dict[str, list[Any]]:
     return values
 
 
-def _stalemate_leaders(*rungs: list[int]) -> list[int]:
+def _stalemate_leaders(*criteria: list[int]) -> list[int]:
     """Seats that lead by the first list of values, ties decided by the next lists."""
-    keys = list(zip(*rungs, strict=True))
+    keys = list(zip(*criteria, strict=True))
     return [seat for seat, key in enumerate(keys, 1) if key == max(keys)]
 
 

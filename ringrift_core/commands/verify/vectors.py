@@ -61,7 +61,7 @@ class VectorCounts:
     skips: Counter[str] = field(default_factory=Counter)
 
     def add(self, other: "VectorCounts") -> None:
-        """Add the counts of another tally."""
+        """Add the counts of another file."""
         self.vectors += other.vectors
         self.passed += other.passed
         self.mismatches += other.mismatches
@@ -89,7 +89,7 @@ def verify_vectors(paths: list[Path], write: Callable[[str], None]) -> int:
 
 
 def verify_file(path: Path) -> tuple[VectorCounts, str]:
-    """The tally of one file and its first mismatch."""
+    """The counts of one file and its first mismatch."""
     statuses = _load_json(path.parent / STATUS_FILE) if (path.parent / STATUS_FILE).exists() else {}
     tally, first = VectorCounts(), ""
     document = _load_json(path)
@@ -101,9 +101,8 @@ def verify_file(path: Path) -> tuple[VectorCounts, str]:
         try:
             tally.effects += not verify_vector(vector, str(statuses.get(name, {}).get("ts", "")))
             tally.passed += 1
-            tally.unchecked += Counter(
-                key for key in vector["expectedOutput"]["assertions"] if not CHECKED_ASSERTIONS.fullmatch(key)
-            )
+            assertions = vector["expectedOutput"]["assertions"]
+            tally.unchecked += Counter(key for key in assertions if not CHECKED_ASSERTIONS.fullmatch(key))
         except SkipVector as skip:
             tally.skips[str(skip)] += 1
         except (MismatchError, RulesError, KeyError, TypeError, AttributeError) as error:
@@ -139,10 +138,8 @@ def verify_vector(vector: dict[str, Any], status: str) -> bool:
             raise SkipVector(f"not a position: {error}") from None
         raise
     if move["type"] == "process_line" and not move.get("formedLines"):
-        move = {
-            **move,
-            "formedLines": [find_line_by_index(position, vector["input"]["state"], move.get("lineIndex", 0))],
-        }
+        line = find_line_by_index(position, vector["input"]["state"], move.get("lineIndex", 0))
+        move = {**move, "formedLines": [line]}
     before = position.state.copy()
     moves = [move] + [
         {**segment, "type": "continue_capture_segment", "to": segment["landing"]}
@@ -204,20 +201,20 @@ def read_position(state: dict[str, Any], move: dict[str, Any]) -> Position:
 
 
 def find_line_by_index(position: Position, state: dict[str, Any], index: int) -> dict[str, Any]:
-    """The mover's line with this index, in the form of an entry of `formedLines`.
+    """The mover's line with this index, as an entry of `formedLines`.
 
     The reference numbers lines by the first of their markers in the state, those of one marker by their axes.
     """
     board = position.board
     order = [parse_vector_cell(board, key) for key in state["board"]["markers"]]
-    found = []
+    lines = []
     for action in map(board.decode, position.legal_decisions()):
         if action.kind is ActionKind.LINE_ALL:
             cells = position.line_cells(action.cell, action.number, whole=True)
-            found.append((min(map(order.index, cells)), action.number, cells))
-    if index not in range(len(found)):
-        raise MismatchError(f"lineIndex is {index}, but the player to move has {len(found)} lines")
-    return {"positions": [board.cell_text[cell] for cell in sorted(found)[index][-1]]}
+            lines.append((min(map(order.index, cells)), action.number, cells))
+    if index not in range(len(lines)):
+        raise MismatchError(f"lineIndex is {index}, but the player to move has {len(lines)} lines")
+    return {"positions": [board.cell_text[cell] for cell in sorted(lines)[index][-1]]}
 
 
 def shift_victory_counters(board: Board, array: state_vector.StateVector, state: dict[str, Any], sign: int = 1) -> None:
@@ -287,7 +284,6 @@ _EFFECTS: dict[str, Callable[[Position, dict[str, Any]], None]] = {
 
 
 def _ply_prefixes(position: Position, move: dict[str, Any]) -> tuple[str, ...]:
-    """The texts with which the ply of a move may begin."""
     board, kind = position.board, move["type"]
     if kind in PASS_PLIES:
         return (PASS_PLIES[kind],)
@@ -369,11 +365,8 @@ def _assertion_values(position: Position, before: state_vector.StateVector) -> d
         "noLineCollapse": collapsed == collapsed_before,
         "markersCreated": markers - markers_before,
     }
-    for block, name in (
-        (at.HAND, "RingsInHand"),
-        (at.ELIMINATED, "EliminatedRings"),
-        (at.TERRITORY, "TerritorySpaces"),
-    ):
+    names = {at.HAND: "RingsInHand", at.ELIMINATED: "EliminatedRings", at.TERRITORY: "TerritorySpaces"}
+    for block, name in names.items():
         for seat, value in enumerate(state_vector.seat_values(array, block), 1):
             values[f"player{seat}{name}"] = value
     return values
@@ -390,7 +383,6 @@ def _count_cell_kinds(board: Board, array: state_vector.StateVector) -> tuple[in
 
 
 def _capture_chain_values(position: Position, moves: list[dict[str, Any]]) -> dict[str, Any]:
-    """Computed values for the assertions about a capture chain."""
     board, array = position.board, position.state
     rings = state_vector.rings_at(board, array, parse_vector_cell(board, moves[-1]["to"]))
     targets = {parse_vector_cell(board, move["captureTarget"]) for move in moves}

@@ -1,5 +1,1 @@
-"""Reads the settings files of the original AI service: maps their names to ours, reports what is ignored, and converts
-the files.
-
-Open first: yaml_settings.py.
-"""
+"""Maps, reports and converts the settings files of the original AI service. Open first: yaml_settings.py."""

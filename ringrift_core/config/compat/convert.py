@@ -59,9 +59,8 @@ def _convert_to_text(source: Path, environment: Mapping[str, str]) -> tuple[str,
     first = next((line for line in lines if line.strip()[:1] not in {"", "#", ";"}), "")
     if source.suffix == ".conf" or ASSIGNMENT.match(first):
         conf = read_node_conf(source)
-        return "".join(
-            f"{name}={_quote_env_value(value.text)}\n" for name, value in conf.variables.items()
-        ), conf.migration
+        assignments = (f"{name}={_quote_env_value(value.text)}\n" for name, value in conf.variables.items())
+        return "".join(assignments), conf.migration
     if not read_yaml(source, str(source)).keys().isdisjoint(GROUPS):
         hosts = read_hosts(source)
         return _dump_yaml({HOSTS: hosts.fields_by_host}), hosts.migration

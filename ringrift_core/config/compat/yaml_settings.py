@@ -58,10 +58,8 @@ def translate_settings(leaves: Leaves, file: str, environment: Mapping[str, str]
     mapped, ignored = {}, []
     for path, entry in _expand_mapped_sections([leaf for leaf in leaves if _is_original_entry(*leaf)]):
         target = TARGETS.get(path, "")
-        is_overridden = target in explicit and path not in SWITCHES
-        value = (
-            _translate_entry(path, entry, translated.get(target), environment) if target and not is_overridden else None
-        )
+        applies = bool(target) and (target not in explicit or path in SWITCHES)
+        value = _translate_entry(path, entry, translated.get(target), environment) if applies else None
         if value is None:
             ignored.append(path)
         else:

@@ -120,6 +120,6 @@ def _validate_host(name: str, source: str, fields: dict[str, ConfigEntry]) -> Ss
     try:
         return SshHost.model_validate(coerce_fields(values, SshHost))
     except ValidationError as error:
-        messages = {str(fault["loc"][0]): fault["msg"] for fault in error.errors()}
+        messages = {str(detail["loc"][0]): detail["msg"] for detail in error.errors()}
         lines = (f"{fields[key].source}: {HOSTS}.{name}.{key}: {message}" for key, message in messages.items())
         raise ConfigError("\n".join(lines)) from None

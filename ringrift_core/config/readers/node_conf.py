@@ -7,7 +7,7 @@
 Lines are NAME=VALUE with names from the table in environment.py; a line that starts with `#` or `;` is a comment. A
 blank and `#` after a value also start a comment, except after a folder without quotes, whose name may contain them.
 Quotes and backslashes work as in systemd; a value over several lines is refused. Messages never quote a whole line,
-because it may hold a secret. env_variables.py translates the names of the original AI service.
+because it may hold a secret. compat/env_variables.py translates the names of the original AI service.
 """
 
 import re
@@ -60,10 +60,7 @@ class NodeConf:
     migration: MigrationReport = field(default_factory=MigrationReport)
 
     def env_only_warnings(self, environment: Mapping[str, str]) -> list[str]:
-        """Warnings about variables that have no effect in this file, because they are read from the environment only.
-
-        Those with the same value in the environment are left out.
-        """
+        """Warnings about variables that are read only from the environment, unless it has the same value."""
         return [
             f"{it.source}: {name} only takes effect as an environment variable; set it in the environment, or "
             "start the node with EnvironmentFile="
@@ -76,10 +73,7 @@ EMPTY_CONF = NodeConf({}, {})
 
 
 def read_node_conf(path: Path) -> NodeConf:
-    """Read a file; ConfigError lists all invalid lines.
-
-    Only the file at the standard path, NODE_CONF, may be missing.
-    """
+    """Read a file; ConfigError lists all invalid lines. Only the file at the standard path may be missing."""
     errors: list[str] = []
     conf = parse_node_conf(path, errors)
     raise_errors(errors)
@@ -139,7 +133,6 @@ def _parse_name(line: str) -> str:
 
 
 def _parse_assignment(line: str, source: str) -> tuple[str, str]:
-    """The variable and the value in a line."""
     name, (_, equals, after) = _parse_name(line), line.partition("=")
     if not equals:
         raise ConfigError(f"{source}: this line is not a setting; use NAME=VALUE, or put `#` before a comment")

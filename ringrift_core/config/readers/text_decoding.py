@@ -45,9 +45,8 @@ def decode_text(content: bytes, name: str) -> str:
     try:
         text = content.decode(encoding)
     except UnicodeDecodeError as error:
-        raise ValueError(
-            f"{name}: {_describe_decode_error(content, encoding, error.start)}; save the file as UTF-8"
-        ) from None
+        reason = _describe_decode_error(content, encoding, error.start)
+        raise ValueError(f"{name}: {reason}; save the file as UTF-8") from None
     if "\0" in text:
         raise ValueError(f"{name}: not a text file, or UTF-16 without a byte-order mark; save the file as UTF-8")
     text = text.replace("\r\n", "\n").replace("\r", "\n")
@@ -58,9 +57,7 @@ def decode_text(content: bytes, name: str) -> str:
 
 def _describe_decode_error(content: bytes, encoding: str, start: int) -> str:
     if encoding != "utf-8":
-        return (
-            f"its byte-order mark indicates {encoding.removesuffix('-sig').upper()}, but byte {start} is not "
-            "valid in that encoding"
-        )
+        label = encoding.removesuffix("-sig").upper()
+        return f"its byte-order mark indicates {label}, but byte {start} is not valid in that encoding"
     line = len(content[: start + 1].splitlines())
     return f"byte {start} (line {line}) is not UTF-8; it may be from a Windows code page"

@@ -1,4 +1,4 @@
-"""Reads YAML files into entries with their line numbers; every fault in a file is a ConfigError with its line.
+"""Reads YAML files into entries with their line numbers; every mistake in a file is a ConfigError with its line.
 
 Plain data only: mappings, lists, strings, numbers, true, false, null. No anchors, aliases, tags or duplicate keys; size
 and depth are limited. `1e-3` is a number here (in YAML 1.1 it is a string), a date is a string, and a tab is accepted
@@ -150,15 +150,12 @@ class _YamlReader:
         below: dict[str, ConfigEntry] = {}
         for key_node, value_node in node.value:
             key = self._read_scalar(key_node) if isinstance(key_node, yaml.ScalarNode) else None
+            source = self._file_and_line(key_node)
             if not isinstance(key, str):
-                raise ConfigError(
-                    f"{self._file_and_line(key_node)}: invalid key; a key must be a name, such as `training`"
-                )
+                raise ConfigError(f"{source}: invalid key; a key must be a name, such as `training`")
             if key in below:
-                raise ConfigError(
-                    f"{self._file_and_line(key_node)}: {format_value(key)} appears twice, first in {below[key].source}; "
-                    "keep one of them"
-                )
+                first = below[key].source
+                raise ConfigError(f"{source}: {format_value(key)} appears twice, first in {first}; keep one of them")
             below[key] = self.to_entry(value_node)
         return below
 
@@ -166,11 +163,9 @@ class _YamlReader:
         tag = node.tag.removeprefix("tag:yaml.org,2002:")
         if tag in {"str", "timestamp"}:
             return str(node.value)
+        subject = f"{self._file_and_line(node)}: {format_value(node.value)}"
         if tag not in {"null", "bool", "int", "float"}:
-            raise ConfigError(
-                f"{self._file_and_line(node)}: {format_value(node.value)} is not a plain value; remove its YAML tag (such "
-                "as !!binary)"
-            )
+            raise ConfigError(f"{subject} is not a plain value; remove its YAML tag (such as !!binary)")
         if len(node.value) <= NUMBER_CHARS_MAX:
             try:
                 value = self._loader.construct_object(node)
@@ -179,9 +174,7 @@ class _YamlReader:
             else:
                 assert value is None or isinstance(value, bool | int | float)
                 return value
-        raise ConfigError(
-            f"{self._file_and_line(node)}: {format_value(node.value)} cannot be read as a value of type {tag}"
-        )
+        raise ConfigError(f"{subject} cannot be read as a value of type {tag}")
 
     def _reject_custom_tag(self, node: yaml.Node, kind: str) -> None:
         if node.tag != f"tag:yaml.org,2002:{kind}":

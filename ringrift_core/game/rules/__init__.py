@@ -1,7 +1,7 @@
-"""The rules as kernels: plain scalar functions over flat integer arrays, compiled by numba or run as they are.
+"""The rules as kernels: plain scalar functions over flat integer arrays, compiled by numba or run uncompiled.
 
-One file per noun: stacks, placement, movement (moves and captures), lines, territory, recovery, outcome; turn.py and
-phases.py put them together. array_layout.py says where everything is in the arrays; entry_points.py, batch_ops.py and playout.py
-are what Python calls. Nothing here allocates, raises or touches a Python object, except for those who call from Python.
-A change of any file here makes `ringrift warmup` compile again. Open first: phases.py.
+One file per subject: stacks, placement, movement (moves and captures), lines, territory, recovery, outcome; turn.py and
+phases.py combine them. array_layout.py defines the arrays; Python calls entry_points.py, batch_ops.py and playout.py.
+No kernel allocates, raises or touches a Python object; jit.py, jit_cache.py and numba_linking.py compile them.
+A change to any file here makes `ringrift warmup` compile again. Open first: phases.py.
 """

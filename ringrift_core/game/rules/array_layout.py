@@ -1,12 +1,12 @@
-"""Where everything stands in the two flat integer arrays that every kernel works on.
+"""The layout of the two flat integer arrays that every kernel works on.
 
 `g` (int32, one per board, never written by a kernel) is the geometry: a header of sizes and offsets, then
-the tables they point at. `s` (int16, one row per game) is the state: a header, then one block per cell
+the tables they point at. `s` (int16, one per game) is the state vector: a header, then one block per cell
 field, then the pool of rings. `w` (int16) is scratch. Kernels import this module as `at`.
 
 A seat is 1..4 and indexes the per-seat blocks directly (`s[at.HAND + seat]`). Cells are numbered in
-(x, y) order, so the lowest cell of a set is the first one in the text notation too. Cell number CELLS is the
-world outside: it has a code that nothing may enter, so neighbour tables need no bounds tests.
+(x, y) order, so the lowest cell of a set is the first one in the text notation too. Cell number CELLS stands
+for "off the board": it has a code that nothing may enter, so neighbour tables need no bounds tests.
 """
 
 # ---- geometry header: sizes ----
@@ -65,7 +65,7 @@ LINE_DUE = 9  # 1: a line payment is due
 REGION_DUE = 10  # 1: a territory payment is due
 RECOVERY_TURN = 11  # 1: this turn contains a recovery slide
 MUST_MOVE = 12  # cell or NONE
-ACTIVE = 13  # cell of the stack that may or must capture on, or NONE
+ACTIVE = 13  # cell of the stack that may or must capture next, or NONE
 PENDING = 14  # which later decision of a recovery slide is open
 PENDING_FROM = 15
 PENDING_TO = 16

@@ -1,6 +1,6 @@
-"""The same rules for many games at once: one parallel loop per question.
+"""The same rules for many games at once: one parallel loop per operation.
 
-Games are rows of `states` [batch, words]; `rows` [k] says which of them are meant and may not repeat. The k games are
+Games are rows of `states` [batch, words]; `rows` [k] selects some of them, without repeats. The k games are
 cut into chunks, one per row of the scratch arrays `w` and `out`; a chunk is one parallel task.
 """
 
@@ -62,7 +62,7 @@ def apply_many(
 def advance_many(
     g: Table, states: Rows, rows: Words, w: Rows, lists: Rows, counts: Words, forced: Rows, played: Words
 ) -> None:
-    """Play forced decisions in each game up to a choice, the end, or a full row of `forced` [k, room].
+    """Play forced decisions in each game up to a choice, the end, or a full row of `forced` [k, capacity].
 
     Leaves the legal list of the state reached in lists[row], counts[row], and in forced[i] the played[i] ids.
     """

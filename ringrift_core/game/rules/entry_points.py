@@ -1,4 +1,4 @@
-"""What Python may call for one game; the many-game drivers are in batch.py."""
+"""The kernels that Python calls for one game; those for many games are in batch_ops.py."""
 
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.hashing import state_hash

@@ -1,7 +1,7 @@
 """The state hash: 62 bits over the logical state, the same on every machine and in every version.
 
 Two lanes of a polynomial modulo 2^31 - 1 over a fixed sequence of words (docs/formats/state-hash.md lists it); a
-change of the memory layout must not change the sequence. The clocks TURN and PLY are left out, so that two ways to
+change of the memory layout must not change the sequence. The clocks TURN and PLY are left out, so that two paths to
 one position have one hash.
 """
 
@@ -14,7 +14,7 @@ FACTOR_A = 48271 * 36643
 FACTOR_B = 39373 * 53197
 LANE_BITS = 31
 COLOUR_BASE = 5
-BLOCK = 32  # cells that are looked at together
+BLOCK = 32  # cells that are scanned together
 COLOURS_PER_WORD = 5**12  # a word of ring colours is closed when it reaches this
 
 
@@ -64,10 +64,10 @@ def mix_rings(g: Table, s: Words, cell: int, a: int, b: int) -> tuple[int, int]:
 @kernel
 def occupied_mask(g: Table, s: Words, first: int) -> int:
     """Bits of the cells that are not empty among BLOCK cells from `first` on."""
-    found = 0
+    mask = 0
     for i in range(min(BLOCK, g[at.CELLS] - first)):
-        found |= int(s[at.CODE + first + i] != at.EMPTY) << i
-    return found
+        mask |= int(s[at.CODE + first + i] != at.EMPTY) << i
+    return mask
 
 
 @kernel

@@ -1,7 +1,7 @@
-"""How kernels are compiled: two decorators, and the uncompiled form.
+"""How kernels are compiled: two decorators, and the uncompiled mode.
 
 `@kernel` marks a scalar function that other kernels call; `@entry` one that Python calls, which is cached on
-disk with all it calls (jit_cache.py). Kernels stand in the rules and in folders named `kernels`, which import the
+disk with all it calls (jit_cache.py). Kernels live in the rules and in folders named `kernels`, which import the
 rules and themselves only. With NUMBA_DISABLE_JIT=1 the same source runs as plain Python; `as_kernel_arg` then hands out
 memoryviews, whose items are exact Python ints (a value that would not fit the array raises instead of wrapping).
 """
@@ -55,7 +55,7 @@ class KernelEntry:
     compiled: Any
     arguments: tuple[Any, ...]  # numba types
     folder: Path  # of the file that defines it
-    cache: KernelDiskCache | None  # where its compiled form is kept
+    cache: KernelDiskCache | None  # where its compiled code is cached
 
 
 ENTRIES: dict[str, KernelEntry] = {}  # by name
@@ -87,18 +87,18 @@ def entry(signature: str, *, parallel: bool = False) -> Callable[[F], F]:
         if name in ENTRIES:
             raise ValueError(f"there is an entry {name} already, in {ENTRIES[name].folder}; choose another name")
         compiled = compile_entry(function, parallel=parallel)
-        files = open_disk_cache(function, folder) if COMPILED and can_cache(folder) else None
-        if files is not None:
-            compiled._cache = files  # noqa: SLF001 - enable_caching() would fail the job when the disk is full
-            files.loads_directly = uses_linked_kernels()
-        ENTRIES[name] = KernelEntry(compiled, tuple(ARGUMENTS[it] for it in signature.split()), folder, files)
+        cache = open_disk_cache(function, folder) if COMPILED and can_cache(folder) else None
+        if cache is not None:
+            compiled._cache = cache  # noqa: SLF001 - enable_caching() would fail the job when the disk is full
+            cache.loads_directly = uses_linked_kernels()
+        ENTRIES[name] = KernelEntry(compiled, tuple(ARGUMENTS[it] for it in signature.split()), folder, cache)
         return cast("F", compiled)
 
     return wrap
 
 
 def compile_entry(function: Callable[..., Any], *, parallel: bool) -> Any:  # noqa: ANN401 - numba has no types
-    """What numba makes of an entry."""
+    """The numba dispatcher of an entry."""
     if uses_linked_kernels():
         from ringrift_core.game.rules.numba_linking import compile_linked_entry  # noqa: PLC0415 - as above
 
@@ -107,7 +107,7 @@ def compile_entry(function: Callable[..., Any], *, parallel: bool) -> Any:  # no
 
 
 def as_kernel_arg(array: npt.NDArray[Any]) -> Any:  # noqa: ANN401 - a different type in each mode
-    """The form in which a kernel takes this array: itself, or memoryviews (one per row) when uncompiled."""
+    """This array as a kernel argument: itself, or memoryviews (one per row) when uncompiled."""
     if COMPILED:
         return array
     if array.ndim == 1:

@@ -1,11 +1,11 @@
-"""Where the compiled form of entries is kept, and what happens where nothing can be kept.
+"""The disk cache for the compiled code of entries, and its fallback where nothing can be written.
 
 The name of a cache folder is a digest of all that compiled code depends on: the source of the rules and of the folder
 that defines the entry, the versions of numba and Python, and the CPU that code is made for. An edited rule or another
 machine never runs old code, and copies of the same source share what was compiled.
 
 A folder that is complete is used, even if it is read-only. Where nothing can be written, a private folder for temporary
-files takes its place. A disk that fails costs compiling again, never the job.
+files takes its place. A disk failure costs a recompilation, never the job.
 """
 
 import hashlib
@@ -35,7 +35,7 @@ UNREADABLE = (OSError, EOFError, ValueError, LookupError, AttributeError, Import
 
 
 class KernelCacheLocator(UserProvidedCacheLocator):  # type: ignore[misc] # numba has no types
-    """Where numba keeps an entry within our cache folder: wherever the source lies, which its name stands for."""
+    """Locates an entry in our cache folder, whose name identifies the source, wherever that is installed."""
 
     @classmethod
     def get_suitable_cache_subpath(cls, py_file: str) -> str:
@@ -43,19 +43,19 @@ class KernelCacheLocator(UserProvidedCacheLocator):  # type: ignore[misc] # numb
         return Path(py_file).parent.name
 
     def ensure_cache_path(self) -> None:
-        """Make the folder if possible; what cannot be written there is not kept."""
+        """Make the folder if possible; what cannot be written there is not cached."""
         with suppress(OSError):
             Path(self.get_cache_path()).mkdir(parents=True, exist_ok=True)
 
 
 class KernelDiskCache(FunctionCache):  # type: ignore[misc]
-    """The files of one entry. What cannot be read is compiled, what cannot be written is not kept."""
+    """The files of one entry. What cannot be read is compiled, what cannot be written is not cached."""
 
-    error = ""  # why the entry is not kept
+    error = ""  # why the entry is not cached
     loads_directly = False  # without numba's registries, which only compiling needs and which take 0.5 s to import
 
     def load_overload(self, sig: Any, target_context: Any) -> Any:  # noqa: ANN401
-        """The compiled form for these types; None where there is none that can be read."""
+        """The compiled code for these types; None where there is none that can be read."""
         try:
             if not self.loads_directly:
                 return super().load_overload(sig, target_context)
@@ -66,7 +66,7 @@ class KernelDiskCache(FunctionCache):  # type: ignore[misc]
             return None
 
     def save_overload(self, sig: Any, data: Any) -> None:  # noqa: ANN401
-        """Keep a compiled form, if the disk takes it."""
+        """Save compiled code, if the disk allows it."""
         try:
             super().save_overload(sig, data)
         except UNREADABLE as error:
@@ -127,18 +127,18 @@ def relative_cache_path(folder: Path) -> Path:
 
 @cache
 def cache_folder(folder: Path) -> Path:
-    """Where the compiled form of the entries of one kernel folder lives, or would if anything could be written."""
+    """Where the compiled code of the entries of one kernel folder lives, or would if anything could be written."""
     name = relative_cache_path(folder)
     usual = cache_dir() / name
     if is_usable_cache(usual):
         return usual
-    spare = fallback_cache_dir()
-    return spare / name if spare is not None and is_usable_cache(spare / name) else usual
+    fallback = fallback_cache_dir()
+    return fallback / name if fallback is not None and is_usable_cache(fallback / name) else usual
 
 
 @cache
 def can_cache(folder: Path) -> bool:
-    """Whether the compiled form of a kernel folder exists or can be kept."""
+    """Whether the compiled code of a kernel folder exists or can be cached."""
     return is_usable_cache(cache_folder(folder))
 
 

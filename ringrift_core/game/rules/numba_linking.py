@@ -4,12 +4,12 @@ Usually numba makes a library of every function, with machine code and two wrapp
 combination of argument types. Here
 
 * only entries get machine code and a wrapper for Python; kernels and the bodies of parallel loops are linked into them;
-* integers are widened to int64 at each call, so that a kernel has one form;
+* integers are widened to int64 at each call, so that a kernel has one specialization;
 * an index counts from the start of the array: numba's code for negative ones takes a third of the rules' time;
 * references are not counted, because kernels allocate nothing.
 
-jit.py lists the numba versions whose inside is known and compiles the usual way with any other. Games are the same in
-both, compiling takes less than half the time here.
+jit.py lists the numba versions whose internals are known, and compiles the usual way with any other. Games are the
+same in both; compiling takes less than half the time here.
 """
 
 from collections.abc import Callable, Iterator
@@ -133,7 +133,7 @@ def pipeline_with_lowering(state: Any, usual: type, ours: type) -> Any:  # noqa:
 
 
 class KernelDispatcher(CPUDispatcher):  # type: ignore[misc]
-    """A function for kernels. Python may call it too, for tests: that compiles a second, usual form."""
+    """A function for kernels. Python may call it too, for tests: that compiles a second, ordinary version."""
 
     def __init__(self, function: Callable[..., Any]) -> None:
         options = {**OPTIONS, "nopython": True, "boundscheck": None, "_nrt": False}
@@ -148,7 +148,7 @@ class KernelDispatcher(CPUDispatcher):  # type: ignore[misc]
         )
 
     def add_overload(self, compiled: Any) -> None:  # noqa: ANN401
-        """Keep a compiled form for kernels; Python must not find it, because it has no machine code."""
+        """Store an overload for kernels; Python must not find it, because it has no machine code."""
         self.overloads[tuple(compiled.signature.args)] = compiled
 
     def _compile_for_args(self, *_args: object) -> Callable[..., Any]:

@@ -32,7 +32,7 @@ def end_game(s: Words, reason: int, winner: int) -> None:
 
 @kernel
 def unique_leader(s: Words, block: int, with_hand: bool) -> int:
-    """The only seat with the largest value of a per-seat block (plus hands if asked), 0 when several share it."""
+    """The only seat with the largest value of a per-seat block (plus hands if `with_hand`), 0 when several share it."""
     best = -1
     seat_of_best = 0
     for seat in range(1, s[at.SEATS] + 1):
@@ -51,7 +51,7 @@ def unique_leader(s: Words, block: int, with_hand: bool) -> int:
 
 @kernel
 def settle_stalemate(s: Words) -> None:
-    """The first rung with a unique leader among all players decides (R173)."""
+    """The first criterion with a unique leader among all players decides (R173)."""
     by_territory = unique_leader(s, at.TERRITORY, False)
     by_rings = unique_leader(s, at.ELIMINATED, True)
     by_markers = unique_leader(s, at.MARKERS, False)

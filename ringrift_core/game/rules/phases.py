@@ -1,4 +1,4 @@
-"""The two doors of the rules: which decisions are legal, and what a decision does (R070-R076)."""
+"""The two entry points of the rules: which decisions are legal, and what a decision does (R070-R076)."""
 
 from ringrift_core.game.rules import array_layout as at
 from ringrift_core.game.rules.jit import Table, Words, kernel

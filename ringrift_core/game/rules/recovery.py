@@ -1,7 +1,7 @@
 """Recovery: a player without stacks slides a marker and frees a buried ring (R110-R115).
 
 A slide is one to three decisions: RAY (the slide), LINE_ALL or LINE_SEG when the line is longer than needed, ELIM
-(the stack that gives up a ring). Until the last of them the board is untouched; the open decision stands in
+(the stack that gives up a ring). Until the last of them the board is untouched; the open decision is stored in
 the PENDING fields, so the eligible stacks are those before the slide.
 """
 
@@ -121,7 +121,7 @@ def list_extractions(g: Table, s: Words, out: Words) -> int:
 
 @kernel
 def begin_slide(g: Table, s: Words, ray: int) -> None:
-    """Note the slide; what is decided next depends on the longest line it would form."""
+    """Record the slide; what is decided next depends on the longest line it would form."""
     source = g[g[at.RAY_FROM] + ray]
     landing = g[g[at.RAY_TO] + ray]
     s[at.PENDING_FROM] = source
@@ -137,7 +137,7 @@ def begin_slide(g: Table, s: Words, ray: int) -> None:
 
 @kernel
 def apply_slide(g: Table, s: Words) -> None:
-    """Carry out the noted slide, the strike included; the payment is the caller's."""
+    """Carry out the pending slide, the strike included; the payment is the caller's."""
     source = s[at.PENDING_FROM]
     landing = s[at.PENDING_TO]
     remove_marker(s, source)

@@ -80,7 +80,7 @@ def remove_marker(s: Words, cell: int) -> None:
 
 @kernel
 def collapse_cell(s: Words, cell: int, seat: int) -> None:
-    """Make an empty or marker cell territory of `seat` for ever."""
+    """Make an empty or marker cell territory of `seat` permanently."""
     if s[at.CODE + cell] != at.EMPTY:
         remove_marker(s, cell)
     s[at.CODE + cell] = at.COLLAPSED + seat
@@ -155,15 +155,7 @@ def append_bottom(g: Table, s: Words, cell: int, ring: int) -> None:
 @kernel
 def move_stack(g: Table, s: Words, source: int, landing: int) -> None:
     """Move a whole stack to an empty cell, leaving the source empty."""
-    set_stack(
-        g,
-        s,
-        landing,
-        height(g, s, source),
-        cap_height(g, s, source),
-        top(g, s, source),
-        bottom(g, s, source),
-    )
+    set_stack(g, s, landing, height(g, s, source), cap_height(g, s, source), top(g, s, source), bottom(g, s, source))
     s[at.CODE + landing] = s[at.CODE + source]
     set_stack(g, s, source, 0, 0, 0, 0)
     s[at.CODE + source] = at.EMPTY

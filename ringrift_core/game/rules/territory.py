@@ -186,8 +186,8 @@ def labelled_neighbours(g: Table, w: Words, labels: int, ring: int, sides: int) 
 def add_to_barrier(g: Table, w: Words, labels: int, cell: int) -> int:
     """Label a new barrier cell like its labelled neighbours; return how many pieces it adds to the rest of the board.
 
-    The neighbours are looked at in a circle: passable cells part them into arcs. The new cell cuts a piece off between
-    two arcs that were connected on another way, and ends a piece of one cell when all neighbours are in the barrier.
+    The neighbours are scanned in a circle: passable cells split them into arcs. The new cell cuts a piece off between
+    two arcs that were connected by another path, and ends a piece of one cell when all neighbours are in the barrier.
     """
     sides = 6 if g[at.SIDES] == 6 else 8
     ring = g[at.SIDE if sides == 6 else at.KING] + cell * sides
@@ -241,15 +241,15 @@ def separating_colours(g: Table, s: Words, w: Words) -> int:
         w[plain + cell] = 0
     w[plain + n - 1] = n
     pieces = count_cut_components(g, s, w, plain, at.NONE)
-    found = int(pieces > 0) << (at.REGION_COLOURS - 1)
+    colours = int(pieces > 0) << (at.REGION_COLOURS - 1)
     for relative in range(s[at.SEATS]):
         marker = border_marker(s, relative)
         if s[at.MARKERS + marker] > 0:
             labels = n * (1 + relative)
             for cell in range(n):
                 w[labels + cell] = w[plain + cell]
-            found |= int(pieces + count_cut_components(g, s, w, labels, marker) > 0) << relative
-    return found
+            colours |= int(pieces + count_cut_components(g, s, w, labels, marker) > 0) << relative
+    return colours
 
 
 @kernel
@@ -282,7 +282,7 @@ def fill_region(g: Table, s: Words, w: Words, labels: int, cell: int, relative: 
 
 @kernel
 def claim_region(g: Table, s: Words, w: Words, cell: int, relative: int) -> None:
-    """Eliminate what stands in the region, collapse it and its border markers to the mover (R145)."""
+    """Eliminate the stacks in the region, collapse it and its border markers to the mover (R145)."""
     labels = g[at.CELLS] + 1
     claim_queued_cells(g, s, w, labels, fill_region(g, s, w, labels, cell, relative))
 

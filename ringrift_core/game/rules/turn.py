@@ -19,7 +19,7 @@ def enter_line_phase(s: Words) -> None:
 
 @kernel
 def advance_after_move(g: Table, s: Words, landing: int, captured: bool) -> None:
-    """A move opens `capture`, a capture `chain_capture`, if the stack can capture on (R073, R103)."""
+    """A move opens `capture`, a capture `chain_capture`, if the stack can capture next (R073, R103)."""
     mine = s[at.CODE + landing] == at.STACK + s[at.PLAYER]
     if not mine or not has_capture(g, s, landing):
         enter_line_phase(s)
@@ -78,7 +78,7 @@ def advance_after_region(g: Table, s: Words, w: Words, out: Words) -> None:
 
 @kernel
 def end_turn(g: Table, s: Words) -> None:
-    """Note who lost the last ring, test for victory, pass the turn to the next seat that owns a ring."""
+    """Record who lost the last ring, test for victory, pass the turn to the next seat that owns a ring."""
     for seat in range(1, s[at.SEATS] + 1):
         if s[at.OUT_TURN + seat] == at.NONE and not owns_ring(s, seat):
             s[at.OUT_TURN + seat] = s[at.TURN]
@@ -153,10 +153,10 @@ def has_round_started(s: Words) -> bool:
 @kernel
 def sole_active_seat(s: Words) -> int:
     """The only seat with rings that had a real action in this round, 0 when none or several."""
-    found = 0
+    active = 0
     for seat in range(1, s[at.SEATS] + 1):
         if owns_ring(s, seat) and s[at.LPS_ACTION + seat] == 2:
-            if found != 0:
+            if active != 0:
                 return 0
-            found = seat
-    return found
+            active = seat
+    return active
