@@ -1,5 +1,4 @@
-"""Checks the work of untrusted machines: recomputes decisions of their gauntlets and selfplay shards, and tests the
-differences.
+"""Audits untrusted machines: recomputes the decisions in their gauntlets and shards, and tests the differences.
 
 Open first: shard_search.py.
 """

@@ -1,7 +1,7 @@
 """Checks a gauntlet that a guest machine has submitted against the gauntlet that was requested.
 
 `check_gauntlet` shows that the games are legal and give the stored figures. This module also checks that they are the
-games that were asked for, with the same agents, openings and test, and that the agents have made the decisions: those
+games that were requested, with the same agents, openings and test, and that the agents have made the decisions: those
 of some games, chosen unpredictably, are recomputed.
 """
 
@@ -26,24 +26,18 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS
 from ringrift_core.search.settings import NEWEST_SEARCH
 
-AUDITED_SHARE = 0.1  # share of the games of a row
-GAMES_MIN = 8  # games of a row that are examined, if it has that many
-SEARCH_S = 120.0  # for examining all matches; large nets on slow machines get through fewer decisions
-CHAMPION_MATCHUP, CHAMPION_WEIGHT = (
-    2,
-    4,
-)  # the match against the champion decides a promotion, so it gets more of that time
-MISMATCHES_FREE, MISMATCH_SHARE = (
-    4,
-    0.006,
-)  # odd decisions that rounding may explain: a fixed number, plus a share of all
+AUDITED_SHARE = 0.1  # share of the games of a matchup
+GAMES_MIN = 8  # games of a matchup that are audited, if it has that many
+SEARCH_S = 120.0  # for auditing all matches; large nets on slow machines get through fewer decisions
+CHAMPION_MATCHUP, CHAMPION_WEIGHT = 2, 4  # the champion's matchup decides a promotion, so it gets more of that time
+MISMATCHES_FREE, MISMATCH_SHARE = 4, 0.006  # what rounding may explain: a fixed number, plus a share of all decisions
 
-BlockRange = tuple[int, int, int]  # index of a row, its first block, and the one after the last
+BlockRange = tuple[int, int, int]  # index of a matchup, its first block, and the one after the last
 
 
 @dataclass(frozen=True, slots=True)
 class RequestedGauntlet:
-    """A gauntlet as it was asked for; nets are named by their digests."""
+    """A gauntlet as it was requested; nets are named by their digests."""
 
     key: ConfigKey
     settings: GauntletSettings
@@ -62,7 +56,7 @@ class RequestedGauntlet:
 
 
 def verify_gauntlet(wanted: RequestedGauntlet, folder: Path, stem: str) -> tuple[StoredMatch, ...]:
-    """Check that the result `stem` in a folder shows the submitted verdict; return its matches, row by row.
+    """Check that the result `stem` in a folder shows the submitted verdict; return its matches, one per matchup.
 
     StorageError says what is wrong.
     """
@@ -89,17 +83,12 @@ def verify_gauntlet(wanted: RequestedGauntlet, folder: Path, stem: str) -> tuple
 
 
 def _verify_matchup(wanted: RequestedGauntlet, number: int, matchup: MatchupResult, match: StoredMatch) -> None:
-    """Check the test and the openings of a row, and that it ended when the test had decided."""
+    """Check the test and the openings of a matchup, and that it ended when the test had decided."""
     players, settings = wanted.key.players, wanted.settings
     rule = matchup_rules(players, settings.thresholds)[matchup.opponent]
     test = Sprt(rule.h0, rule.h1, candidate_alpha(settings.candidate_number), BETA)
-    recorded, expected = (
-        (matchup.h0, matchup.h1, matchup.alpha, matchup.beta),
-        (test.h0, test.h1, test.alpha, test.beta),
-    )
-    if matchup.needs is not rule.needs or not all(
-        isclose(*it, rel_tol=TOLERANCE) for it in zip(recorded, expected, strict=True)
-    ):
+    pairs = (matchup.h0, test.h0), (matchup.h1, test.h1), (matchup.alpha, test.alpha), (matchup.beta, test.beta)
+    if matchup.needs is not rule.needs or not all(isclose(*pair, rel_tol=TOLERANCE) for pair in pairs):
         raise StorageError(f"the match against {matchup.opponent} used a different test than requested")
     gauntlet, winners = GameGauntlet(wanted.key, settings, Path()), [game.winner for game in match.games]
     openings = gauntlet.openings(number, matchup.opponent)[: len(winners) // players]
@@ -129,13 +118,9 @@ def audit_decisions(
     rng: np.random.Generator,
     limit_s: float = SEARCH_S,
 ) -> int:
-    """Examine some games of some blocks, and return how many decisions; StorageError if others have made them."""
+    """Audit a sample of the games in `blocks`; return the number of decisions. StorageError if too many differ."""
     audited, mismatches = 0, 0
-    weights = {
-        matchup: CHAMPION_WEIGHT if matchup == CHAMPION_MATCHUP else 1
-        for matchup, _, _ in blocks
-        if matchup < len(matches)
-    }
+    weights = {i: CHAMPION_WEIGHT if i == CHAMPION_MATCHUP else 1 for i, _, _ in blocks if i < len(matches)}
     for number, match in enumerate(matches):
         own = [(first * match.players, last * match.players) for matchup, first, last in blocks if matchup == number]
         games = [game for i, game in enumerate(match.games) if any(first <= i < last for first, last in own)]
@@ -143,19 +128,17 @@ def audit_decisions(
         chosen = [games[i] for i in rng.permutation(len(games))[:count]]
         if not chosen:
             continue
-        found = recompute_decisions(
-            book, chosen, checkers(match), rng, limit_s * weights[number] / sum(weights.values())
-        )
+        budget_s = limit_s * weights[number] / sum(weights.values())
+        found = recompute_decisions(book, chosen, checkers(match), rng, budget_s)
         if found.mismatches > MISMATCHES_FREE + MISMATCH_SHARE * found.decisions:
             raise StorageError(
                 f"suspicious result: {found.mismatches} of {found.decisions} checked decisions in games against "
                 f"{match.agents[1].name} differ from what the named players would choose"
             )
         audited, mismatches = audited + found.decisions, mismatches + found.mismatches
-    if (
-        mismatches > MISMATCHES_FREE + MISMATCH_SHARE * audited
-    ):  # a slow net may have too few decisions in any one match
+    if mismatches > MISMATCHES_FREE + MISMATCH_SHARE * audited:  # a slow net may have too few in any one match
         raise StorageError(
-            f"suspicious result: {mismatches} of {audited} checked decisions differ from what the named players would choose"
+            f"suspicious result: {mismatches} of {audited} checked decisions differ from what the named players would "
+            "choose"
         )
     return audited

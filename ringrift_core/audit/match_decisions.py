@@ -1,10 +1,10 @@
 """Checks that the named agents really made the decisions in stored games, by recomputing them.
 
 A search of a fixed length without noise finds the same decision again, except where two are almost equally good and
-another machine has rounded differently. So a decision of a net counts as odd only if the new search gives it less than
-VISIT_SHARE_MIN of the visits of its best one; one of the heuristic if another scores higher. Random decisions cannot be examined.
-Search version 2 may spend nearly all visits on one of two equal decisions, or on one that it then refutes, so there
-the values count too.
+another machine has rounded differently. So a net's decision is a mismatch only if the new search gives it less than
+VISIT_SHARE_MIN of the visits of its best one, and the heuristic's if another scores higher. Random decisions cannot be
+audited. Search version 2 may spend nearly all visits on one of two equal decisions, or on one that it then refutes, so
+there the values count too.
 """
 
 import math
@@ -29,20 +29,18 @@ from ringrift_core.search.settings import NEWEST_SEARCH, GumbelSettings, default
 
 VISIT_SHARE_MIN = 0.4  # of the most visits: with this many a decision was among the last four that the search compared
 TIE_REGRET = 0.01  # in win probability; up to this a decision is as good as the best one, whatever its visits
-REGRET_MAX = 0.1  # beyond this it is odd, whatever its visits
+REGRET_MAX = 0.1  # beyond this it is a mismatch, whatever its visits
 SLOTS_MAX = 128  # positions searched at once
 SLOTS_FIRST = 2  # under a time limit, until their speed is known: a huge net needs seconds for each
 SEED = 1  # any: without noise it does not change the best decision
 
 MismatchMask = npt.NDArray[np.bool_]
-DecisionChecker = Callable[
-    [GameBatch, IntArray], MismatchMask
-]  # of positions, and the decisions made there: which ones are odd
+DecisionChecker = Callable[[GameBatch, IntArray], MismatchMask]  # takes positions and the decisions made in them
 
 
 @dataclass(frozen=True, slots=True)
 class DecisionAudit:
-    """How many decisions were examined, and how many of them are odd."""
+    """How many decisions were recomputed, and how many of them are mismatches."""
 
     decisions: int
     mismatches: int
@@ -55,7 +53,7 @@ def recompute_decisions(
     rng: np.random.Generator,
     seconds_max: float = math.inf,
 ) -> DecisionAudit:
-    """Examine the decisions of some players, by their number, in valid games that begin with openings of a book.
+    """Recompute the decisions of some players, by their number, in valid games that begin with openings of a book.
 
     They are taken in random order, and those that would need more than `seconds_max` are left out.
     """
@@ -66,11 +64,11 @@ def recompute_decisions(
     done, count = 0, SLOTS_MAX if math.isinf(seconds_max) else SLOTS_FIRST
     while done < len(order) and count > 0 and monotonic() - began <= seconds_max:
         batch = order[done : done + count]
-        for player, examine in checkers.items():
+        for player, checker in checkers.items():
             some = batch[players[batch] == player]
             if len(some):
                 decisions += len(some)
-                mismatches += int(examine(GameBatch(board, variant, states[some]), made[some]).sum())
+                mismatches += int(checker(GameBatch(board, variant, states[some]), made[some]).sum())
         done, spent_s = done + len(batch), max(monotonic() - began, 1e-9)
         count = math.ceil(min(SLOTS_MAX, 2 * done, done * (seconds_max - spent_s) / spent_s))
     return DecisionAudit(decisions, mismatches)
@@ -100,9 +98,9 @@ def extract_decisions(
 
 
 def search_checker(evaluator: Evaluator, sims: int, version: int = NEWEST_SEARCH) -> DecisionChecker:
-    """Examines an agent that searches with this many simulations."""
+    """A checker for an agent that searches with this many simulations."""
 
-    def examine(batch: GameBatch, made: IntArray) -> MismatchMask:
+    def check(batch: GameBatch, made: IntArray) -> MismatchMask:
         slots = np.arange(len(batch))
         search = create_search(batch.board, batch.variant.players, len(batch), default_settings(version))
         search.begin(slots, batch.states, np.full(len(batch), sims), np.full(len(batch), SEED), noise=False)
@@ -116,7 +114,7 @@ def search_checker(evaluator: Evaluator, sims: int, version: int = NEWEST_SEARCH
             mismatches[slot] = not _is_near_best(branches.get(made[slot]), branches.get(roots.best[slot]), agents[slot])
         return mismatches
 
-    return examine
+    return check
 
 
 def _is_near_best(played: RootBranch | None, best: RootBranch | None, agent: int) -> bool:
@@ -127,19 +125,19 @@ def _is_near_best(played: RootBranch | None, best: RootBranch | None, agent: int
 
 
 def either_agent_checker(first: DecisionChecker, second: DecisionChecker) -> DecisionChecker:
-    """Examines an agent that may be either of two: a decision is odd if it is odd for both."""
+    """A checker for an agent that may be either of two: a decision is a mismatch only if it is one for both."""
 
-    def examine(batch: GameBatch, made: IntArray) -> MismatchMask:
+    def check(batch: GameBatch, made: IntArray) -> MismatchMask:
         mismatches = first(batch, made)
         if len(rows := np.flatnonzero(mismatches)):
             mismatches[rows] = second(batch.copy(rows), made[rows])
         return mismatches
 
-    return examine
+    return check
 
 
 def check_heuristic_moves(batch: GameBatch, made: IntArray) -> MismatchMask:
-    """Examines the heuristic player."""
+    """The checker for the heuristic player."""
     positions = to_positions(batch, np.arange(len(batch)))
     return _is_below_best(positions.legal, score_positions(HEURISTIC_V1, positions).scores, made, 1)
 

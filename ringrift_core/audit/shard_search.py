@@ -31,7 +31,7 @@ from ringrift_core.selfplay.shard import Shard
 from ringrift_core.selfplay.shard_columns import IntArray, counts_to_offsets, dequantize_policy, quantize_policy
 
 SIMS_MAX = 4096  # longer searches are not repeated
-ROUNDING = 0.1  # summed over a policy or the winning chances; smaller differences do not count
+ROUNDING = 0.1  # summed over a policy or the win probabilities; smaller differences do not count
 # Standard deviation of the noise on the control's policy and value logits. A margin cannot replace it: the search
 # multiplies values by 200 or more, so rounding often moves a whole target to another decision.
 CONTROL_NOISE = 0.07
@@ -54,16 +54,16 @@ def count_auditable(shard: Shard) -> IntArray:
     return counts
 
 
-def compare_with_search(shard: Shard, first: int, last: int, judge: Evaluator, rng: np.random.Generator) -> AuditCounts:
-    """Search the last positions of the games first .. last - 1 again with `judge`, which the shard names as player.
+def compare_with_search(shard: Shard, first: int, last: int, net: Evaluator, rng: np.random.Generator) -> AuditCounts:
+    """Search the last positions of the games first .. last - 1 again with `net`, which the shard names as player.
 
     StorageError when a game does not replay, or the shard names settings that no search has.
     """
     samples = _AuditSamples.from_samples(shard.samples(first, last), count_auditable(shard))
     if not len(samples.states):
         return AuditCounts()
-    control = NoisyEvaluator(judge, CONTROL_NOISE, rng) if shard.manifest.searched_by_net else judge
-    one, other = (_AuditSearch.run(shard, samples, evaluator, rng) for evaluator in (judge, control))
+    control = NoisyEvaluator(net, CONTROL_NOISE, rng) if shard.manifest.searched_by_net else net
+    one, other = (_AuditSearch.run(shard, samples, evaluator, rng) for evaluator in (net, control))
     starts = counts_to_offsets(shard.columns.counts)
     openings = np.add.reduceat((shard.columns.flags & OPENING) != 0, starts[:-1])
     game, number = samples.row_of.T
@@ -71,11 +71,10 @@ def compare_with_search(shard: Shard, first: int, last: int, judge: Evaluator, r
     again = np.where(number - openings[game] < one.drawn_decisions, other.drawn, other.best)
     if shard.manifest.lacks_takeovers:
         return AuditCounts(choices=_count_unexplained_moves(one, played, again), rows=len(samples.states))
+    shard_error, control_error = _l1_distance(samples.values, one.values), _l1_distance(other.values, one.values)
     return AuditCounts(
         targets=_count_nearer_farther(one.policy_distance(samples.policy), one.policy_distance(other.policy), ROUNDING),
-        values=_count_nearer_farther(
-            _l1_distance(samples.values, one.values), _l1_distance(other.values, one.values), ROUNDING
-        ),
+        values=_count_nearer_farther(shard_error, control_error, ROUNDING),
         choices=_count_nearer_farther(-one.move_probability(played), -one.move_probability(again)),
         rows=len(samples.states),
     )
@@ -83,10 +82,10 @@ def compare_with_search(shard: Shard, first: int, last: int, judge: Evaluator, r
 
 @dataclass(frozen=True, slots=True)
 class _AuditSamples:
-    """The last rows of some games, as their shard has them; seats are relative to the mover."""
+    """The last samples of some games, as their shard has them; seats are relative to the mover."""
 
     states: npt.NDArray[np.int16]
-    ids: Uint16Array  # legal ids, row by row
+    ids: Uint16Array  # legal ids, sample by sample
     offsets: IntArray
     policy: Float32Array
     values: Float32Array
@@ -114,7 +113,7 @@ class _AuditSamples:
 
 @dataclass(frozen=True, slots=True)
 class _AuditSearch:
-    """What new searches of some rows have found."""
+    """What new searches of some samples have found."""
 
     samples: _AuditSamples
     policy: Float32Array  # as a shard would have it
@@ -131,24 +130,21 @@ class _AuditSearch:
         search.begin(slots, samples.states, np.full(count, sims), rng.integers(1, LEHMER_MODULUS, count))
         roots = search.run(evaluator, slots)
         if shard.manifest.header.search.get("find_wins") and can_find_wins(key):
-            roots = override_with_wins(
-                roots, GameBatch(search.board, GameBatch.start(key, 1).variant, samples.states), slots
-            )
+            batch = GameBatch(search.board, GameBatch.start(key, 1).variant, samples.states)
+            roots = override_with_wins(roots, batch, slots)
         packed = np.concatenate([quantize_policy(roots.target[a:b]) for a, b in pairwise(samples.offsets)])
         values = np.take_along_axis(roots.values, samples.agents, 1)
-        return _AuditSearch(
-            samples, dequantize_policy(packed, samples.offsets), values, roots.best, roots.drawn, drawn_decisions
-        )
+        policy = dequantize_policy(packed, samples.offsets)
+        return _AuditSearch(samples, policy, values, roots.best, roots.drawn, drawn_decisions)
 
     def policy_distance(self, policy: Float32Array) -> npt.NDArray[np.float64]:
-        """How far another policy is from this one, by row."""
-        distance: npt.NDArray[np.float64] = np.add.reduceat(
-            np.abs(policy.astype(np.float64) - self.policy), self.samples.offsets[:-1]
-        )
+        """How far another policy is from this one, by sample."""
+        errors = np.abs(policy.astype(np.float64) - self.policy)
+        distance: npt.NDArray[np.float64] = np.add.reduceat(errors, self.samples.offsets[:-1])
         return distance
 
     def move_probability(self, chosen: IntArray) -> Float32Array:
-        """The probability of a decision of each row in this policy."""
+        """The probability of a decision of each sample in this policy."""
         row_of = np.repeat(np.arange(len(chosen)), np.diff(self.samples.offsets))
         found: Float32Array = self.policy[self.samples.ids == chosen[row_of]]
         return found
@@ -185,5 +181,5 @@ def _l1_distance(one: Float32Array, other: Float32Array) -> npt.NDArray[np.float
 
 
 def _count_nearer_farther(shard: npt.NDArray[Any], search: npt.NDArray[Any], margin: float = 0.0) -> NearerFarther:
-    """In how many rows the shard is the nearer and the farther one, by more than `margin`."""
+    """In how many samples the shard is the nearer and the farther one, by more than `margin`."""
     return int((shard + margin < search).sum()), int((shard > search + margin).sum())

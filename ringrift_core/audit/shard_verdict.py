@@ -19,22 +19,20 @@ LOW_COVERAGE = (
     "very many simulations, or attributes nearly all its moves to earlier nets"
 )
 NO_COUNTS = (0, 0)
-ALARM = 2.5  # log likelihood ratio at which a CUSUM chart asks for a larger sample
+ALARM = 2.5  # log likelihood ratio at which a CUSUM chart calls for a larger sample
 
 Count = Annotated[int, Field(ge=0, lt=1 << 53)]
-NearerFarther = tuple[
-    Count, Count
-]  # positions at which the shard was the nearer and the farther one; it may be neither
+NearerFarther = tuple[Count, Count]  # positions where the shard was nearer, and farther; it may be neither
 
 
 class AuditCounts(BaseModel):
-    """Compares what shards recorded with second searches: which is farther from the first searches."""
+    """How often the shards were nearer to the reference search than the control search was, and how often farther."""
 
     model_config = ConfigDict(frozen=True)
 
     targets: NearerFarther = NO_COUNTS  # the policy targets
-    values: NearerFarther = NO_COUNTS  # the winning chances
-    choices: NearerFarther = NO_COUNTS  # how good the first search finds the decisions that were played
+    values: NearerFarther = NO_COUNTS  # the win probabilities
+    choices: NearerFarther = NO_COUNTS  # how the reference search rates the decisions that were played
     rows: Count = 0
 
     def __add__(self, other: "AuditCounts") -> "AuditCounts":
@@ -53,19 +51,18 @@ class AuditCounts(BaseModel):
 
 @dataclass(frozen=True, slots=True)
 class AuditCoverage:
-    """Notices a player whose recent games leave too little to compare: it says itself where its net took over."""
+    """Notices a player whose recent games leave too little to compare: it reports itself where its net took over."""
 
     deficit: float = 0.0  # games without enough auditable samples (a CUSUM), bounded so that it recovers soon
 
     def add(self, games: int, auditable: int) -> "AuditCoverage":
         """The coverage after more games, which have `auditable` samples together."""
-        return AuditCoverage(
-            min(2 * COVERAGE_GAMES, max(0.0, self.deficit + games - auditable / AUDITABLE_PER_GAME_MIN))
-        )
+        deficit = self.deficit + games - auditable / AUDITABLE_PER_GAME_MIN
+        return AuditCoverage(min(2 * COVERAGE_GAMES, max(0.0, deficit)))
 
     @property
     def is_low(self) -> bool:
-        """Whether the owner should be told."""
+        """Whether the owner should be notified."""
         return self.deficit >= COVERAGE_GAMES
 
 
@@ -73,8 +70,8 @@ class AuditCoverage:
 class CheatingTest:
     """A sequential test of a player.
 
-    It accuses with a probability below `alpha`, each time that it starts, if positions are independent and the player
-    is the farther one in at most `share` of those that count. Honest players stay near or below one half.
+    Each run has a false alarm probability below `alpha` if positions are independent and the player
+    is the farther one in at most `honest_share` of those that count. Honest players stay near or below one half.
     """
 
     honest_share: float = 0.65
@@ -114,10 +111,8 @@ class CusumChart:
     def add(self, compared: AuditCounts) -> "CusumChart":
         """The chart after another sample."""
         test = CheatingTest()
-        up, down = (
-            log(test.cheating_share / test.honest_share),
-            log((1 - test.cheating_share) / (1 - test.honest_share)),
-        )
+        up = log(test.cheating_share / test.honest_share)
+        down = log((1 - test.cheating_share) / (1 - test.honest_share))
         steps = zip(self.sums, (compared.targets, compared.values, compared.choices), strict=True)
         return CusumChart(tuple(max(0.0, total + up * farther + down * nearer) for total, (nearer, farther) in steps))
 

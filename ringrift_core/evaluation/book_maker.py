@@ -28,9 +28,7 @@ from ringrift_core.storage import make_folder, write_atomic
 OPENINGS = 1024  # per configuration; more than the blocks of the longest match of a gate
 SEED = 1
 CHOICES_MIN, CHOICES_MAX = 4, 8
-IMBALANCE_MAX = (
-    0.3  # largest relative deviation of a seat's winning chance from 1 / players, as the heuristic judges it
-)
+IMBALANCE_MAX = 0.3  # see `seat_imbalance`
 SOLVER_EFFORT, LARGE_SOLVER_EFFORT = 4096, 256  # large boards have no bitboards, so the solver is slow there
 BATCH_GAMES = 512  # random games tried at a time
 
@@ -96,7 +94,7 @@ def _end_of_turn_positions(game: GameBatch) -> Iterator[GameBatch]:
 
 
 def seat_imbalance(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.float64]:
-    """Largest relative deviation of a seat's winning chance from 1 / players, as the heuristic judges it, [k]."""
+    """Largest relative deviation of a seat's win probability from 1 / players, by the heuristic, [k]."""
     values = HeuristicEvaluator().evaluate(to_positions(batch, rows)).values.astype(np.float64)
     worst: npt.NDArray[np.float64] = np.abs(values * batch.variant.players - 1).max(axis=1)
     return worst
@@ -104,18 +102,15 @@ def seat_imbalance(batch: GameBatch, rows: IntArray) -> npt.NDArray[np.float64]:
 
 def canonical_hashes(batch: GameBatch, rows: IntArray) -> list[int]:
     """One number per game, [k]; it is equal for positions that a symmetry of the board maps to each other."""
-    images = [
-        batch.mapped(np.full(len(rows), symmetry), rows).hashes() for symmetry in range(len(batch.board.symmetries))
-    ]
+    images = [batch.mapped(np.full(len(rows), i), rows).hashes() for i in range(len(batch.board.symmetries))]
     smallest: list[int] = np.min(images, axis=0).tolist()
     return smallest
 
 
 def format_book(key: ConfigKey, version: int, openings: Sequence[Opening]) -> str:
     """The text of a book's file."""
-    header = (
-        f"# ringrift.openings/1 {key} v{version} seed {SEED}: the choices of an opening a line, forced ones left out"
-    )
+    name = f"ringrift.openings/1 {key} v{version}"
+    header = f"# {name} seed {SEED}: the choices of an opening a line, forced ones left out"
     lines = [" ".join(map(str, opening.choices)) for opening in openings]
     return "\n".join([header, *lines]) + "\n"
 

@@ -16,7 +16,7 @@ Z = 1.959964  # two-sided quantile of the normal distribution for CONFIDENCE
 
 
 def clopper_pearson(won: int, games: int, confidence: float = CONFIDENCE) -> tuple[float, float]:
-    """Exact two-sided interval of a share, `won` of `games` independent games; RulesError without any game."""
+    """Exact two-sided interval of a share, `won` of `games` independent games; InvalidArgumentError without a game."""
     if not 0 <= won <= games or games < 1:
         raise InvalidArgumentError(f"cannot compute a win rate from {won} of {games} games")
     if not 0 < confidence < 1:

@@ -80,8 +80,7 @@ class OpeningBook:
         if not 0 < count <= len(self.openings):
             raise InvalidArgumentError(
                 f"the book of {self.key} has {len(self.openings)} openings and none is used twice in a match, so "
-                f"a match can have 1 to {len(self.openings) * self.key.players} games, not "
-                f"{count * self.key.players}"
+                f"a match can have 1 to {len(self.openings) * self.key.players} games, not {count * self.key.players}"
             )
         numbers = np.random.default_rng(seed).permutation(len(self.openings))[:count]
         return tuple(self.openings[number] for number in numbers)
@@ -119,9 +118,8 @@ def random_openings(key: str | ConfigKey, count: int, seed: int, choices: int = 
 def play_random_choice(batch: GameBatch, rows: IntArray, draws: npt.NDArray[np.float64]) -> IntArray:
     """Play one legal choice in each game of `rows` and return them, [k]; `draws` [k] in [0, 1) selects them."""
     legal = batch.legal(rows)
-    chosen: IntArray = legal.ids[legal.offsets[:-1] + (draws * np.diff(legal.offsets)).astype(np.int64)].astype(
-        np.int64
-    )
+    picks = legal.offsets[:-1] + (draws * np.diff(legal.offsets)).astype(np.int64)
+    chosen: IntArray = legal.ids[picks].astype(np.int64)
     batch.apply(chosen, rows)
     return chosen
 

@@ -37,7 +37,7 @@ SearchVersion = Annotated[int, Field(ge=1, le=NEWEST_SEARCH, exclude_if=lambda v
 
 
 class FrozenModel(BaseModel):
-    """A part of a file; it is immutable, and unknown fields are refused."""
+    """A part of a file; it is immutable, and unknown fields are rejected."""
 
     model_config = ConfigDict(frozen=True, extra="forbid", allow_inf_nan=False)
 

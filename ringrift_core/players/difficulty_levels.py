@@ -27,8 +27,8 @@ class DifficultyLevel:
     elo: int
 
 
-def _build_levels(*rungs: tuple[float, int, int]) -> tuple[DifficultyLevel, ...]:
-    return tuple(DifficultyLevel(name, *rung) for name, rung in zip(LEVEL_NAMES, rungs, strict=True))
+def _build_levels(*levels: tuple[float, int, int]) -> tuple[DifficultyLevel, ...]:
+    return tuple(DifficultyLevel(name, *level) for name, level in zip(LEVEL_NAMES, levels, strict=True))
 
 
 LEVELS = {  # temperature, simulations and Elo, the weakest first

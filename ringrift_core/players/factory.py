@@ -92,7 +92,7 @@ class Agent:
 
 
 def load_evaluator(name: str, key: ConfigKey, *, device: str = "auto", deterministic: bool = False) -> NamedEvaluator:
-    """Create the evaluator with a name; InvalidArgumentError or StorageError says why this is not possible."""
+    """Create the evaluator with a name; InvalidArgumentError or StorageError if that fails."""
     name = normalize_player(name)
     if name == "random":
         return NamedEvaluator("uniform", UNIFORM_DIGEST, UniformEvaluator(), BATCH)
@@ -112,19 +112,14 @@ def load_evaluator(name: str, key: ConfigKey, *, device: str = "auto", determini
     checkpoint = load_checkpoint(path, key)
     evaluator = make_evaluator(checkpoint.net, choose_device(device), deterministic=deterministic)
     header = checkpoint.head
-    evaluations = header.data.get("evaluations")
-    return NamedEvaluator(
-        name if name in EXPERTS else f"{path.stem} v{header.version}",
-        checkpoint.sha256,
-        evaluator,
-        evaluator.batch,
-        header.version,
-        evaluations if type(evaluations) is int and evaluations >= 0 else None,
-    )
+    label = name if name in EXPERTS else f"{path.stem} v{header.version}"
+    recorded = header.data.get("evaluations")
+    evaluations = recorded if type(recorded) is int and recorded >= 0 else None
+    return NamedEvaluator(label, checkpoint.sha256, evaluator, evaluator.batch, header.version, evaluations)
 
 
 def build_player(text: str, key: ConfigKey, rng: np.random.Generator) -> Player:
-    """Create the player `NAME[:SIMS]` or `NAME:SECONDSs`; RulesError or StorageError says why this is not possible."""
+    """Create the player `NAME[:SIMS]` or `NAME:SECONDSs`; InvalidArgumentError or StorageError if that fails."""
     return build_player_and_evaluator(text, key, rng)[0]
 
 
@@ -151,7 +146,7 @@ def load_agent(
     device: str = "auto",
     deterministic: bool = False,
 ) -> Agent:
-    """Create the agent `NAME[:SIMS]`; InvalidArgumentError or StorageError says why this is not possible.
+    """Create the agent `NAME[:SIMS]`; InvalidArgumentError or StorageError if that fails.
 
     `net_sims` and the version `search` apply where the text names none. In the first `drawn_turns` turns of a game,
     players with an evaluator sample their decisions instead of taking the best, for experiments that need different
@@ -163,9 +158,8 @@ def load_agent(
             f"{text!r}: with a time per move, a player's strength depends on the machine; use :SIMS instead"
         )
     if sims is None and name.startswith(LEVEL_PREFIX):
-        return _create_level_agent(
-            name, key, load_evaluator(EXPERT_V1, key, device=device, deterministic=deterministic)
-        )
+        expert = load_evaluator(EXPERT_V1, key, device=device, deterministic=deterministic)
+        return _create_level_agent(name, key, expert)
     if sims is None and name in BUILT_IN_PLAYERS:
         known = BUILT_IN_PLAYERS[name]
         return Agent(MatchAgent(name=known.label, sha256=known.sha256, sims=None), PLAYER_FACTORIES[name])
@@ -193,9 +187,8 @@ def _player_label(named: NamedEvaluator, effort: str, options: tuple[str, ...]) 
 def _create_level_agent(name: str, key: ConfigKey, expert: NamedEvaluator) -> Agent:
     level = find_level(key, name.removeprefix(LEVEL_PREFIX))
     sha256 = hashlib.sha256(f"{expert.sha256} {level.temperature} {level.sims}".encode()).hexdigest()
-    return Agent(
-        MatchAgent(name=name, sha256=sha256, sims=None), partial(create_level_player, level, expert.evaluator), expert
-    )
+    player = partial(create_level_player, level, expert.evaluator)
+    return Agent(MatchAgent(name=name, sha256=sha256, sims=None), player, expert)
 
 
 def _load_search_evaluator(

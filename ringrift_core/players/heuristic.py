@@ -28,7 +28,7 @@ class FeatureWeights:
     def to_array(self, players: int) -> IntArray:
         """The weights as the kernels take them, [features]."""
         column = 0 if players == 2 else 1
-        return np.array([self.by_feature.get(place, (0, 0))[column] for place in range(features.WEIGHTS)], np.int64)
+        return np.array([self.by_feature.get(index, (0, 0))[column] for index in range(features.WEIGHTS)], np.int64)
 
 
 GREEDY = FeatureWeights({features.ELIMINATED: (10, 10), features.TERRITORY: (5, 5), features.CAP: (1, 1)})
@@ -120,9 +120,8 @@ class HeuristicEvaluator:
         highest = np.maximum.reduceat(scores, positions.legal.offsets[:-1]) if len(positions) else scores
         logits = (scores - np.repeat(highest, np.diff(positions.legal.offsets))) / POLICY_TEMPERATURE
         rings = positions.board.shape.rings_per_player
-        seat_values = values_after_best_move(positions, scored.values, highest) / (
-            VALUE_TEMPERATURE * sqrt(rings / RINGS_OF_TEMPERATURE)
-        )
+        temperature = VALUE_TEMPERATURE * sqrt(rings / RINGS_OF_TEMPERATURE)
+        seat_values = values_after_best_move(positions, scored.values, highest) / temperature
         odds = np.exp(seat_values - seat_values.max(axis=1, keepdims=True)) if len(positions) else seat_values
         values = odds / odds.sum(axis=1, keepdims=True)
         return Evaluation(np.maximum(logits, LOGIT_MIN).astype(np.float32), values.astype(np.float32))

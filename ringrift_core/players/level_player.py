@@ -1,4 +1,4 @@
-"""LevelPlayer: plays by a net's first impression, and sometimes prefers a move that only looks good.
+"""LevelPlayer: samples from a net's policy without a search, so it sometimes plays a move that only looks good.
 
 It does not look ahead, so it misses threats, and it never plays a decision that the net rules out.
 """
@@ -29,9 +29,8 @@ class LevelPlayer:
     def choose(self, batch: GameBatch, rows: IntArray) -> IntArray:
         """A plausible decision for each game."""
         positions = to_positions(batch, rows)
-        return sample_plausible(
-            positions.legal, self._evaluator.evaluate(positions).logits, self._temperature, self._rng
-        )
+        logits = self._evaluator.evaluate(positions).logits
+        return sample_plausible(positions.legal, logits, self._temperature, self._rng)
 
 
 def create_level_player(level: DifficultyLevel, expert: Evaluator, rng: np.random.Generator) -> Player:
@@ -46,6 +45,5 @@ def sample_plausible(legal: RaggedIds, logits: Float32Array, temperature: float,
     """One id of each list, sampled from softmax(logits / temperature) over the plausible ones; 0 takes the best."""
     highest = np.repeat(np.maximum.reduceat(logits, legal.offsets[:-1]), np.diff(legal.offsets))
     noisy = logits + temperature * rng.gumbel(size=len(logits))
-    return argmax_legal_ids(
-        legal, np.where(logits >= highest + log(PLAUSIBLE_PRIOR_MIN), noisy, -np.inf).astype(np.float32), rng
-    )
+    is_plausible = logits >= highest + log(PLAUSIBLE_PRIOR_MIN)
+    return argmax_legal_ids(legal, np.where(is_plausible, noisy, -np.inf).astype(np.float32), rng)

@@ -1,6 +1,6 @@
-"""Names and digests of the built-in players, and the parser of `NAME:EFFORT:OPTION=VALUE`. Loads no kernels.
+"""Names and digests of the built-in players, and the parser of `NAME:EFFORT:OPTION=VALUE`.
 
-This module loads no kernels; factory.py creates the players themselves.
+Options are those of the search, as in `expert:64:search=1`. Loads no kernels; factory.py creates the players.
 """
 
 import hashlib
@@ -26,49 +26,6 @@ NET_FREE_DIGESTS = frozenset({HEURISTIC_V1_DIGEST, UNIFORM_DIGEST})  # evaluator
 SIMS_MAX = 100_000
 SECONDS_MAX = 3600.0
 NET_SIMS = 64  # simulations per decision of nets in gauntlets, and wherever no number is given
-
-
-def parse_search_options(options: Sequence[str], default_version: int = NEWEST_SEARCH) -> AnySettings:
-    """The settings that `NAME=VALUE` texts select; RulesError for an unknown or repeated name, or an invalid value."""
-    values: dict[str, str] = {}
-    for name, _, value in (option.partition("=") for option in options):
-        if name in values:
-            raise InvalidArgumentError(f"the search option {name} is given twice")
-        values[name] = value
-    version = values.pop(VERSION_OPTION, str(default_version))
-    if version not in (versions := [str(number) for number in range(1, NEWEST_SEARCH + 1)]):
-        raise InvalidArgumentError(f"unknown search version {version!r}; choose {' or '.join(versions)}")
-    defaults = default_settings(int(version))
-    types = {name: kind for name, kind in type(defaults).__annotations__.items() if name in _option_values(defaults)}
-    changes: dict[str, Any] = {}
-    for name, value in values.items():
-        if name not in types:
-            raise InvalidArgumentError(
-                f"search version {version} has no option {name!r}; choose from {', '.join([VERSION_OPTION, *types])}"
-            )
-        changes[name] = _parse_number(name, value, is_integer=types[name] is int)
-    return replace(defaults, **changes)
-
-
-def format_search_options(settings: AnySettings) -> tuple[str, ...]:
-    """`NAME=VALUE` for each setting that differs from its version's default; equal settings give equal texts."""
-    defaults = _option_values(default_settings(settings.VERSION))
-    values = sorted(_option_values(settings).items())
-    return tuple(f"{name}={value}".removesuffix(".0") for name, value in values if value != defaults[name])
-
-
-def _option_values(settings: AnySettings) -> dict[str, float]:
-    return {name: value for name, value in asdict(settings).items() if name not in HIDDEN_FIELDS}
-
-
-def _parse_number(name: str, text: str, *, is_integer: bool) -> float:
-    try:
-        number = float(text)
-    except ValueError:
-        raise InvalidArgumentError(f"the search option {name} needs a number, not {text!r}") from None
-    if is_integer and not (number.is_integer() and number <= INTEGER_MAX):
-        raise InvalidArgumentError(f"the search option {name} needs a whole number up to {INTEGER_MAX}, not {text!r}")
-    return int(number) if is_integer else number
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,9 +66,8 @@ EXPERT_ELOS = {  # docs/model-card.md
     "hexagonal_4p": 1670,
 }
 NETS_FOLDER = Path(__file__).with_name("nets")
-NAMED_PLAYER = re.compile(
-    f"({'|'.join(['human', *BUILT_IN_PLAYERS, *EXPERTS])})(:[0-9]+([.][0-9]+)?s?)?|{LEVEL_PREFIX}[a-z]+"
-)  # a player that is not a file, and how long it searches
+_NAMES = "|".join(["human", *BUILT_IN_PLAYERS, *EXPERTS])
+NAMED_PLAYER = re.compile(f"({_NAMES})(:[0-9]+([.][0-9]+)?s?)?|{LEVEL_PREFIX}[a-z]+")  # not a file; with its effort
 OPTION = re.compile(r"[\w-]+=[^/\\]*")
 
 
@@ -120,7 +76,7 @@ class PlayerSpec(NamedTuple):
 
     name: str
     effort: int | float | None  # simulations (int) or seconds (float) per decision
-    options: tuple[str, ...]  # for names.py
+    options: tuple[str, ...]  # for `parse_search_options`
 
 
 def normalize_player(text: str) -> str:
@@ -167,6 +123,35 @@ def parse_player(text: str) -> PlayerSpec:
     return PlayerSpec(name, effort, options)
 
 
+def parse_search_options(options: Sequence[str], default_version: int = NEWEST_SEARCH) -> AnySettings:
+    """The settings that `NAME=VALUE` texts select; InvalidArgumentError for a bad or repeated name or a bad value."""
+    values: dict[str, str] = {}
+    for name, _, value in (option.partition("=") for option in options):
+        if name in values:
+            raise InvalidArgumentError(f"the search option {name} is given twice")
+        values[name] = value
+    version = values.pop(VERSION_OPTION, str(default_version))
+    if version not in (versions := [str(number) for number in range(1, NEWEST_SEARCH + 1)]):
+        raise InvalidArgumentError(f"unknown search version {version!r}; choose {' or '.join(versions)}")
+    defaults = default_settings(int(version))
+    types = {name: kind for name, kind in type(defaults).__annotations__.items() if name in _option_values(defaults)}
+    changes: dict[str, Any] = {}
+    for name, value in values.items():
+        if name not in types:
+            raise InvalidArgumentError(
+                f"search version {version} has no option {name!r}; choose from {', '.join([VERSION_OPTION, *types])}"
+            )
+        changes[name] = _parse_number(name, value, is_integer=types[name] is int)
+    return replace(defaults, **changes)
+
+
+def format_search_options(settings: AnySettings) -> tuple[str, ...]:
+    """`NAME=VALUE` for each setting that differs from its version's default; equal settings give equal texts."""
+    defaults = _option_values(default_settings(settings.VERSION))
+    values = sorted(_option_values(settings).items())
+    return tuple(f"{name}={value}".removesuffix(".0") for name, value in values if value != defaults[name])
+
+
 def _split_options(text: str) -> tuple[str, tuple[str, ...]]:
     """The text before the search options, and these in normal form; an existing file's name has none."""
     options: tuple[str, ...] = ()
@@ -198,3 +183,17 @@ def _split_effort(text: str) -> tuple[str, int | float | None]:
             f"{text!r}: a search is limited to {SIMS_MAX} simulations; for a time in seconds, append s"
         )
     return name, int(whole)
+
+
+def _option_values(settings: AnySettings) -> dict[str, float]:
+    return {name: value for name, value in asdict(settings).items() if name not in HIDDEN_FIELDS}
+
+
+def _parse_number(name: str, text: str, *, is_integer: bool) -> float:
+    try:
+        number = float(text)
+    except ValueError:
+        raise InvalidArgumentError(f"the search option {name} needs a number, not {text!r}") from None
+    if is_integer and not (number.is_integer() and number <= INTEGER_MAX):
+        raise InvalidArgumentError(f"the search option {name} needs a whole number up to {INTEGER_MAX}, not {text!r}")
+    return int(number) if is_integer else number

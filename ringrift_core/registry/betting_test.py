@@ -18,7 +18,7 @@ FloatArray = npt.NDArray[np.float64]
 
 # Shares of the largest stake: small ones find small drops in many games, large ones large drops in few.
 STAKES = np.array([0.03, 0.08, 0.16, 0.28, 0.45, 0.65, 0.85, 0.95])
-BISECTION_STEPS = 40  # bisection steps when a bound is computed
+BISECTION_STEPS = 40  # when a bound is computed
 
 
 def log_capital_factors(claimed: npt.ArrayLike, scores: npt.ArrayLike) -> FloatArray:
@@ -39,9 +39,8 @@ def log_evidence(capital: FloatArray) -> FloatArray:
 
 def log_capital(claimed: npt.ArrayLike, scores: npt.ArrayLike, counts: npt.ArrayLike) -> FloatArray:
     """The logarithms of the capitals, [..., stakes]; claimed, scores, counts are [..., distinct scores]."""
-    capital: FloatArray = (np.asarray(counts, np.float64)[..., None] * log_capital_factors(claimed, scores)).sum(
-        axis=-2
-    )
+    weights = np.asarray(counts, np.float64)[..., None]
+    capital: FloatArray = (weights * log_capital_factors(claimed, scores)).sum(axis=-2)
     return capital
 
 

@@ -47,7 +47,7 @@ class Baseline:
 
 @dataclass(frozen=True, slots=True)
 class Observations:
-    """The input of the rollback policy; RulesError for impossible values. Entries about other nets are ignored."""
+    """The input of the rollback policy; InvalidArgumentError for impossible values. Other nets are ignored."""
 
     key: ConfigKey
     production: str  # sha256
@@ -95,14 +95,9 @@ class CanaryScores:
 
     def in_time_range(self, start_h: float, end_h: float) -> "CanaryScores":
         """The observations later than `start_h` and not later than `end_h`."""
-        chosen = (self.hours > start_h) & (self.hours <= end_h)
-        return CanaryScores(
-            self.hours[chosen],
-            self.scores[chosen],
-            self.expected[chosen],
-            self.measured[chosen],
-            self.games[chosen],
-        )
+        mask = (self.hours > start_h) & (self.hours <= end_h)
+        columns = self.hours, self.scores, self.expected, self.measured, self.games
+        return CanaryScores(*(column[mask] for column in columns))
 
 
 def strength_scores(observations: Observations, alpha: float) -> CanaryScores:
@@ -150,10 +145,8 @@ def estimated_drop_elo(scores: CanaryScores, most: float) -> float | None:
     low, high = -most, most
     while high - low > 0.1:
         middle = (low + high) / 2
-        if win_rate_after_drop(scores.expected, middle).mean() > scores.scores.mean():
-            low = middle
-        else:
-            high = middle
+        is_too_small = win_rate_after_drop(scores.expected, middle).mean() > scores.scores.mean()
+        low, high = (middle, high) if is_too_small else (low, middle)
     return (low + high) / 2
 
 

@@ -98,8 +98,8 @@ class RegistryTables:
         """One version by its number; None also for a number that SQLite cannot hold."""
         if not 0 < version <= VERSION_MAX:
             return None
-        where = "SELECT * FROM versions WHERE config_key = ? AND version = ?"
-        row = self._db.execute(where, (str(key), version)).fetchone()
+        query = "SELECT * FROM versions WHERE config_key = ? AND version = ?"
+        row = self._db.execute(query, (str(key), version)).fetchone()
         return None if row is None else _decode_version(row)
 
     def find_by_digest(self, sha256: str) -> ModelVersion | None:
@@ -109,19 +109,19 @@ class RegistryTables:
 
     def find_by_prefix(self, prefix: str) -> tuple[ModelVersion, ...]:
         """The versions whose digest begins with these hex digits; at most two, enough to see that it is ambiguous."""
-        where = "SELECT * FROM versions WHERE substr(sha256, 1, ?) = ? LIMIT 2"
-        return tuple(_decode_version(row) for row in self._db.execute(where, (len(prefix), prefix)))
+        query = "SELECT * FROM versions WHERE substr(sha256, 1, ?) = ? LIMIT 2"
+        return tuple(_decode_version(row) for row in self._db.execute(query, (len(prefix), prefix)))
 
     def production(self, key: ConfigKey) -> ModelVersion | None:
         """The production version of a configuration."""
-        where = "SELECT * FROM versions WHERE config_key = ? AND stage = 'production'"
-        row = self._db.execute(where, (str(key),)).fetchone()
+        query = "SELECT * FROM versions WHERE config_key = ? AND stage = 'production'"
+        row = self._db.execute(query, (str(key),)).fetchone()
         return None if row is None else _decode_version(row)
 
     def next_version(self, key: ConfigKey) -> int:
         """The number of the next version: 1, 2, 3 .. within a configuration."""
-        where = "SELECT coalesce(max(version), 0) + 1 FROM versions WHERE config_key = ?"
-        return int(self._db.execute(where, (str(key),)).fetchone()[0])
+        query = "SELECT coalesce(max(version), 0) + 1 FROM versions WHERE config_key = ?"
+        return int(self._db.execute(query, (str(key),)).fetchone()[0])
 
     def add_version(self, new: ModelVersion, reason: str) -> ModelVersion:
         """Add a version and return it as stored; StorageError when SQLite cannot store one of its values."""
@@ -150,8 +150,8 @@ class RegistryTables:
             self._db.execute(f"DELETE FROM {table} WHERE sha256 = ?", (sha256,))  # noqa: S608
 
     def _record_transition(self, step: Transition) -> None:
-        came = None if step.from_stage is None else step.from_stage.value
-        row = (step.sha256, came, step.to_stage.value, format_utc(step.at), step.reason)
+        source = None if step.from_stage is None else step.from_stage.value
+        row = (step.sha256, source, step.to_stage.value, format_utc(step.at), step.reason)
         self._db.execute("INSERT INTO transitions VALUES (NULL, ?, ?, ?, ?, ?)", row)
 
     def transitions(self, sha256: str) -> tuple[Transition, ...]:
@@ -180,7 +180,7 @@ class RegistryTables:
         self._db.execute("INSERT INTO installs VALUES (?, ?, ?, ?, ?)", row)
 
     def end_install(self, install: PendingInstall) -> None:
-        """Remove the record of an install that is finished or given up."""
+        """Remove the record of an install that is finished or abandoned."""
         row = (str(install.key), install.sha256)
         self._db.execute("DELETE FROM installs WHERE config_key = ? AND sha256 = ?", row)
 
@@ -226,15 +226,10 @@ def _decode_version(row: sqlite3.Row) -> ModelVersion:
 
 
 def _decode_transition(row: sqlite3.Row) -> Transition:
-    came = row["from_stage"]
+    source = row["from_stage"]
     with _wrap_decode_errors():
-        return Transition(
-            sha256=row["sha256"],
-            from_stage=None if came is None else Stage(came),
-            to_stage=Stage(row["to_stage"]),
-            at=datetime.fromisoformat(row["at"]),
-            reason=row["reason"],
-        )
+        stages = None if source is None else Stage(source), Stage(row["to_stage"])
+        return Transition(row["sha256"], *stages, datetime.fromisoformat(row["at"]), row["reason"])
 
 
 def _decode_metrics(row: sqlite3.Row) -> Measured:

@@ -69,7 +69,7 @@ class ModelRegistry:
         """Copy a checkpoint into the registry and give it a version number; the same content always has the same one.
 
         Metrics are appended, even to a version that already exists; the stage of such a version does not change.
-        A net in another form is stored as a standard checkpoint, so its digest is not that of the file.
+        A net in another format is stored as a standard checkpoint, so its digest is not that of the file.
         StorageError when the file is not a checkpoint of this game, or not of the configuration `key`, if given.
         """
         if stage not in {Stage.DEVELOPMENT, Stage.STAGING}:
@@ -90,9 +90,8 @@ class ModelRegistry:
             version = tables.find_by_digest(sha256)
             self._files.add_blob(sha256, content)
             if version is None:
-                new = _new_version(
-                    tables, described or _load_and_verify(path, sha256, key), sha256, len(content), stage, now
-                )
+                described = described or _load_and_verify(path, sha256, key)
+                new = _new_version(tables, described, sha256, len(content), stage, now)
                 version = tables.add_version(new, f"registered from {path.name}")
             if measured is not None:
                 tables.add_metrics(sha256, now, measured)
@@ -103,9 +102,8 @@ class ModelRegistry:
     ) -> ModelVersion | None:
         """Register a net as `register` does, but without its weights and torch, if it was already fully verified.
 
-        `is_read` tells that of a digest. None when it says no, or when the file does not describe itself: then only
-        `register` can do it. A net that is registered already needs neither. With `moves` the registry takes the file
-        itself, which need not be copied then.
+        `is_read` reports that for a digest. None if it returns False or the file has no metadata: then use `register`.
+        A net that is registered already needs neither. With `moves` the file is moved into the registry, not copied.
         """
         content, sha256, known = self._read_and_look_up(path)
         if known is not None:
@@ -124,7 +122,6 @@ class ModelRegistry:
             return tables.find_by_digest(sha256) or tables.add_version(new, f"registered from {path.name}")
 
     def _store_blob(self, sha256: str, content: bytes, path: Path, *, moves: bool) -> None:
-        """Keep the content of a file as a version."""
         if moves:
             self._files.move_in_blob(sha256, path)
         else:
@@ -138,12 +135,12 @@ class ModelRegistry:
             return content, sha256, tables.find_by_digest(sha256)
 
     def get(self, key: ConfigKey, version: int) -> ModelVersion:
-        """One version by its number; RulesError when there is none."""
+        """One version by its number; InvalidArgumentError when there is none."""
         with self._index.read() as tables:
             return _require_version(tables, key, version)
 
     def find(self, prefix: str) -> ModelVersion:
-        """The version whose SHA-256 begins with `prefix`, 4 to 64 hex digits; RulesError for none or several."""
+        """The version whose SHA-256 begins with `prefix`, 4 to 64 hex digits; InvalidArgumentError unless just one."""
         if not DIGEST_PREFIX.fullmatch(prefix.lower()):
             raise InvalidArgumentError(f"a digest must have 4 to 64 hex digits, not {prefix[:80]!r}")
         with self._index.read() as tables:
@@ -169,23 +166,23 @@ class ModelRegistry:
         return self._files.read_blob(sha256)
 
     def lineage(self, sha256: str) -> Lineage:
-        """A version with all its ancestors that are registered here; RulesError for an unknown digest."""
+        """A version with all its ancestors that are registered here; InvalidArgumentError for an unknown digest."""
         chain: dict[str, ModelVersion] = {}
-        following: str | None = sha256
+        digest: str | None = sha256
         with self._index.read() as tables:
-            while following is not None and following not in chain:
-                version = tables.find_by_digest(following)
+            while digest is not None and digest not in chain:
+                version = tables.find_by_digest(digest)
                 if version is None:
                     break
-                chain[following] = version
-                following = version.parent
+                chain[digest] = version
+                digest = version.parent
         if not chain:
             raise InvalidArgumentError(f"no version has the digest {sha256[:80]}")
-        cycle = following in chain
-        return Lineage(tuple(chain.values()), None if cycle else following, cycle)
+        cycle = digest in chain
+        return Lineage(tuple(chain.values()), None if cycle else digest, cycle)
 
     def remove(self, sha256: str) -> bool:
-        """Delete a version and its file; False if it is not here. RulesError if it is in production or being installed.
+        """Delete a version and its file; False if it is unknown, PreconditionError if in production or being installed.
 
         After a kill in between, `check` reports a missing file, and a second call removes the rest.
         """
@@ -193,9 +190,8 @@ class ModelRegistry:
             version = tables.find_by_digest(sha256)
             if version is None:
                 return False
-            if version.stage is Stage.PRODUCTION or any(
-                it.sha256 == sha256 for it in tables.pending_installs(version.key)
-            ):
+            pending = (install.sha256 for install in tables.pending_installs(version.key))
+            if version.stage is Stage.PRODUCTION or sha256 in pending:
                 raise PreconditionError(
                     f"{version.key} version {version.version} is in production: install another one first"
                 )
@@ -206,7 +202,7 @@ class ModelRegistry:
     # ---- metrics, stages and blocks ----
 
     def set_metrics(self, key: ConfigKey, version: int, metrics: Mapping[str, object], now: datetime) -> None:
-        """Append measured metrics: plain finite values by name; RulesError names a value that is not."""
+        """Append measured metrics: plain finite values by name; InvalidArgumentError names a value that is not."""
         measured = encode_metrics(metrics)
         with self._index.write() as tables:
             tables.add_metrics(_require_version(tables, key, version).sha256, now, measured)
@@ -217,7 +213,7 @@ class ModelRegistry:
             return tables.metrics(_require_version(tables, key, version).sha256)
 
     def transition(self, key: ConfigKey, version: int, stage: Stage, now: datetime, reason: str) -> ModelVersion:
-        """Move a version to another stage; RulesError for steps not in LEGAL_TRANSITIONS (only `install` leads to production)."""
+        """Change a stage; PreconditionError for steps not in LEGAL_TRANSITIONS (only `install` leads to production)."""
         _validate_reason(reason)
         with self._index.write() as tables:
             chosen = _require_version(tables, key, version)
@@ -226,9 +222,8 @@ class ModelRegistry:
                     f"{key} version {version} is being installed; call repair() or install it again"
                 )
             if stage not in LEGAL_TRANSITIONS[chosen.stage]:
-                targets = ", ".join(sorted(target.value for target in LEGAL_TRANSITIONS[chosen.stage])) or (
-                    "no other stage, unless another version is installed"
-                )
+                targets = ", ".join(sorted(target.value for target in LEGAL_TRANSITIONS[chosen.stage]))
+                targets = targets or "no other stage, unless another version is installed"
                 raise PreconditionError(
                     f"{key} version {version} is in {chosen.stage.value}: from there it can move to {targets}, not "
                     f"to {stage.value}"
@@ -260,7 +255,7 @@ class ModelRegistry:
     def install(self, key: ConfigKey, version: int, now: datetime, reason: str, *, force: bool = False) -> ModelVersion:
         """Put a version into production: replaces the canonical file, after a backup, and archives the old version.
 
-        RulesError for a blocked digest or a rejected version, unless `force` is set, which also removes the block.
+        PreconditionError for a blocked digest or a rejected version, unless `force` is set, which also unblocks it.
         After a StorageError the old version is still in production, unless the canonical file had been replaced
         already. In that case, and after a kill at any moment, the next install of the configuration or `repair`
         finishes the install; `check` reports it until then.
@@ -269,7 +264,7 @@ class ModelRegistry:
         return self._install(self.get(key, version), now, reason, force=force, restores=False)
 
     def restore_backup(self, key: ConfigKey, now: datetime, reason: str, *, force: bool = False) -> ModelVersion:
-        """Install the net in the backup; the replaced net becomes the backup. RulesError without a backup.
+        """Install the net in the backup; the replaced net becomes the backup. PreconditionError without a backup.
 
         If an earlier call was interrupted, finishes that one instead, so the call can be repeated until it returns.
         """
@@ -309,10 +304,7 @@ class ModelRegistry:
     def _install(
         self, chosen: ModelVersion, now: datetime, reason: str, *, force: bool, restores: bool
     ) -> ModelVersion:
-        """Record the install as pending, then carry it out.
-
-        These are two transactions, so that an install which is killed in between can be finished later.
-        """
+        """Record the install as pending, then apply it: two transactions, so that a killed one can be finished."""
         _validate_reason(reason)
         key = chosen.key
         with self._index.write() as tables:
@@ -325,13 +317,13 @@ class ModelRegistry:
         return self.get(key, chosen.version)
 
     def _try_finish_pending(self, key: ConfigKey) -> tuple[PendingInstall, ...]:
-        """Finish an install that a killed process had begun, or give it up so that it does not block the next one."""
+        """Finish an install that a killed process had begun, or abandon it so that it does not block the next one."""
         with suppress(StorageError):
             return self._finish_pending(key)
         return ()
 
     def _finish_pending(self, key: ConfigKey) -> tuple[PendingInstall, ...]:
-        """Finish the pending install of a configuration, if any; gives it up when that fails."""
+        """Finish the pending install of a configuration, if any; abandons it when that fails."""
         with self._index.read() as tables:
             if not tables.pending_installs(key):
                 return ()
@@ -360,9 +352,7 @@ class ModelRegistry:
         """Change the files, then the stages; every step may be repeated. Needs a write transaction of the index."""
         key, sha256 = install.key, install.sha256
         content = self._files.read_blob(sha256)
-        if not has_content(
-            self._files.canonical_path(key), content
-        ):  # else a repeated call, which must not back up the net
+        if not has_content(self._files.canonical_path(key), content):  # a repeated call must not back up the new net
             self._files.write_canonical(key, content)
         self._files.link_to_canonical(key)
         _move_to_production(tables, install)
@@ -382,9 +372,7 @@ class ModelRegistry:
         """Register undamaged files that the index lacks; leaves the others for `check` to report."""
         with self._index.read() as tables:
             known = {version.sha256 for version in tables.versions()}
-        unknown = [
-            path for path in self._files.list_blobs() if path.stem not in known and file_sha256(path) == path.stem
-        ]
+        unknown = [it for it in self._files.list_blobs() if it.stem not in known and file_sha256(it) == it.stem]
         headers = []
         for path in unknown:
             with suppress(StorageError):
@@ -431,7 +419,7 @@ def _load_and_verify(path: Path, sha256: str, key: ConfigKey | None) -> NetDescr
 
 def _convert_checkpoint(path: Path, content: bytes, key: ConfigKey | None) -> tuple[NetDescription, bytes]:
     """A net as the standard checkpoint that nodes exchange; the same content always gives the same bytes."""
-    from ringrift_core.nn.formats.checkpoint import encode_checkpoint, parse_checkpoint  # noqa: PLC0415 - as in `_load_and_verify`
+    from ringrift_core.nn.formats.checkpoint import encode_checkpoint, parse_checkpoint  # noqa: PLC0415
     from ringrift_core.nn.overflow_check import require_finite_outputs  # noqa: PLC0415
 
     checkpoint = parse_checkpoint(path, content, key)
@@ -483,7 +471,6 @@ def _check_installable(tables: RegistryTables, chosen: ModelVersion, *, force: b
 
 
 def _move_to_production(tables: RegistryTables, install: PendingInstall) -> None:
-    """Archive the old production version, then move the new one to production."""
     old, new = tables.production(install.key), tables.find_by_digest(install.sha256)
     if old is not None and old.sha256 != install.sha256:
         tables.set_stage(old, Stage.ARCHIVED, install.at, f"replaced by {install.sha256[:16]}: {install.reason}")

@@ -100,7 +100,7 @@ class Fault(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A fault, its place, and what to do about it."""
+    """A fault, its path, and what to do about it."""
 
     fault: Fault
     path: Path

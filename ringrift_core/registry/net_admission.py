@@ -16,8 +16,8 @@ from ringrift_core.nn.formats.checkpoint_metadata import CheckpointMetadata
 from ringrift_core.registry.model_registry import DIGEST_PREFIX, ModelRegistry
 from ringrift_core.registry.model_version import ModelVersion
 
-ADAPT = "adapt"  # asks the child process for `adapt_and_admit`
-RECHECK = "recheck"  # and for `recheck_and_admit`
+ADAPT = "adapt"  # makes the child process run `adapt_and_admit`
+RECHECK = "recheck"  # and `recheck_and_admit`
 COUNT_MAX = 1 << 62  # the limit of counts in the replicated state
 
 
@@ -79,15 +79,15 @@ def admit_verified(
 ) -> AdmittedNet | None:
     """Register a checkpoint without torch, if `is_read` says that its digest was already fully verified.
 
-    None when it must be read first, by `admit_net`; a net that is registered already never must. RulesError for a
-    registered net of another game. With `moves` the registry takes the file itself instead of a copy.
+    None if `admit_net` must read it first, which a registered net never needs. InvalidArgumentError for a registered
+    net of another game. With `moves` the file is moved into the registry, not copied.
     """
     version = ModelRegistry(models).register_read(path, now, key, is_read, moves=moves)
     return None if version is None else to_admitted_net(version)
 
 
 def to_admitted_net(version: ModelVersion) -> AdmittedNet:
-    """Convert a version to the form that the replicated state accepts."""
+    """Convert a version to the record that the replicated state accepts."""
     parent = version.parent
     known = parent is not None and len(parent) == 64 and DIGEST_PREFIX.fullmatch(parent) is not None
     return AdmittedNet(

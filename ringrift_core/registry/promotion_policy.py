@@ -1,11 +1,10 @@
 """Decides whether a candidate becomes champion, from nothing but its stored gauntlet and the current state.
 
 A decision is valid against one champion only and names it, so that the caller can compare and set. Anything missing or
-doubtful is a refusal with a reason, never an exception. `check_gauntlet` checks that the games were played as the
-gauntlet says.
+inconsistent is a refusal with a reason, never an exception. `check_gauntlet` verifies the games themselves.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import Enum
 
@@ -27,6 +26,7 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.players.names import BUILT_IN_PLAYERS, NET_SIMS
 
 ROUNDING = 1e-9  # tolerance for shares and rates that another machine computed
+FORCED_PREFIX = "forced: "  # before the user's own reason
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,9 +37,6 @@ class PresentState:
     champion: str | None  # sha256
     rules_digest: str
     blocked: frozenset[str] = frozenset()
-
-
-FORCED_PREFIX = "forced: "  # before the user's own reason
 
 
 class PromotionKind(Enum):
@@ -62,7 +59,7 @@ class PromotionDecision:
 
 
 class PromotionPolicy:
-    """Decides about promotions, without side effects. RulesError for thresholds that give no valid share of wins."""
+    """Decides about promotions, without side effects. InvalidArgumentError for thresholds that are out of range."""
 
     def __init__(self, thresholds: GateThresholds = DEFAULT_THRESHOLDS) -> None:
         self._rules = {players: matchup_rules(players, thresholds) for players in PLAYERS}
@@ -85,7 +82,7 @@ class PromotionPolicy:
     ) -> PromotionDecision:
         """Promote at a user's request: without a gauntlet, even a blocked digest, but not for another game or rules.
 
-        RulesError without a reason.
+        InvalidArgumentError without a reason.
         """
         if not reason.strip():
             raise InvalidArgumentError("a forced promotion needs a reason")
@@ -100,7 +97,6 @@ class PromotionPolicy:
         )
 
     def _refusal_reasons(self, result: GauntletResult, present: PresentState) -> Iterator[str]:
-        """All objections to a promotion."""
         key, candidate = ConfigKey.parse(result.config_key), result.candidate
         foreign = _state_refusal(key, candidate.sha256, result.rules_digest, present)
         if foreign is not None:
@@ -132,8 +128,9 @@ def _matchup_refusals(matchup: MatchupResult, rule: MatchupRule, alpha: float) -
         yield f"undecided {who}: {score}"
     if _is_too_lenient(matchup, rule, alpha):
         yield (
-            f"tested {who} with H0 {matchup.h0:.4f}, H1 {matchup.h1:.4f}, alpha {matchup.alpha:.6f}, beta {matchup.beta:.6f}, "
-            f"which is too lenient; the gate requires {rule.h0:.4f}, {rule.h1:.4f}, {alpha:.6f}, {BETA:.6f}"
+            f"tested {who} with H0 {matchup.h0:.4f}, H1 {matchup.h1:.4f}, alpha {matchup.alpha:.6f}, beta "
+            f"{matchup.beta:.6f}, which is too lenient; the gate requires {rule.h0:.4f}, {rule.h1:.4f}, "
+            f"{alpha:.6f}, {BETA:.6f}"
         )
     found = _recompute_outcome(matchup)
     if matchup.outcome is not found:
@@ -142,22 +139,21 @@ def _matchup_refusals(matchup: MatchupResult, rule: MatchupRule, alpha: float) -
     known = BUILT_IN_PLAYERS.get(matchup.opponent)
     if known is not None and (matchup.agent.sha256, matchup.agent.sims) != (known.sha256, None):
         yield (
-            f"wrong opponent: {matchup.agent.sha256[:16]} played as {matchup.opponent}, but is not the built-in player of "
-            "that name"
+            f"wrong opponent: {matchup.agent.sha256[:16]} played as {matchup.opponent}, but is not the built-in "
+            "player of that name"
         )
     if known is None and matchup.agent.sims != NET_SIMS:
         yield f"tested {who} with {matchup.agent.sims} simulations for that opponent, but the gate requires {NET_SIMS}"
 
 
 def _is_too_lenient(matchup: MatchupResult, rule: MatchupRule, alpha: float) -> bool:
-    """True when a row's test was easier to pass than the gate's."""
     if rule.needs is PassRule.PROOF:
         return matchup.h0 < rule.h0 - ROUNDING or matchup.alpha > alpha + ROUNDING
     return matchup.h1 < rule.h1 - ROUNDING or matchup.beta < BETA - ROUNDING
 
 
 def _recompute_outcome(matchup: MatchupResult) -> SprtOutcome | None:
-    """Repeat the test of a row on its blocks; None when its parameters are invalid."""
+    """Repeat the test of a matchup on its blocks; None when its parameters are invalid."""
     try:
         return Sprt(matchup.h0, matchup.h1, matchup.alpha, matchup.beta).outcome(matchup.blocks)
     except RulesError:
@@ -181,18 +177,12 @@ def _opponent_refusals(result: GauntletResult, present: PresentState) -> Iterato
 
 
 def _state_refusal(key: ConfigKey, candidate: str, rules_digest: str, present: PresentState) -> str | None:
-    checks: tuple[tuple[bool, Callable[[], str]], ...] = (
-        (key != present.key, lambda: f"a net for {key} cannot be champion of {present.key}"),
-        (
-            rules_digest != present.rules_digest,
-            lambda: (
-                f"the candidate or its gauntlet was made for rules {_short_digest(rules_digest)}, but this version uses "
-                f"{_short_digest(present.rules_digest)}"
-            ),
-        ),
-        (candidate == present.champion, lambda: f"{_short_digest(candidate)} is already champion"),
-    )
-    return next((say() for wrong, say in checks if wrong), None)
+    if key != present.key:
+        return f"a net for {key} cannot be champion of {present.key}"
+    if rules_digest != present.rules_digest:
+        theirs, ours = _short_digest(rules_digest), _short_digest(present.rules_digest)
+        return f"the candidate or its gauntlet was made for rules {theirs}, but this version uses {ours}"
+    return f"{_short_digest(candidate)} is already champion" if candidate == present.champion else None
 
 
 def _short_digest(digest: str | None) -> str:

@@ -1,9 +1,9 @@
 """Decides when the production net is rolled back, by a sequential test that can run any number of times.
 
-H0: the net has lost no more strength than the thresholds allow. betting_test.py tests it, so that a sound net is rolled back
-with a probability of at most 1 % in 30 days over all checks together, even when its loss is exactly at a threshold.
-Two tests share this probability. One covers the whole time since the install, and rejects only if the last window is
-bad too. The other covers windows of `elo_drop_window_hours`, a new one every half window, each with only its own games.
+H0: the net has lost no more strength than the thresholds allow. With betting_test.py, a sound net is rolled back with a
+probability of at most 1 % in 30 days over all checks together, even when its loss is exactly at a threshold. Two tests
+share this probability. One covers the whole time since the install, and rejects only if the last window is bad too. The
+other covers windows of `elo_drop_window_hours`, a new one every half window, each with only its own games.
 docs/design/registry.md has the details.
 """
 
@@ -57,7 +57,7 @@ ALPHA_BASELINES = 0.0005  # probability that a baseline's lower bound is wrong; 
 
 @dataclass(frozen=True, slots=True)
 class RollbackThresholds:
-    """The largest losses that are tolerated; RulesError for values out of range."""
+    """The largest losses that are tolerated; InvalidArgumentError for values out of range."""
 
     elo_drop_threshold: float = 50.0  # Elo points
     elo_drop_window_hours: float = 24.0
@@ -172,16 +172,13 @@ class RollbackPolicy:
         if now.tzinfo is None:
             raise InvalidArgumentError("the time must include a time zone")
         if (now - observations.installed_at).total_seconds() < self.thresholds.settling_seconds:
-            why = f"installed less than {self.thresholds.settling_seconds:g} seconds ago"
-            return RollbackDecision(Action.KEEP, None, why, None, RollbackStatistics())
+            reason = f"installed less than {self.thresholds.settling_seconds:g} seconds ago"
+            return RollbackDecision(Action.KEEP, None, reason, None, RollbackStatistics())
         now_h = (now - observations.installed_at).total_seconds() / HOUR_S
         limits = self.thresholds
-        strength = _DegradationTest.from_scores(
-            strength_scores(observations, ALPHA_BASELINES), now_h, limits, STRENGTH_BUDGET, limits.claimed_share
-        )
-        errors = _DegradationTest.from_scores(
-            job_success_scores(observations), now_h, limits, ERROR_BUDGET, limits.claimed_success
-        )
+        blocks, jobs = strength_scores(observations, ALPHA_BASELINES), job_success_scores(observations)
+        strength = _DegradationTest.from_scores(blocks, now_h, limits, STRENGTH_BUDGET, limits.claimed_share)
+        errors = _DegradationTest.from_scores(jobs, now_h, limits, ERROR_BUDGET, limits.claimed_success)
         found = _build_statistics(strength, errors)
         if errors.rejecting_windows:
             trigger, bound = Trigger.AUTO_ERROR, found.error_bound

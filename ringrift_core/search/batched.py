@@ -1,9 +1,9 @@
 """BatchedSearch, which searches many games at once so that an evaluator gets batches, and its results.
 
-search = create_search(board, players, slots, PuctSettings())
+    search = create_search(board, players, slots, PuctSettings())
     search.begin(slots, states, budgets, seeds)
-    while len(positions := search.collect(slots)):
-        search.feed(evaluator.evaluate(positions))
+    while len(positions := search.collect_positions(slots)):
+        search.feed_evaluation(evaluator.evaluate(positions))
     roots = search.roots(slots)
 
 This is what both versions of the search share: gumbel.py is version 1, puct.py version 2.
@@ -31,7 +31,7 @@ from ringrift_core.search.principal_variation import RootBranch
 
 NUMBER_MAX = 1 << 31  # nodes and choices are numbered in 32 bits
 NOT_STARTED = -1
-SUMMARY_DECISIONS = 8  # decisions that are kept
+SUMMARY_DECISIONS = 8  # most decisions in a RootSummary
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +49,14 @@ class RootResults:
 
 
 @dataclass(frozen=True, slots=True)
+class RootSummary:
+    """The values of a root and the decisions with the most visits."""
+
+    values: list[float]  # win probability by agent
+    top: list[tuple[int, float, int]]  # id, prior, visits; most visits first
+
+
+@dataclass(frozen=True, slots=True)
 class SearchCounters:
     """The work of a search since it was created."""
 
@@ -57,7 +65,7 @@ class SearchCounters:
     ended: int  # simulations that reached the end of a game
     forced: int  # positions sent to the evaluator with fewer than two legal decisions: a bug if not 0
     batches: int  # batches sent to the evaluator
-    batch_slots: int  # slots passed to `collect`, summed over these batches
+    batch_slots: int  # slots passed to `collect_positions`, summed over these batches
 
 
 class BatchedSearch(ABC):
@@ -76,9 +84,7 @@ class BatchedSearch(ABC):
         self._leaves = np.zeros(batch_max, np.int64)
         self._offsets = np.zeros(batch_max + 1, np.int64)
         self._ids: Uint16Array = np.zeros(batch_max * board.actions.size, np.uint16)
-        self._pending_slots = np.zeros(
-            0, np.int64
-        )  # slots whose leaves the last `collect` returned, until they are evaluated
+        self._pending_slots = np.zeros(0, np.int64)  # of the leaves collected last, until they are evaluated
         self._pending_nodes = np.zeros(0, np.int64)  # those leaves within their slots: rows change when the trees grow
         self._pending_legal = RaggedIds(self._ids[:0], self._offsets[:1])
         self._restrictions: dict[int, tuple[Mapping[int, float], int]] = {}  # by slot: root logits and evaluator number
@@ -86,7 +92,7 @@ class BatchedSearch(ABC):
         self._slot = np.zeros((slots, slot_columns), np.int32)
         self._slot[:, tree.BUDGET] = NOT_STARTED  # until a search has begun in the slot
         self._trees: dict[str, npt.NDArray[Any]] = {}  # [slots, ...]
-        self._nodes = 0  # that a slot has room for
+        self._nodes = 0  # capacity of a slot
         self._states: Int16Array = np.zeros((0, state_length(board, players)), np.int16)  # [slots * nodes, words]
 
     # ---- running searches ----
@@ -105,7 +111,7 @@ class BatchedSearch(ABC):
 
         Every state must have at least two legal decisions: play forced ones first. `seeds` [k] are 1 .. 2^31 - 2.
         `noise` adds Gumbel noise at the root. `judges` numbers the evaluator of each slot: the cache keeps evaluations
-        with different numbers apart. Invalid arguments raise RulesError and start nothing.
+        with different numbers apart. Invalid arguments raise a RulesError and start nothing.
         """
         self._reset_slots(slots, states, budgets, seeds, self._check_begin_args(slots, states, budgets, seeds))
         self._slot[slots, tree.BUDGET] = budgets
@@ -134,9 +140,9 @@ class BatchedSearch(ABC):
         return Positions(self.board, self.players, self._states, leaves, legal)
 
     def feed_evaluation(self, evaluation: Evaluation) -> None:
-        """Take the evaluation of the positions that the last `collect` returned.
+        """Accept the evaluation of the positions that the last `collect_positions` returned.
 
-        RulesError when its shapes do not fit these positions or a number is not finite.
+        InvalidArgumentError when its shapes do not fit these positions or a number is not finite.
         """
         pending, legal = self._pending_slots, self._pending_legal
         expected = (len(legal.ids),), (len(pending), self.players)
@@ -182,7 +188,7 @@ class BatchedSearch(ABC):
 
     @abstractmethod
     def stop(self, slots: IntArray) -> None:
-        """End searches with the simulations that they have made; call it after `feed`, when none waits."""
+        """End searches with the simulations that they have made; call it after `feed_evaluation`, when none waits."""
 
     @abstractmethod
     def finished(self, slots: IntArray) -> IntArray:
@@ -190,7 +196,7 @@ class BatchedSearch(ABC):
 
     @abstractmethod
     def roots(self, slots: IntArray) -> RootResults:
-        """Results of the searches in `slots`; RulesError when one is not finished."""
+        """Results of the searches in `slots`; PreconditionError when one is not finished."""
 
     @abstractmethod
     def prior(self, slot: int) -> Float32Array:
@@ -204,7 +210,7 @@ class BatchedSearch(ABC):
     def _reset_slots(
         self, slots: IntArray, states: Int16Array, budgets: IntArray, seeds: IntArray, decisions: int
     ) -> None:
-        """Make room for searches whose roots have up to so many decisions, and reset their slots."""
+        """Grow the trees for searches whose roots have up to so many decisions, and reset their slots."""
 
     @abstractmethod
     def _collect_leaves(self, slots: IntArray) -> int:
@@ -212,7 +218,7 @@ class BatchedSearch(ABC):
 
     @abstractmethod
     def _feed_leaves(self, logits: Float32Array, values: Float32Array) -> None:
-        """Take the checked evaluations of the leaves that were collected last."""
+        """Accept the checked evaluations of the leaves that were collected last."""
 
     # ---- arguments ----
 
@@ -268,7 +274,7 @@ class BatchedSearch(ABC):
 
 
 def allocate_cache(entries: int, logits: int) -> EvaluationCache:
-    """An empty cache for so many evaluations, with room for so many logits in all."""
+    """An empty cache for so many evaluations, with capacity for so many logits in all."""
     arrays = (
         np.zeros(entries, np.int64),
         np.zeros((entries, 2), np.int64),
@@ -279,21 +285,11 @@ def allocate_cache(entries: int, logits: int) -> EvaluationCache:
     return EvaluationCache(*(jit.as_kernel_arg(array) for array in arrays))
 
 
-@dataclass(frozen=True, slots=True)
-class RootSummary:
-    """The values of a root and the decisions with the most visits."""
-
-    values: list[float]  # win probability by agent
-    top: list[tuple[int, float, int]]  # id, prior, visits; most visits first
-
-
 def summarize_root(search: BatchedSearch, roots: RootResults, i: int, slot: int) -> RootSummary:
     """What the search in `slot` found, whose results are number `i` of `roots`."""
     first, last = roots.legal.offsets[i : i + 2]
     visits, prior = roots.visits[first:last], search.prior(slot)
     order = np.lexsort((-prior, -visits))[:SUMMARY_DECISIONS]
     ids = roots.legal.ids[first:last]
-    return RootSummary(
-        [round(float(value), 4) for value in roots.values[i]],
-        [(int(ids[it]), round(float(prior[it]), 4), int(visits[it])) for it in order],
-    )
+    top = [(int(ids[it]), round(float(prior[it]), 4), int(visits[it])) for it in order]
+    return RootSummary([round(float(value), 4) for value in roots.values[i]], top)

@@ -10,7 +10,7 @@ from ringrift_core.search.settings import AnySettings, PuctSettings
 def create_search(
     board: Board, players: int, slots: int, settings: AnySettings, *, parallel_leaves: bool = False
 ) -> BatchedSearch:
-    """A search of up to `slots` games at once; `parallel_leaves` asks for larger batches, with equal results."""
+    """A search of up to `slots` games at once; `parallel_leaves` gives larger batches, with equal results."""
     if isinstance(settings, PuctSettings):
         return PuctSearch(board, players, slots, settings, parallel_leaves=parallel_leaves)
     return GumbelSearch(board, players, slots, settings, parallel_leaves=parallel_leaves)

@@ -49,7 +49,7 @@ class GumbelSearch(BatchedSearch):
             "priors": np.zeros(board.actions.size, np.float32),
             "scores": np.zeros(board.actions.size, np.float32),
         }
-        self._choices = self._decisions = 0  # that a slot has room for
+        self._choices = self._decisions = 0  # capacity of a slot
         self._grow_trees(1, 1)
 
     def restrict_root(self, slot: int, logits: Mapping[int, float]) -> None:
@@ -58,7 +58,7 @@ class GumbelSearch(BatchedSearch):
         self._slot[slot, tree.CONSIDERED] = min(len(logits), self.settings.considered)
 
     def stop(self, slots: IntArray) -> None:
-        """End searches with the simulations that they have made; call it after `feed`, when none waits."""
+        """End searches with the simulations that they have made; call it after `feed_evaluation`, when none waits."""
         self._slot[slots, tree.BUDGET] = self._slot[slots, tree.DONE]
 
     def finished(self, slots: IntArray) -> IntArray:
@@ -69,7 +69,7 @@ class GumbelSearch(BatchedSearch):
         return ready
 
     def roots(self, slots: IntArray) -> RootResults:
-        """Results of the searches in `slots`; RulesError when one is not finished."""
+        """Results of the searches in `slots`; PreconditionError when one is not finished."""
         self._require_finished(slots)
         k = len(slots)
         offsets = np.zeros(k + 1, np.int64)
@@ -83,16 +83,8 @@ class GumbelSearch(BatchedSearch):
         arrays = (slots, offsets, target, visits, values, surprise, best, drawn)
         tree_search.read_roots(self._tree, *(jit.as_kernel_arg(array) for array in arrays))
         values = values[:, : self.players].copy()
-        return RootResults(
-            RaggedIds(ids, offsets),
-            target,
-            values,
-            surprise,
-            best,
-            drawn,
-            self._count_distinct_positions(slots),
-            visits,
-        )
+        distinct = self._count_distinct_positions(slots)
+        return RootResults(RaggedIds(ids, offsets), target, values, surprise, best, drawn, distinct, visits)
 
     def prior(self, slot: int) -> Float32Array:
         """The evaluator's policy at the root of a slot, over its legal ids in ascending order."""
@@ -122,18 +114,11 @@ class GumbelSearch(BatchedSearch):
         return int(tree_search.collect(self._g, self._tree, *(jit.as_kernel_arg(array) for array in arrays)))
 
     def _feed_leaves(self, logits: Float32Array, values: Float32Array) -> None:
-        arrays = (
-            self._pending_slots,
-            self._pending_nodes,
-            self._pending_legal.offsets,
-            self._pending_legal.ids,
-            logits,
-            values,
-        )
+        legal = self._pending_legal
+        arrays = (self._pending_slots, self._pending_nodes, legal.offsets, legal.ids, logits, values)
         tree_search.feed(self._tree, *(jit.as_kernel_arg(array) for array in arrays))
 
     def _count_distinct_positions(self, slots: IntArray) -> IntArray:
-        """Number of distinct positions in the tree of each slot."""
         counts = self._slot[slots, tree.NODES]
         keys = self._trees["keys"][slots, : counts.max(initial=1)]
         keys = np.where(np.arange(keys.shape[1]) < counts[:, None], keys, keys[:, :1])
@@ -144,7 +129,7 @@ class GumbelSearch(BatchedSearch):
     # ---- arrays ----
 
     def _grow_trees(self, nodes: int, decisions: int) -> None:
-        """Make room for `nodes` nodes and a root with `decisions` decisions in each slot."""
+        """Grow each slot to hold `nodes` nodes and a root with `decisions` decisions."""
         if nodes <= self._nodes and decisions <= self._decisions:
             return
         nodes = max(nodes, self._nodes)

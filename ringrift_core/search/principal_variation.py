@@ -1,4 +1,4 @@
-"""Reads from a search tree what each decision of the root leads to: its chances and the expected line of play."""
+"""Reads from a search tree what each decision of the root leads to: its values and its principal variation."""
 
 from typing import NamedTuple
 
@@ -13,7 +13,7 @@ class RootBranch(NamedTuple):
     """A visited decision of the root."""
 
     visits: int
-    values: list[float]  # mean chance to win, by agent
+    values: list[float]  # mean win probability, by agent
     line: list[int]  # this decision and the most visited ones after it, without forced decisions
 
 

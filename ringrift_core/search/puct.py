@@ -35,7 +35,7 @@ CACHED_NODES_MIN, CACHED_NODES_MAX = 1 << 10, 1 << 16
 
 
 class PuctSearch(BatchedSearch):
-    """PUCT search with proofs; batched.py shows the calls. It may stop early, or run on to answer a threat."""
+    """PUCT search with proofs; batched.py shows the calls. It may stop early, or run on to respond to a threat."""
 
     def __init__(
         self, board: Board, players: int, slots: int, settings: PuctSettings, *, parallel_leaves: bool = False
@@ -50,7 +50,7 @@ class PuctSearch(BatchedSearch):
         self._grow_graphs(0)
 
     def stop(self, slots: IntArray) -> None:
-        """End searches with the simulations that they have made; call it after `feed`, when none waits."""
+        """End searches with the simulations that they have made; call it after `feed_evaluation`, when none waits."""
         self._slot[slots, gr.DESCENTS_LEFT] = 0
         self._slot[slots, gr.IS_FINISHED] = self._slot[slots, tree.NODES] > 0
 
@@ -60,7 +60,7 @@ class PuctSearch(BatchedSearch):
         return ready
 
     def roots(self, slots: IntArray) -> RootResults:
-        """Results of the searches in `slots`; RulesError when one is not finished."""
+        """Results of the searches in `slots`; PreconditionError when one is not finished."""
         self._require_finished(slots)
         k = len(slots)
         offsets = np.zeros(k + 1, np.int64)
@@ -124,7 +124,7 @@ class PuctSearch(BatchedSearch):
         return nodes, nodes * CHOICES_PER_CELL * self.board.cell_count, DESCENTS_PER_SIMULATION * budgets
 
     def _grow_graphs(self, budget: int) -> None:
-        """Make room in each slot for a search with this budget."""
+        """Grow each slot to hold a search with this budget."""
         nodes, choices, edges = map(int, self._size_limits(np.array(budget)))
         nodes += PREFETCH_MAX
         if nodes <= self._nodes:
@@ -144,10 +144,8 @@ class PuctSearch(BatchedSearch):
             }
         )
         self._nodes, self._states = nodes, self._trees["states"].reshape(-1, words)
-        self._graphs = gr.Graphs(
-            _kernel_arrays_by_slot(self._slot),
-            **{name: _kernel_arrays_by_slot(rows) for name, rows in self._trees.items()},
-        )
+        arrays = {name: _kernel_arrays_by_slot(rows) for name, rows in self._trees.items()}
+        self._graphs = gr.Graphs(_kernel_arrays_by_slot(self._slot), **arrays)
         self._grow_caches(min(max(self.slots * budget, CACHED_NODES_MIN), CACHED_NODES_MAX))
 
     def _grow_caches(self, nodes: int) -> None:

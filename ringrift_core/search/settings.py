@@ -1,4 +1,4 @@
-"""The settings of both search versions, for matches and selfplay. A released default never changes. No kernels.
+"""Settings of both search versions, for matches and selfplay; their type selects the version. Loads no kernels.
 
 Stored results name a version and rely on its defaults, so a released default changes only with a new version.
 """

@@ -1,7 +1,7 @@
-"""Decides whether, and by which decisions, the mover can win in this turn (docs/design/search.md).
+"""Decides whether, and by which decisions, the mover can win in this turn, and corrects a search that missed it.
 
 Such a win often needs one of 150 placements and then one of 15 moves. A short search finds it only if the net expects
-it, and the net learns to expect only what the search has found (docs/design/search.md).
+it, and the net learns to expect only what the search has found (docs/design/search.md#the-turn-solver).
 """
 
 from collections.abc import Iterable
@@ -27,7 +27,7 @@ EFFORT_MAX = 1 << 20
 DEPTH_MAX = 64  # decisions in a turn, in a search with the full rules
 WIN_DEPTH_MAX = 12  # decisions in a turn
 TRIES_MAX = 128  # positions after each decision; chain captures and orders of regions can have millions
-WIN_SURPRISE = 10.0  # nats; gives these rare rows the highest weight in training
+WIN_SURPRISE = 10.0  # nats; gives these rare samples the highest weight in training
 WIN_CELLS_MAX = 64  # of a board; a turn on a large one takes about a hundred times as long
 
 
@@ -68,39 +68,6 @@ def allocate_solver(board: Board, players: int, effort_max: int) -> SolverArrays
     return SolverArrays(*(jit.as_kernel_arg(array) for array in arrays))
 
 
-@cache
-def _build_bitboard_tables(board: Board) -> IntArray:
-    """The `tables` of kernels/bitboard.py."""
-    if board.cell_count > bitboard.CELLS:
-        return np.zeros(1, np.int64)
-    tables = [0] * bitboard.TABLE_WORDS
-    tables[bitboard.BOARD] = _to_bits(range(board.cell_count))
-    for cell in range(board.cell_count):
-        for axis, (x, y) in enumerate(board.axes):
-            for table, step in (bitboard.RAY_UP, (x, y)), (bitboard.RAY_DOWN, (-x, -y)):
-                number = cell * len(board.directions) + board.directions.index(step)
-                ray = board.ray_to[board.ray_start[number] : board.ray_start[number + 1]].tolist()
-                tables[table + cell * bitboard.DIRECTIONS + axis] = _to_bits(ray)
-                for i, other in enumerate(ray):
-                    tables[bitboard.BETWEEN + cell * bitboard.CELLS + other] = _to_bits(ray[:i])
-                    tables[bitboard.BEYOND + cell * bitboard.CELLS + other] = _to_bits(ray[i + 1 :])
-                    tables[bitboard.DISTANT + cell * bitboard.HEIGHTS + i + 1] |= _to_bits(ray[i:])
-    border = geometry.build_neighbour_table(
-        board.cells, board.index, geometry.SQUARE_DIRS if board.shape.border_grows else ()
-    )
-    for table, neighbours in (bitboard.SIDE_STEP, board.neighbours), (bitboard.BORDER_STEP, border):
-        for cell, others in enumerate(neighbours.tolist()):
-            cells = _to_bits(other for other in others if other < board.cell_count)
-            for byte in range(256):
-                if byte >> cell % 8 & 1:
-                    tables[table + cell // 8 * 256 + byte] |= cells
-    return np.array(tables, np.uint64).view(np.int64)
-
-
-def _to_bits(cells: Iterable[int]) -> int:
-    return sum(1 << cell for cell in cells)
-
-
 def can_find_wins(key: ConfigKey) -> bool:
     """Whether the board is small enough to look for such wins at every decision."""
     return Board.of(key.board_type).cell_count <= WIN_CELLS_MAX
@@ -137,3 +104,35 @@ def override_with_wins(roots: RootResults, batch: GameBatch, rows: IntArray) -> 
         values[i] = np.arange(1, values.shape[1] + 1) == batch.deciding_agents(rows[i : i + 1])
         surprise[i] = 0 if wins[own].all() else WIN_SURPRISE
     return replace(roots, target=target, values=values, surprise=surprise, best=best, drawn=drawn)
+
+
+@cache
+def _build_bitboard_tables(board: Board) -> IntArray:
+    """The `tables` of kernels/bitboard.py."""
+    if board.cell_count > bitboard.CELLS:
+        return np.zeros(1, np.int64)
+    tables = [0] * bitboard.TABLE_WORDS
+    tables[bitboard.BOARD] = _to_bits(range(board.cell_count))
+    for cell in range(board.cell_count):
+        for axis, (x, y) in enumerate(board.axes):
+            for table, step in (bitboard.RAY_UP, (x, y)), (bitboard.RAY_DOWN, (-x, -y)):
+                number = cell * len(board.directions) + board.directions.index(step)
+                ray = board.ray_to[board.ray_start[number] : board.ray_start[number + 1]].tolist()
+                tables[table + cell * bitboard.DIRECTIONS + axis] = _to_bits(ray)
+                for i, other in enumerate(ray):
+                    tables[bitboard.BETWEEN + cell * bitboard.CELLS + other] = _to_bits(ray[:i])
+                    tables[bitboard.BEYOND + cell * bitboard.CELLS + other] = _to_bits(ray[i + 1 :])
+                    tables[bitboard.DISTANT + cell * bitboard.HEIGHTS + i + 1] |= _to_bits(ray[i:])
+    border_steps = geometry.SQUARE_DIRS if board.shape.border_grows else ()
+    border = geometry.build_neighbour_table(board.cells, board.index, border_steps)
+    for table, neighbours in (bitboard.SIDE_STEP, board.neighbours), (bitboard.BORDER_STEP, border):
+        for cell, others in enumerate(neighbours.tolist()):
+            cells = _to_bits(other for other in others if other < board.cell_count)
+            for byte in range(256):
+                if byte >> cell % 8 & 1:
+                    tables[table + cell // 8 * 256 + byte] |= cells
+    return np.array(tables, np.uint64).view(np.int64)
+
+
+def _to_bits(cells: Iterable[int]) -> int:
+    return sum(1 << cell for cell in cells)

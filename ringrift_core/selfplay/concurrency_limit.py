@@ -36,7 +36,7 @@ class ConcurrentGameLimit:
         memory_bytes_max: int | None = None,
         used_bytes: Callable[[], int] = lambda: int(psutil.Process().memory_info().rss),
     ) -> None:
-        """`memory_bytes_max` is for the whole process, of which `used_bytes` tells what it uses now."""
+        """`memory_bytes_max` is for the whole process, whose current use `used_bytes` returns."""
         self.count = min(slots, GAMES_MIN) if on_gpu else slots
         self._slots = slots
         self._positions_per_game = positions_per_game

@@ -124,12 +124,12 @@ class SelfplayCounts:
     simulations: int = 0
     distinct: int = 0  # distinct positions in the trees, summed over decisions
     batch_positions: int = 0
-    batch_room: int = 0  # games in play at the start of the tick, summed over the batches
+    batch_capacity: int = 0  # games in play at the start of the tick, summed over the batches
 
     @property
     def batch_fill_ratio(self) -> float:
         """The mean share of the games in play that had a position in a batch; each model has its own batches."""
-        return self.batch_positions / self.batch_room if self.batch_room else 0.0
+        return self.batch_positions / self.batch_capacity if self.batch_capacity else 0.0
 
 
 class Selfplay:
@@ -151,7 +151,7 @@ class Selfplay:
     ) -> None:
         """`judges` is the table of players: the learner, then one opponent for each entry of `opponent_shares`.
 
-        `watch` keeps the games in slot 0, one after the other.
+        `watch` records the games in slot 0, one after the other.
         """
         if len(judges) != 1 + len(settings.opponent_shares):
             raise InvalidArgumentError(
@@ -169,13 +169,11 @@ class Selfplay:
         self._fresh = self._batch.copy([0])
         self._games: list[ActiveGame | None] = [None] * slots
         self._searching = np.full(slots, -1)  # by slot: index of the player whose search is running, -1 for none
-        self._first_evaluator = (
-            0  # number of the learner in the search's cache, which keeps judges apart by their numbers
-        )
+        self._first_evaluator = 0  # the learner's number in the search's cache, which keeps evaluators apart
         self.search = create_search(self._batch.board, key.players, slots, settings.search)
 
     def resume(self, games: Sequence[PlayedGame]) -> None:
-        """Go on with unfinished games, as many as there are slots; call it before `play`.
+        """Resume unfinished games, as many as there are slots; call it before `play`.
 
         RulesError if one of them cannot have been played; then none is continued.
         """
@@ -184,13 +182,13 @@ class Selfplay:
         for slot, game in enumerate(games):
             self._assign_slot(slot, ActiveGame.from_unfinished(game))
 
-    def change(self, judges: Sequence[Evaluator]) -> None:
+    def change(self, evaluators: Sequence[Evaluator]) -> None:
         """Continue all games with another table of players of the same length; call it between two ticks of `play`.
 
         Running searches start again, and evaluations by the previous players are no longer used.
         """
         self._first_evaluator += len(self._evaluators)
-        self._evaluators = judges
+        self._evaluators = evaluators
         self._searching[:] = -1
         for game in filter(None, self._games):
             game.takeover = len(game.choices)
@@ -216,13 +214,11 @@ class Selfplay:
                 else:
                     self._start_game(idle.pop(), number)
             playing = len(self._games) - len(idle)
-            waiting = np.flatnonzero(self._searching < 0).tolist()
-            over = self._advance_to_search(
-                np.array([slot for slot in waiting if self._games[slot] is not None], np.int64)
-            )
+            waiting = [slot for slot in np.flatnonzero(self._searching < 0).tolist() if self._games[slot] is not None]
+            over = self._advance_to_search(np.array(waiting, np.int64))
             done = self._finish_games(over)
             idle += over
-            self._step_searches(room=playing if supply else 0)
+            self._step_searches(in_play=playing if supply else 0)
             yield done
 
     # ---- one tick ----
@@ -257,7 +253,6 @@ class Selfplay:
         self._batch.apply(chosen, slots)
 
     def _start_searches(self, slots: IntArray) -> None:
-        """Start a search in each slot."""
         if not len(slots):
             return
         budgets, seeds, players = [], [], []
@@ -272,10 +267,10 @@ class Selfplay:
         evaluators = self._first_evaluator + self._searching[slots]
         self.search.begin(slots, self._batch.states[slots], np.array(budgets), np.array(seeds), judges=evaluators)
 
-    def _step_searches(self, *, room: int) -> None:
+    def _step_searches(self, *, in_play: int) -> None:
         """Run all searches up to their next evaluation, evaluate, and play the decisions of finished searches.
 
-        `room` is the number of games in play, for the counts; 0 counts no batch.
+        `in_play` is the number of games, for the counts; 0 counts no batch.
         """
         for player, evaluator in enumerate(self._evaluators):
             slots = np.flatnonzero(self._searching == player)
@@ -284,13 +279,12 @@ class Selfplay:
             positions = self.search.collect_positions(slots)
             if len(positions):
                 self.search.feed_evaluation(evaluator.evaluate(positions))
-            if room:
+            if in_play:
                 self.tally.batch_positions += len(positions)
-                self.tally.batch_room += room
+                self.tally.batch_capacity += in_play
             self._play_search_results(self.search.finished(slots), learner=player == LEARNER)
 
     def _play_search_results(self, slots: IntArray, *, learner: bool) -> None:
-        """Play the decisions of finished searches."""
         if not len(slots):
             return
         roots = self.search.roots(slots)
@@ -298,10 +292,8 @@ class Selfplay:
             roots = override_with_wins(roots, self._batch, slots)
         if self._watch is not None and slots[0] == 0:
             self._watch.record_search(summarize_root(self.search, roots, 0, 0))
-        chosen = np.array(
-            self._choose_and_record([self._game_in_slot(slot) for slot in slots.tolist()], roots, learner=learner)
-        )
-        self._batch.apply(chosen, slots)
+        games = [self._game_in_slot(slot) for slot in slots.tolist()]
+        self._batch.apply(np.array(self._choose_and_record(games, roots, learner=learner)), slots)
         self._searching[slots] = -1
         self.tally.decisions += len(slots)
         self.tally.simulations += int(roots.visits.sum())

@@ -1,8 +1,8 @@
-"""Says which shards are merged, and when: shared by shard_merge.py and the node, which loads no numerical code.
+"""Decides which shards are merged, and when: shared by shard_merge.py and the node, which loads no numerical code.
 
-A training run reads whole shards, of which it chooses some from its window (training/replay_window/shard_selector.py). Merged shards
-stay small, so that the chosen ones come from many parts of the window. Only shards that are large themselves, such as
-those from GPUs, make large ones, and only a day later: machines that play so fast have no window as long as that.
+A training run reads whole shards, chosen from its window (training/replay_window/shard_selector.py). Merged shards stay
+small, so that the chosen ones come from many parts of the window. Only shards that are large themselves, such as those
+from GPUs, make large ones, and only a day later: machines that play so fast have no window as long as that.
 """
 
 PARTS_MIN = 8  # fewer are not worth the copying
@@ -13,12 +13,12 @@ LARGE_AGE_S = 86_400.0  # of large shards that are merged, counted from the newe
 
 
 def merged_samples_max(samples: int) -> int:
-    """The maximum rows of a merged shard whose first part has this many."""
+    """The most samples of a merged shard whose first part has this many."""
     return LARGE_SAMPLES_MAX if samples > LARGE_SAMPLES else MERGED_SAMPLES_MAX
 
 
 def is_merge_due(samples: int, at: float, newest: float, before: float) -> bool:
-    """Whether a shard with this many rows, made `at` a time, may be merged with others that were made `before` a time.
+    """Whether a shard of this size, made at time `at`, may be merged with others that were made earlier than `before`.
 
     `newest` is when the newest shard of the folder was made. All times are in unix seconds.
     """

@@ -44,16 +44,8 @@ class GameEnding:
         for row, value, ranks in zip(rows, games.hashes(rows), games.ranks(rows), strict=True):
             if reasons[row] == "active":
                 raise InvariantError(f"game {row} of the batch is not over")
-            order = np.argsort(agents[row])
-            endings.append(
-                GameEnding(
-                    int(value),
-                    int(agents[row, winners[row] - 1]),
-                    tuple(ranks[order].tolist()),
-                    reasons[row],
-                    int(plies[row]),
-                )
-            )
+            winner, by_agent = int(agents[row, winners[row] - 1]), tuple(ranks[np.argsort(agents[row])].tolist())
+            endings.append(GameEnding(int(value), winner, by_agent, reasons[row], int(plies[row])))
         return endings
 
 
@@ -61,15 +53,15 @@ class GameEnding:
 class PlayedGame:
     """One finished game, from the start position of its configuration; forced decisions are left out.
 
-    A choice is a state with at least two legal decisions, reached by `advance()`; a full row is a choice with the flag
+    A choice is a state with at least two legal decisions, reached by `advance()`; a sample is a choice with the flag
     FULL, in the order of the choices.
     """
 
     choices: Uint16Array  # [choices] ids of the decisions that were played
     flags: Uint8Array  # [choices]
-    targets: Sequence[Float32Array]  # [full rows] policy target of each, over its legal ids in ascending order
-    root_values: Float32Array  # [full rows, players] win probability by agent, agent 1 first
-    surprise: Float32Array  # [full rows] KL divergence of the target from the prior, nats
+    targets: Sequence[Float32Array]  # [samples] policy target of each, over its legal ids in ascending order
+    root_values: Float32Array  # [samples, players] win probability by agent, agent 1 first
+    surprise: Float32Array  # [samples] KL divergence of the target from the prior, nats
     players: tuple[int, ...]  # by agent: index into the manifest's table of players
     seed: int  # of this game, 0 .. 2^64 - 1
     number: int  # of this game in its run, from 0
@@ -86,27 +78,23 @@ class PlayedGame:
 def check_game(game: PlayedGame, key: ConfigKey, table_size: int) -> None:
     """InvariantError when the parts of a game do not fit together. It is not replayed here."""
     samples = int(game.has_policy_target.sum())
-    sizes = all(
-        (
-            game.choices.dtype == np.uint16 and game.choices.ndim == 1 and 0 < len(game.choices) <= CHOICES_MAX,
-            game.flags.dtype == np.uint8 and game.flags.shape == game.choices.shape,
-            len(game.targets) == samples and game.surprise.shape == (samples,),
-            game.root_values.shape == (samples, key.players),
-            len(game.players) == len(game.ending.ranks) == key.players,
-        )
+    sizes = (
+        game.choices.dtype == np.uint16 and game.choices.ndim == 1 and 0 < len(game.choices) <= CHOICES_MAX,
+        game.flags.dtype == np.uint8 and game.flags.shape == game.choices.shape,
+        len(game.targets) == samples and game.surprise.shape == (samples,),
+        game.root_values.shape == (samples, key.players),
+        len(game.players) == len(game.ending.ranks) == key.players,
     )
-    if not sizes:
+    if not all(sizes):
         raise InvariantError(f"game {game.number}: choices, flags, targets, values and players do not fit together")
-    numbers = all(
-        (
-            not (game.flags & ~np.uint8(FLAGS)).any(),
-            all(0 <= player < table_size for player in game.players),
-            0 <= game.seed < 1 << 64 and 0 <= game.number < 1 << 63,
-            game.ending.reason in END_REASONS[1:] and 1 <= game.ending.winner <= key.players,
-            all(1 <= rank <= key.players for rank in game.ending.ranks) and 0 < game.ending.plies < 1 << 15,
-        )
+    numbers = (
+        not (game.flags & ~np.uint8(FLAGS)).any(),
+        all(0 <= player < table_size for player in game.players),
+        0 <= game.seed < 1 << 64 and 0 <= game.number < 1 << 63,
+        game.ending.reason in END_REASONS[1:] and 1 <= game.ending.winner <= key.players,
+        all(1 <= rank <= key.players for rank in game.ending.ranks) and 0 < game.ending.plies < 1 << 15,
     )
-    if not numbers:
+    if not all(numbers):
         raise InvariantError(f"game {game.number}: a flag, player, seed, number or ending is out of its range")
     _check_search_results(game)
 

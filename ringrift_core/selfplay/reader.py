@@ -1,7 +1,6 @@
 """`python -m ringrift_core.selfplay.reader` reads shards for a node, which loads no numerical code.
 
-Each line on standard input is a `ShardReadRequest`, each line of output its `ShardReadResponse`. The process exits when its standard input
-closes.
+Each input line is a `ShardReadRequest`, each output line its `ShardReadResponse`. It exits when its input closes.
 """
 
 import os
@@ -32,7 +31,7 @@ EVALUATIONS_MAX = 10_000  # for one decision: more than any search takes
 
 
 def handle_request(request: ShardReadRequest) -> ShardReadResponse:
-    """Read the files that a question names."""
+    """Read the files that a request names."""
     response = ShardReadResponse()
     if request.replay:
         verdict = check_shard(request.shard)
@@ -50,12 +49,10 @@ def handle_request(request: ShardReadRequest) -> ShardReadResponse:
             is_auditable = request.player and not verdict.manifest.lacks_takeovers
             auditable = int(count_auditable(read_shard(request.shard)).sum()) if is_auditable else 0
         except StorageError as error:
-            return ShardReadResponse(
-                problem=str(error), is_false=not is_read_error(error), is_unreadable=is_read_error(error)
-            )
-        response = response.model_copy(
-            update={"compared": compared, "auditable": auditable, "searched_s": monotonic() - began}
-        )
+            is_unreadable = is_read_error(error)
+            return ShardReadResponse(problem=str(error), is_false=not is_unreadable, is_unreadable=is_unreadable)
+        audit = {"compared": compared, "auditable": auditable, "searched_s": monotonic() - began}
+        response = response.model_copy(update=audit)
     try:
         found = find_merged_parts(request.shard, request.parts) if request.parts else []
     except StorageError as error:
@@ -104,11 +101,11 @@ def _try_load_evaluator(player: str, key: ConfigKey) -> NamedEvaluator | None:
 
 
 def main() -> None:
-    """Answer requests until the input ends."""
+    """Handle requests until the input ends."""
     os.nice(NICE)
     numba.set_num_threads(1)
     responses = os.fdopen(os.dup(1), "w")
-    os.dup2(2, 1)  # so that nothing else gets between the answers
+    os.dup2(2, 1)  # so that nothing else gets between the responses
     for line in sys.stdin:
         request = ShardReadRequest.model_validate_json(line)
         if request.replay:

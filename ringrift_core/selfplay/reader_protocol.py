@@ -1,4 +1,4 @@
-"""What a node asks the process that reads shards (reader.py), and its answers."""
+"""A node's requests to the process that reads shards (reader.py), and the responses."""
 
 from pathlib import Path
 

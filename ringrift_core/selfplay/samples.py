@@ -1,4 +1,4 @@
-"""Makes training rows from a shard: a net's inputs and targets at each choice that has a policy target."""
+"""Makes training samples from a shard: a net's inputs and targets at each choice that has a policy target."""
 
 from dataclasses import dataclass
 
@@ -19,16 +19,16 @@ Int8Array = npt.NDArray[np.int8]
 
 @dataclass(frozen=True, slots=True)
 class Samples:
-    """B rows as arrays. Seats are relative to the player to move: relative seat r moves r seats after that player.
+    """B samples as arrays. Seats are relative to the player to move: relative seat r moves r seats after that player.
 
     Results belong to agents, which may swap seats: entry r is the result of the agent that sits on relative seat r in
-    this row, wherever it sits at the end of the game.
+    this sample, wherever it sits at the end of the game.
     """
 
     cells: Int8Array  # [B, len(GameBatch.CELL_FIELDS), cells] as from GameBatch.observe
     globals: Int16Array  # [B, len(GameBatch.GLOBAL_FIELDS)]
     legal: RaggedIds  # B lists of ids, ascending
-    policy: Float32Array  # [len(legal.ids)] targets over the legal ids, each row sums to one
+    policy: Float32Array  # [len(legal.ids)] targets over the legal ids, each sample sums to one
     win: Float32Array  # [B, players] one-hot winner
     root_value: Float32Array  # [B, players] win probability found by the search
     agents: IntArray  # [B, players] agent, from 0, on each relative seat
@@ -44,7 +44,7 @@ class Samples:
 
 
 def build_samples(replayer: ShardReplayer, first: int, last: int) -> Samples:
-    """The rows of the games first .. last - 1; StorageError when a game does not replay."""
+    """The samples of the games first .. last - 1; StorageError when a game does not replay."""
     columns, replayed = replayer.columns, replayer.replay(first, last)
     samples = slice(replayer.sample_offsets[first], replayer.sample_offsets[last])
     game_of, choice_of = _game_and_choice_indices(replayer, first, last)
@@ -72,7 +72,7 @@ def build_samples(replayer: ShardReplayer, first: int, last: int) -> Samples:
 
 
 def _game_and_choice_indices(replayer: ShardReplayer, first: int, last: int) -> tuple[IntArray, IntArray]:
-    """For each row the number of its game, counted from `first`, and of its choice within the game."""
+    """For each sample the number of its game, counted from `first`, and of its choice within the game."""
     offsets = replayer.choice_offsets
     flags = replayer.columns.flags[offsets[first] : offsets[last]]
     choices = np.flatnonzero(flags & FULL) + offsets[first]
@@ -112,7 +112,7 @@ def _ownership_targets(
     owners = finals[:, at.CODE : at.CODE + replayer.board.cell_count].astype(np.int64) - at.COLLAPSED
     owners[owners < 0] = 0
     final_agents = _per_seat(finals, at.AGENT, seats) - 1
-    relative = np.argsort(agents, axis=1)  # relative seat of each agent at the row
+    relative = np.argsort(agents, axis=1)  # relative seat of each agent at the sample
     seen = np.zeros((len(agents), seats + 1), np.int8)  # by final seat, 0 = nobody
     seen[:, 1:] = np.take_along_axis(relative, final_agents[game_of], axis=1) + 1
     ownership: Int8Array = np.take_along_axis(seen, owners[game_of], axis=1)

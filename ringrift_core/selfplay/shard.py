@@ -1,6 +1,6 @@
 """Reads and writes shards: replayable games in a `.npz` file with a JSON manifest (docs/formats/shard.md).
 
-    rows = read_shard("data/0123456789abcdef.npz").samples()
+    samples = read_shard("data/0123456789abcdef.npz").samples()
 
 A shard is named by the digest of its content. The `.npz` is written first and the manifest last, so a shard with a
 manifest is complete; files that a killed writer leaves have none and are ignored.
@@ -46,11 +46,11 @@ class Shard:
         return ShardReplayer(self.manifest.header.config_key, self.columns, swap=self.manifest.header.swap)
 
     def samples(self, first: int = 0, last: int | None = None) -> Samples:
-        """The training rows of the games first .. last - 1 (None: all); ShardError when one does not replay."""
+        """The training samples of the games first .. last - 1 (None: all); ShardError when one does not replay."""
         return self._build_samples(self.replayer(), first, len(self) if last is None else last)
 
     def sample_batches(self, games: int) -> Iterator[Samples]:
-        """Yield the training rows of all games, `games` games at a time; ShardError when one does not replay."""
+        """Yield the training samples of all games, `games` games at a time; ShardError when one does not replay."""
         if games < 1:
             raise InvariantError("a batch of samples needs at least one game")
         replayer = self.replayer()
@@ -95,9 +95,8 @@ def write_columns(
 ) -> Path:
     """Write columns without checking them: first the arrays, then the manifest. `parts`: of a merged shard."""
     content = columns.to_npz()
-    manifest = shard_manifest.ShardManifest(
-        BlobRef.from_bytes(content), header, RULES_DIGEST, columns.count_totals(), parts, takeovers
-    )
+    blob = BlobRef.from_bytes(content)
+    manifest = shard_manifest.ShardManifest(blob, header, RULES_DIGEST, columns.count_totals(), parts, takeovers)
     manifest_json = manifest.to_json()
     make_folder(folder)
     path = folder / f"{manifest.stem}{shard_manifest.ARRAYS_SUFFIX}"

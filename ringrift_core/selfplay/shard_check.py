@@ -66,8 +66,7 @@ def _check_games(arrays: Path, shard: Shard) -> None:
         shard.replayer().check_all_games()
     except StorageError as error:
         raise ShardError(ShardFault.REPLAY, f"{arrays}: {error}") from error
-    if shard.columns.count_totals() != manifest.counts:
-        found = shard.columns.count_totals()
+    if (found := shard.columns.count_totals()) != manifest.counts:
         raise ShardError(
             ShardFault.COUNTS,
             f"{arrays}: inconsistent shard: the manifest records {manifest.counts}, but the shard has {found}",
@@ -112,10 +111,7 @@ def quarantine_shard(path: Path, reason: str) -> Path:
         count += 1
         target = folder / f"{arrays.stem}-{count}{ARRAYS_SUFFIX}"
     try:
-        for ending in (
-            MANIFEST_SUFFIX,
-            ARRAYS_SUFFIX,
-        ):  # manifest first: without it the arrays no longer count as a shard
+        for ending in (MANIFEST_SUFFIX, ARRAYS_SUFFIX):  # manifest first: without it the arrays are no longer a shard
             if arrays.with_suffix(ending).exists():
                 arrays.with_suffix(ending).rename(target.with_suffix(ending))
     except OSError as error:

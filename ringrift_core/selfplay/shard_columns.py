@@ -1,4 +1,4 @@
-"""The arrays of a shard and their `.npz` form (docs/formats/shard.md).
+"""The arrays of a shard and their `.npz` encoding (docs/formats/shard.md).
 
 Equal columns give equal bytes. Files may come from other nodes and are not trusted: each array is unpacked only up to
 the size that the manifest's counts give, and arrays that do not fit together are a StorageError.
@@ -34,7 +34,7 @@ Float16Array = npt.NDArray[np.float16]
 UNPACKED_BYTES_MAX = 1 << 30  # of all arrays together; 2,000 games on the largest board need a quarter of it
 DEFLATE_LEVEL = 6
 FIRST_DATE = (1980, 1, 1, 0, 0, 0)  # the earliest date of a zip file; always the same, for equal bytes
-SCALE = 255  # quantised value of the largest entry in a policy row
+SCALE = 255  # quantised value of the largest entry in a policy target
 SQUARES = np.arange(SCALE + 1, dtype=np.int64) ** 2
 ZIP_ERRORS = (  # what the standard library raises on damaged zip files
     *(zipfile.BadZipFile, zlib.error, OSError, EOFError, NotImplementedError, RuntimeError),
@@ -46,7 +46,7 @@ ZIP_ERRORS = (  # what the standard library raises on damaged zip files
 class ShardColumns:
     """A shard's games as arrays, with lists of different lengths end to end.
 
-    G games, C choices, F full rows (choices with a policy target), P entries of policy targets.
+    G games, C choices, F samples (choices with a policy target), P entries of policy targets.
     """
 
     counts: npt.NDArray[np.uint32]  # [G] choices of each game
@@ -74,7 +74,7 @@ class ShardColumns:
             counts=np.array([len(game.choices) for game in games], np.uint32),
             choices=np.concatenate([game.choices for game in games]),
             flags=np.concatenate([game.flags for game in games]),
-            policy_counts=np.array([len(row) for row in samples], np.uint16),
+            policy_counts=np.array([len(target) for target in samples], np.uint16),
             policy=np.concatenate([np.zeros(0, np.uint8), *map(quantize_policy, samples)]),
             root_values=np.concatenate([game.root_values for game in games]).clip(0, 1).astype(np.float16),
             surprise=np.concatenate([game.surprise for game in games]).clip(0).astype(np.float16),
@@ -91,12 +91,8 @@ class ShardColumns:
     @staticmethod
     def concatenate(parts: "Sequence[ShardColumns]") -> "ShardColumns":
         """The games of several shards, one after the other; all must have the same table of players."""
-        return ShardColumns(
-            **{
-                column.name: np.concatenate([getattr(it, column.name) for it in parts])
-                for column in fields(ShardColumns)
-            }
-        )
+        names = [column.name for column in fields(ShardColumns)]
+        return ShardColumns(**{name: np.concatenate([getattr(part, name) for part in parts]) for name in names})
 
     def slice_games(self, first: int, last: int) -> "ShardColumns":
         """The games first .. last - 1."""
@@ -119,7 +115,7 @@ class ShardColumns:
         )
 
     def to_npz(self, level: int = DEFLATE_LEVEL) -> bytes:
-        """The `.npz` form, the same bytes for the same content; InvariantError when it is too large for one shard.
+        """The `.npz` encoding, the same bytes for the same content; InvariantError when it is too large for one shard.
 
         A lower compression `level` takes less time.
         """
@@ -138,7 +134,7 @@ class ShardColumns:
 
     @staticmethod
     def from_npz(content: bytes, manifest: ShardManifest) -> "ShardColumns":
-        """Read the `.npz` form of a shard with this manifest; StorageError says what does not fit."""
+        """Read the `.npz` encoding of a shard with this manifest; StorageError says what does not fit."""
         try:
             with zipfile.ZipFile(io.BytesIO(content)) as archive:
                 columns = _NpzReader(archive, manifest).read_columns()
@@ -155,7 +151,7 @@ def quantize_policy(target: Float32Array) -> Uint8Array:
 
 
 def dequantize_policy(policy: Uint8Array, offsets: IntArray) -> Float32Array:
-    """Undo `quantize_policy` for many rows at once; each target sums to one. No row may be empty or all zero."""
+    """Undo `quantize_policy` for many targets at once; each sums to one. None may be empty or all zero."""
     if len(offsets) == 1:
         return np.zeros(0, np.float32)
     squares = SQUARES[policy]
@@ -233,54 +229,32 @@ def _validate_columns(columns: ShardColumns, manifest: ShardManifest) -> None:
     """StorageError unless the arrays fit together, so that no kernel reads beyond their ends."""
     seats = manifest.header.config_key.players
     full = (columns.flags & FULL) != 0
-    for name, sound in (
+    counts, values, surprise = columns.counts, columns.root_values, columns.surprise
+    winners, ranks, reasons = columns.winners, columns.ranks, columns.reasons
+    for problem, sound in (
+        ("there are no games, or a game has no choices recorded", len(counts) > 0 and counts.min() > 0),
+        ("a game is too long (too many choices recorded)", not len(counts) or counts.max() <= CHOICES_MAX),
         (
-            "invalid shard: there are no games, or a game has no choices recorded",
-            len(columns.counts) > 0 and columns.counts.min() > 0,
+            "the game lengths do not add up to the number of recorded choices",
+            counts.sum(dtype=np.int64) == len(columns.choices),
         ),
+        ("a recorded choice has an unknown flag", not (columns.flags & ~np.uint8(FLAGS)).any()),
         (
-            "invalid shard: a game is too long (too many choices recorded)",
-            not len(columns.counts) or columns.counts.max() <= CHOICES_MAX,
-        ),
-        (
-            "invalid shard: the game lengths do not add up to the number of recorded choices",
-            columns.counts.sum(dtype=np.int64) == len(columns.choices),
-        ),
-        ("invalid shard: a recorded choice has an unknown flag", not (columns.flags & ~np.uint8(FLAGS)).any()),
-        (
-            "invalid shard: the number of choices flagged as fully searched differs from the number of policy targets",
+            "the number of choices flagged as fully searched differs from the number of policy targets",
             full.sum() == len(columns.policy_counts),
         ),
-        ("invalid shard: a policy target has fewer than two entries", (columns.policy_counts >= 2).all()),
-        (
-            "invalid shard: an entry of root_values is not a probability",
-            ((columns.root_values >= 0) & (columns.root_values <= 1)).all(),
-        ),
-        (
-            "invalid shard: a surprise value is negative or not finite",
-            (np.isfinite(columns.surprise) & (columns.surprise >= 0)).all(),
-        ),
-        (
-            "invalid shard: a game has a player that is not in the manifest",
-            (columns.players < len(manifest.header.players)).all(),
-        ),
-        ("invalid shard: a game number is negative", (columns.numbers >= 0).all()),
-        (
-            "invalid shard: a game's winner is not one of its players",
-            ((columns.winners >= 1) & (columns.winners <= seats)).all(),
-        ),
-        (
-            "invalid shard: a rank is not between 1 and the number of players",
-            ((columns.ranks >= 1) & (columns.ranks <= seats)).all(),
-        ),
-        (
-            "invalid shard: a game ended for an unknown reason",
-            ((columns.reasons >= 1) & (columns.reasons < len(END_REASONS))).all(),
-        ),
-        ("invalid shard: the largest entry of each policy target must be 255", _has_full_scale_peaks(columns)),
+        ("a policy target has fewer than two entries", (columns.policy_counts >= 2).all()),
+        ("an entry of root_values is not a probability", ((values >= 0) & (values <= 1)).all()),
+        ("a surprise value is negative or not finite", (np.isfinite(surprise) & (surprise >= 0)).all()),
+        ("a game has a player that is not in the manifest", (columns.players < len(manifest.header.players)).all()),
+        ("a game number is negative", (columns.numbers >= 0).all()),
+        ("a game's winner is not one of its players", ((winners >= 1) & (winners <= seats)).all()),
+        ("a rank is not between 1 and the number of players", ((ranks >= 1) & (ranks <= seats)).all()),
+        ("a game ended for an unknown reason", ((reasons >= 1) & (reasons < len(END_REASONS))).all()),
+        ("the largest entry of each policy target must be 255", _has_full_scale_peaks(columns)),
     ):
         if not sound:
-            raise StorageError(name)
+            raise StorageError(f"invalid shard: {problem}")
 
 
 def _has_full_scale_peaks(columns: ShardColumns) -> bool:

@@ -1,8 +1,8 @@
-"""Counts all rows that were ever made, including those in deleted shards: an index of shards in one SQLite file.
+"""Counts all samples that were ever made, including those in deleted shards: an index of shards in one SQLite file.
 
     index = ShardIndex(Path("data/shards.sqlite"))
     found = index.scan(Path("data/shards"))
-    index.totals(key).rows
+    index.totals(key).samples
 
 A scan lists the folder and reads only manifests that are new, so it can run every few seconds. A shard that is gone
 from its folder still counts, unless it is in the folder's quarantine. A shard in several folders counts once. When the
@@ -62,7 +62,7 @@ class ShardTotals:
 
     games: int = 0
     samples: int = 0
-    evaluations: int = 0  # positions that nets evaluated in selfplay; those of rules of thumb are not counted
+    evaluations: int = 0  # positions that nets evaluated in selfplay; those of the heuristic are not counted
     newest_at: datetime | None = None  # of any shard, deleted ones included
     shards: int = 0
     shards_kept: int = 0  # of these, still in a folder
@@ -126,10 +126,9 @@ class ShardIndex:
         place = self._relative_path(folder)
         with self._database.read_transaction() as connection:
             known = _load_indexed(connection, place)
-        there = (
-            set(_list_shard_stems(folder)) if names is None else names
-        )  # after `known`, so a concurrent scan loses nothing
-        change = _diff_folder(folder, there, known, most)
+        # after `known`, so that a concurrent scan loses nothing
+        present = set(_list_shard_stems(folder)) if names is None else names
+        change = _diff_folder(folder, present, known, most)
         if not (change.found or change.gone or change.refused != known.refused) and self._database.path.exists():
             with self._database.read_transaction() as connection:
                 totals = _query_totals(connection)
@@ -137,10 +136,8 @@ class ShardIndex:
             with self._database.write_transaction() as connection:
                 _write_diff(connection, place, change)
                 totals = _query_totals(connection)
-        refused = tuple(
-            RefusedShard(f"{stem}{shard_manifest.MANIFEST_SUFFIX}", change.refused[stem][1])
-            for stem in sorted(change.refused)
-        )
+        suffix = shard_manifest.MANIFEST_SUFFIX
+        refused = tuple(RefusedShard(f"{stem}{suffix}", change.refused[stem][1]) for stem in sorted(change.refused))
         return ShardScan(totals, len(change.found), len(change.gone), refused, is_complete=len(change.found) != most)
 
     def totals(self, key: ConfigKey) -> ShardTotals:
@@ -164,10 +161,10 @@ def _load_indexed(connection: sqlite3.Connection, place: str) -> _IndexedShards:
     return _IndexedShards({stem for (stem,) in stems}, {stem: (version, reason) for stem, version, reason in refused})
 
 
-def _diff_folder(folder: Path, there: Set[str], known: _IndexedShards, most: int | None) -> _FolderDiff:
+def _diff_folder(folder: Path, present: Set[str], known: _IndexedShards, most: int | None) -> _FolderDiff:
     """Compare a folder with its entries in the index; reads only the manifests that are new, `most` valid ones."""
     found, refused = list[shard_manifest.ShardManifest](), dict[str, tuple[str, str]]()
-    for stem in sorted(there - known.stems):
+    for stem in sorted(present - known.stems):
         if len(found) == most:
             break
         path = folder / f"{stem}{shard_manifest.MANIFEST_SUFFIX}"
@@ -184,7 +181,7 @@ def _diff_folder(folder: Path, there: Set[str], known: _IndexedShards, most: int
         except StorageError as error:
             if _file_fingerprint(path) is not None:
                 refused[stem] = version, str(error).removeprefix(f"{path}: ")
-    gone = known.stems - there
+    gone = known.stems - present
     quarantined = gone & set(_list_quarantined(folder / shard_manifest.QUARANTINE)) if gone else set()
     return _FolderDiff(tuple(found), refused, gone, quarantined)
 
@@ -232,7 +229,6 @@ def _read_valid_manifest(path: Path) -> shard_manifest.ShardManifest:
 
 
 def _write_diff(connection: sqlite3.Connection, place: str, change: _FolderDiff) -> None:
-    """Write the changes of a folder to the index."""
     connection.executemany(
         "INSERT INTO shards VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT (stem) DO UPDATE SET state = excluded.state, "
         "created_at = min(created_at, excluded.created_at)",
@@ -240,12 +236,10 @@ def _write_diff(connection: sqlite3.Connection, place: str, change: _FolderDiff)
     )
     parts = [row for manifest in change.found for row in _part_rows(manifest)]
     connection.executemany("INSERT OR IGNORE INTO shards VALUES (?, ?, ?, ?, ?, ?, ?)", parts)
-    there = [(place, manifest.stem) for manifest in change.found]
-    connection.executemany("INSERT OR IGNORE INTO places VALUES (?, ?)", there)
+    added = [(place, manifest.stem) for manifest in change.found]
+    connection.executemany("INSERT OR IGNORE INTO places VALUES (?, ?)", added)
     connection.executemany("DELETE FROM places WHERE folder = ? AND stem = ?", [(place, stem) for stem in change.gone])
-    states = [
-        (ShardState.QUARANTINED if stem in change.quarantined else ShardState.DELETED, stem) for stem in change.gone
-    ]
+    states = [(ShardState.QUARANTINED if it in change.quarantined else ShardState.DELETED, it) for it in change.gone]
     connection.executemany(
         "UPDATE shards SET state = ?1 WHERE stem = ?2 AND NOT EXISTS (SELECT 1 FROM places WHERE stem = ?2)", states
     )

@@ -1,6 +1,6 @@
 """The manifest of a shard: a JSON file that describes its games and their origin (docs/formats/shard.md).
 
-Files may come from other nodes and are not trusted: `ShardManifest.parse` raises a StorageError for any invalid content.
+Files may come from other nodes and are not trusted: `ShardManifest.parse` raises StorageError for any invalid content.
 """
 
 import json
@@ -44,7 +44,7 @@ KEYS = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class ShardPlayer:
-    """A player: its name, and the digest (hex) of its net or of its frozen rules of thumb."""
+    """A player: its name, and the digest (hex) of its net or of its frozen heuristic."""
 
     name: str
     sha256: str
@@ -102,7 +102,7 @@ class ShardManifest:
 
     @property
     def searched_by_net(self) -> bool:
-        """Whether a net evaluated the positions, not rules of thumb."""
+        """Whether a net evaluated the positions, not a heuristic."""
         return self.header.players[0].sha256 not in NET_FREE_DIGESTS
 
     @property
@@ -111,13 +111,13 @@ class ShardManifest:
         return self.takeovers is None and self.searched_by_net
 
     def to_json(self) -> bytes:
-        """The JSON form; InvariantError when `parse` would refuse it."""
+        """Encode as JSON; InvariantError when `parse` would reject it."""
         header = self.header
         if header.created_at.tzinfo is None:
             raise InvariantError("created_at needs a time zone")
         players = [asdict(player) for player in header.players]
         if self.takeovers is not None:
-            players[0]["takeovers"] = self.takeovers  # earlier releases refuse unknown keys at the top level
+            players[0]["takeovers"] = self.takeovers  # earlier releases reject unknown keys at the top level
         data = {
             "schema": SCHEMA,
             "version": MERGED_VERSION if self.parts else VERSION,
@@ -148,7 +148,7 @@ class ShardManifest:
 
     @staticmethod
     def parse(content: bytes) -> "ShardManifest":
-        """Read the JSON form; StorageError names what is wrong with it."""
+        """Decode the JSON; StorageError names what is wrong with it."""
         try:
             data = json.loads(content, parse_constant=_reject_json_constant)
         except (ValueError, RecursionError) as error:
@@ -227,7 +227,7 @@ class _ManifestReader:
         )
 
     def read_takeovers(self, counts: ShardCounts) -> tuple[int, ...] | None:
-        """Where the first player took over each game; call it after `players`."""
+        """Where the first player took over each game; call it after `read_players`."""
         takeovers = self.data["players"][0].get("takeovers")
         if takeovers is None:
             return None

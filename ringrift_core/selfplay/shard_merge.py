@@ -1,9 +1,8 @@
 """Merges small shards into larger ones, and verifies that a merged shard has the games of its parts.
 
 A merged shard has the same games, and its manifest names its parts (docs/formats/shard.md). The parts stay where they
-are: code that deletes them must know that the merged shard is safe.
-
-A manifest may come from another node and name any shards, so code that deletes a part compares the games first.
+are: code that deletes them must know that the merged shard is safe. A manifest may come from another node and name any
+shards, so such code compares the games first (`find_merged_parts`).
 """
 
 import json
@@ -67,6 +66,24 @@ def group_for_merging(manifests: Sequence[ShardManifest]) -> Iterator[list[Shard
         group.append(manifest)
 
 
+def reindex_players(shard: Shard, table: Sequence[ShardPlayer]) -> ShardColumns:
+    """The columns of a shard with the numbers of its players in another table."""
+    number = np.array([table.index(player) for player in shard.manifest.header.players], np.uint16)
+    return replace(shard.columns, players=number[shard.columns.players])
+
+
+def find_merged_parts(merged: Path, parts: Iterable[Path]) -> list[str]:
+    """Return the names of those shards whose games are all in a merged one, equal in every column.
+
+    ShardError when a read fails or the merged one is invalid; a missing or damaged part is not found.
+    """
+    whole = read_shard(merged)
+    named = whole.manifest.parts
+    firsts = dict(zip((part.stem for part in named), accumulate((it.games for it in named), initial=0), strict=False))
+    ranges = {it.stem: (firsts[it.stem], firsts[it.stem] + it.games) for it in named}
+    return [path.stem for path in parts if path.stem in ranges and _contains_part(whole, *ranges[path.stem], path)]
+
+
 def _created_at_s(manifest: ShardManifest) -> float:
     return manifest.header.created_at.timestamp()
 
@@ -96,24 +113,6 @@ def _write_merged(folder: Path, group: Sequence[ShardManifest]) -> Path | None:
     columns = ShardColumns.concatenate([reindex_players(shard, table) for shard in shards])
     parts = tuple(ShardPart(it.stem, it.counts.games, it.counts.samples, it.header.evaluations) for it in group)
     return write_columns(folder, columns, header, parts)
-
-
-def reindex_players(shard: Shard, table: Sequence[ShardPlayer]) -> ShardColumns:
-    """The columns of a shard with the numbers of its players in another table."""
-    number = np.array([table.index(player) for player in shard.manifest.header.players], np.uint16)
-    return replace(shard.columns, players=number[shard.columns.players])
-
-
-def find_merged_parts(merged: Path, parts: Iterable[Path]) -> list[str]:
-    """Return the names of those shards whose games are all in a merged one, equal in every column.
-
-    ShardError when a read fails or the merged one is invalid; a missing or damaged part is not found.
-    """
-    whole = read_shard(merged)
-    named = whole.manifest.parts
-    firsts = dict(zip((part.stem for part in named), accumulate((it.games for it in named), initial=0), strict=False))
-    ranges = {it.stem: (firsts[it.stem], firsts[it.stem] + it.games) for it in named}
-    return [path.stem for path in parts if path.stem in ranges and _contains_part(whole, *ranges[path.stem], path)]
 
 
 def _contains_part(whole: Shard, first: int, last: int, path: Path) -> bool:

@@ -29,10 +29,10 @@ PROBLEMS = {
 
 @dataclass(frozen=True, slots=True)
 class ReplayedStates:
-    """States that replayed games pass through; a full row is a choice with a policy target."""
+    """States that replayed games pass through; a sample is a choice with a policy target."""
 
-    states: Int16Array  # [full rows, words] the state at each full row
-    legal: Uint16Array  # [policy entries] the legal ids of all full rows, end to end
+    states: Int16Array  # [samples, words] the state at each sample
+    legal: Uint16Array  # [policy entries] the legal ids of all samples, end to end
     finals: Int16Array  # [games, words] the final states
 
 

@@ -1,4 +1,4 @@
-"""Files of unfinished games in a folder, without looking at the games (unfinished_games.py)."""
+"""Stores and lists the files of unfinished games in a folder, without decoding the games (unfinished_games.py)."""
 
 from pathlib import Path
 

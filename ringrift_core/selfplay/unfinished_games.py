@@ -1,6 +1,6 @@
 """Unfinished games: what a stopped selfplay job was playing, for the next one to continue.
 
-    write_unfinished(folder, selfplay.unfinished(), head)
+    write_unfinished(folder, selfplay.unfinished(), header)
     selfplay.resume(claim_unfinished(folder, key, players, now_s))  # in the next job
 
 Without them every stop would lose long games more often than short ones. A file has one line with the manifest of a
@@ -34,7 +34,7 @@ from ringrift_core.selfplay.unfinished_files import (
 from ringrift_core.storage import UnreadableError, read_bounded
 
 FASTEST = 1  # compression level: the owner of a machine, or its provider, gives a job only seconds to end
-AGE_MAX_S = 3600.0  # then the nets that have judged them are too old
+AGE_MAX_S = 3600.0  # then the nets that played them are too old
 
 logger = logging.getLogger(__name__)
 
@@ -73,9 +73,8 @@ def claim_unfinished(folder: Path, key: ConfigKey, players: Sequence[str], now_s
             path.unlink(missing_ok=True)
             continue
         if not is_late and manifest.header.config_key == key and manifest.rules_digest == RULES_DIGEST:
-            return _remap_opponents(
-                _columns_to_games(columns, key.players), [it.sha256 for it in manifest.header.players], players
-            )
+            before = [player.sha256 for player in manifest.header.players]
+            return _remap_opponents(_columns_to_games(columns, key.players), before, players)
     return []
 
 

@@ -1,8 +1,8 @@
-"""`python -m ringrift_core.serving DEVICE NICE [INDEX]`: a worker that answers requests for moves, many at a time.
+"""`python -m ringrift_core.serving DEVICE NICE [INDEX]`: a worker that handles requests for moves, many at a time.
 
-A request on standard input is a line `NUMBER TASK BYTES`, followed by as many bytes: an order as JSON, or for the task
-`net` the name of a game, a line end and the file of its champion. An answer is a line `NUMBER STATUS BYTES`, followed
-by as many bytes of JSON. Answers come when they are ready; the first has the number 0 and says that the worker has
+A request on standard input is a line `NUMBER TASK BYTES`, followed by as many bytes: its JSON, or for the task `net`
+the name of a game, a line end and the file of its champion. A response is a line `NUMBER STATUS BYTES`, followed by as
+many bytes of JSON. Responses are sent when they are ready; the first has the number 0 and means that the worker has
 started. `NUMBER cancel 0` ends that request with status 499. The process exits when its standard input closes.
 """
 
@@ -45,7 +45,7 @@ logger = logging.getLogger(__name__)
 
 
 class MoveWorker:
-    """Answers requests; the caller limits how many are open."""
+    """Handles requests; the caller limits how many are open."""
 
     def __init__(self, evaluators: EvaluatorCache, responses: BinaryIO, clock: Callable[[], float] = monotonic) -> None:
         self._evaluators = evaluators
@@ -63,7 +63,7 @@ class MoveWorker:
         return bool(self._queued) or self._searches.is_busy
 
     def receive(self, data: bytes) -> None:
-        """Take the next bytes of the requests."""
+        """Accept the next bytes of the requests."""
         self._received += data
         while (end := self._received.find(b"\n")) >= 0:
             number, task, size = self._received[:end].decode().split()
@@ -77,7 +77,7 @@ class MoveWorker:
             del self._received[:last]
 
     def step(self) -> None:
-        """Begin some new requests, advance the searches, and send the answers that are ready."""
+        """Start some new requests, advance the searches, and send the responses that are ready."""
         until = self._clock() + INTAKE_S
         while self._queued and self._clock() < until:
             number, task, content = self._queued.popleft()
@@ -88,7 +88,7 @@ class MoveWorker:
         self._evaluators.release_retired(self._searches.uses_evaluator)
 
     def send_response(self, number: int, status: int, content: bytes) -> None:
-        """Write an answer; the next step flushes it."""
+        """Write a response; the next step flushes it."""
         self._responses.write(b"%d %d %d\n%s" % (number, status, len(content), content))
 
     def _cancel_request(self, number: int) -> None:
@@ -99,18 +99,16 @@ class MoveWorker:
 
     def _start_request(self, number: int, task: str, content: bytes) -> Response | None:
         if task == "net":
-            game, _, net = content.partition(b"\n")
-            key = ConfigKey.parse(game.decode())
+            name, _, net = content.partition(b"\n")
+            key = ConfigKey.parse(name.decode())
             return self._evaluators.load_champion(key, Path(f"canonical_{key}.pth"), net, self._searches.uses_evaluator)
         if task == "position":
             return describe_position(self._positions.load_game(PositionRequest.model_validate(json.loads(content))))
         if task == "web_game":
             return self._resume_request(number, run_web_task(content, self._evaluators), None)
-        spec = MoveSpec.model_validate(json.loads(content))  # pydantic's own parser refuses deep nesting
-        steps = compute_move(
-            self._positions.load_game(spec.form), spec, self._evaluators.get_for_move(spec), task, self._clock
-        )
-        return self._resume_request(number, steps, None)
+        spec = MoveSpec.model_validate(json.loads(content))  # pydantic's own parser rejects deep nesting
+        game, evaluator = self._positions.load_game(spec.form), self._evaluators.get_for_move(spec)
+        return self._resume_request(number, compute_move(game, spec, evaluator, task, self._clock), None)
 
     def _resume_request(self, number: int, steps: ResponseSteps, result: SearchResult | None) -> Response | None:
         try:
@@ -123,7 +121,7 @@ class MoveWorker:
         return None
 
     def _run_and_respond(self, number: int, work: Callable[[], Response | None]) -> None:
-        """Do some work for a request, and send its answer or its error if there is one."""
+        """Do some work for a request, and send its response or its error if there is one."""
         try:
             response = work()
         except UnplayableError as error:
@@ -148,7 +146,7 @@ class MoveWorker:
 
 
 def warm_up(evaluators: EvaluatorCache) -> None:
-    """Answer one request to nobody: it loads the kernels, for which the first callers would wait a second."""
+    """Handle one dummy request: it loads the kernels, for which the first callers would wait a second."""
     worker = MoveWorker(evaluators, io.BytesIO())
     spec = resolve_move_spec(WARM_UP_REQUEST, "move", None, monotonic()).model_dump_json().encode()
     worker.receive(b"0 move %d\n%s" % (len(spec), spec))
@@ -157,12 +155,12 @@ def warm_up(evaluators: EvaluatorCache) -> None:
 
 
 def main() -> None:
-    """Answer the requests on the standard streams."""
+    """Handle the requests on the standard streams."""
     device, nice, *index = sys.argv[1:]
     os.nice(int(nice))
     disable_openmp_spinning()
     responses = os.fdopen(os.dup(1), "wb")
-    os.dup2(2, 1)  # so that nothing else gets between the answers
+    os.dup2(2, 1)  # so that nothing else gets between the responses
     ensure_compiled(KernelSet.ALL, lambda line: print(line, file=sys.stderr, flush=True))  # noqa: T201
     evaluators = EvaluatorCache(device, int(index[0]) if index else 0)
     warm_up(evaluators)
@@ -177,7 +175,7 @@ def main() -> None:
                 worker.receive(data)
     except ConnectionError:  # the server was killed
         pass
-    os._exit(0)  # without flushing answers that nobody reads
+    os._exit(0)  # without flushing responses that nobody reads
 
 
 if __name__ == "__main__":

@@ -23,7 +23,7 @@ InUse = Callable[[NetEvaluator], bool]  # whether a search still needs an evalua
 
 
 class EvaluatorCache:
-    """Loads evaluators when they are first needed. Nets run in fp32: measuring other ways would hold up requests."""
+    """Loads evaluators when they are first needed. Nets run in fp32: autotuning would delay requests."""
 
     def __init__(self, device: str, worker_index: int = 0) -> None:
         """Workers take the GPUs in turn, unless `device` names one. StorageError if there is no such device."""
@@ -33,13 +33,11 @@ class EvaluatorCache:
                 self._device = choose_device(f"cuda:{worker_index % cuda_devices.gpu_count()}")
             cuda_devices.set_current_gpu(self._device)
         self._retired: list[NetEvaluator] = []  # of earlier champions, until their searches end
-        self._loaded: dict[tuple[ConfigKey, str], NamedEvaluator] = {}  # by game and name in orders
-        self._create_evaluator(
-            Net(ConfigKey("hex8", 2), "nano", NET_VERSION)
-        )  # loads the kernels of nets before the first request
+        self._loaded: dict[tuple[ConfigKey, str], NamedEvaluator] = {}  # by game and evaluator name
+        self._create_evaluator(Net(ConfigKey("hex8", 2), "nano", NET_VERSION))  # loads kernels before the first request
 
     def get_for_move(self, spec: MoveSpec) -> NamedEvaluator:
-        """The evaluator for an order; StorageError if its champion is not the one that was loaded last."""
+        """The evaluator for a move; StorageError if its champion is not the one that was loaded last."""
         return self.get(spec.form.key, spec.evaluator, spec.player.sha256)
 
     def get(self, key: ConfigKey, name: str, champion_sha256: str | None = None) -> NamedEvaluator:

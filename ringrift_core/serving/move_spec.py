@@ -1,4 +1,4 @@
-"""Turns a request into an order for a worker: which evaluator searches, and for how long. Loads no kernels."""
+"""Turns a request into a MoveSpec for a worker: which evaluator searches, and for how long. Loads no kernels."""
 
 from typing import Literal
 
@@ -22,7 +22,7 @@ class MoveSpec(BaseModel):
 
     form: MoveRequest
     player: ServedPlayer
-    evaluator: str  # CHAMPION, or a name that the roster knows
+    evaluator: str  # CHAMPION, or a name for `load_evaluator`
     sims: int | None  # None: as many as fit into the time
     search: int = LEVEL_SEARCH  # version
     temperature: float | None = None  # of a level without a search
@@ -30,12 +30,12 @@ class MoveSpec(BaseModel):
 
 
 def may_use_champion(request: MoveRequest) -> bool:
-    """Whether the champion answers a request, if there is one."""
+    """Whether the champion handles a request, if there is one."""
     return (request.level or request.player or CHAMPION) == CHAMPION
 
 
 def resolve_move_spec(request: MoveRequest, task: WorkerTask, champion: ServedPlayer | None, now: float) -> MoveSpec:
-    """The order for a request that came at `now`; RulesError or UnplayableError if its player is not available."""
+    """The spec of a request received at `now`; RulesError or UnplayableError if its player is not available."""
     key, until = request.key, now + (request.ms or MS_MAX) / 1000
     if request.level is not None and request.level != CHAMPION:
         level = find_level(key, request.level)
@@ -44,9 +44,8 @@ def resolve_move_spec(request: MoveRequest, task: WorkerTask, champion: ServedPl
         return MoveSpec(
             form=request, player=player, evaluator=EXPERT_V1, sims=level.sims, temperature=temperature, until=until
         )
-    player = (
-        _strongest_player(key, champion) if request.player is None else _player_by_name(request.player, key, champion)
-    )
+    name = request.player
+    player = _strongest_player(key, champion) if name is None else _player_by_name(name, key, champion)
     usual = ANALYSIS_SIMS if task == "analysis" else NET_SIMS
     sims = usual if request.sims is None and request.ms is None else request.sims
     search = request.search or NEWEST_SEARCH
@@ -56,9 +55,8 @@ def resolve_move_spec(request: MoveRequest, task: WorkerTask, champion: ServedPl
 def list_game_players(key: ConfigKey, champion: ServedPlayer | None) -> GamePlayers:
     """The champion and the levels of a game."""
     fixed = (ServedPlayer(name=level.name, elo=level.elo) for level in LEVELS[str(key)])
-    return GamePlayers(
-        champion=champion, levels=(*fixed, _strongest_player(key, champion).model_copy(update={"name": CHAMPION}))
-    )
+    strongest = _strongest_player(key, champion).model_copy(update={"name": CHAMPION})
+    return GamePlayers(champion=champion, levels=(*fixed, strongest))
 
 
 def _strongest_player(key: ConfigKey, champion: ServedPlayer | None) -> ServedPlayer:

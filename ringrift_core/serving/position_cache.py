@@ -1,7 +1,7 @@
 """PositionCache: finds the position of a request by playing its plies.
 
-The next request of a game repeats the plies of the previous one. So the latest positions are remembered by the digest
-of what has led to them, and only the new plies are played. That changes no answer.
+The next request of a game repeats the plies of the previous one. So the latest positions are cached by the digest
+of what has led to them, and only the new plies are played. That changes no response.
 """
 
 import hashlib
@@ -16,8 +16,8 @@ from ringrift_core.game.rules_digest import RULES_DIGEST
 from ringrift_core.game.state_vector import StateVector
 from ringrift_core.serving.schemas import PLIES_MAX, PositionRequest, UnplayableError
 
-POSITIONS_MAX = 4096  # remembered; on the largest board they take 30 MB
-NEW_PLIES_MAX = 32  # since a remembered position; with more the game is played from its start
+POSITIONS_MAX = 4096  # cached; on the largest board they take 30 MB
+NEW_PLIES_MAX = 32  # since a cached position; with more the game is played from its start
 
 
 class PositionCache:
@@ -47,7 +47,7 @@ class PositionCache:
         return copy_position(game)
 
     def _resume_from_cache(self, start: Game, plies: list[str]) -> Game | None:
-        """The game from a remembered position on; None without one, or if a later ply is wrong."""
+        """The game from a cached position on; None without one, or if a later ply is wrong."""
         for known in reversed(range(max(0, len(plies) - NEW_PLIES_MAX), len(plies) + 1)):
             if (state := self._states.get(_position_key(start, plies[:known]))) is not None:
                 game = Game(start.board, start.variant, state, None)

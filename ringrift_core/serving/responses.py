@@ -1,7 +1,7 @@
-"""Works out the answer to one request.
+"""Computes the response to one request.
 
 `compute_move` is a generator: it yields each position that has to be searched and is sent the result, so that the
-searches of many requests can run side by side. It returns the answer.
+searches of many requests can run side by side. It returns the response.
 """
 
 from collections.abc import Callable, Generator, Iterable
@@ -28,11 +28,11 @@ from ringrift_core.serving.move_spec import MoveSpec
 from ringrift_core.serving.position_cache import copy_position
 from ringrift_core.serving.search_scheduler import SearchQuery, SearchResult
 
-CONSIDERED = {"move": 3, "analysis": 16}  # plies in an answer, at most
-# Callers get the simulations that they request, and an analysis has chances for all its plies.
+CONSIDERED = {"move": 3, "analysis": 16}  # plies in a response, at most
+# Callers get the simulations that they request, and an analysis has values for all its plies.
 PUCT_SETTINGS = {"move": PuctSettings(early_stop=0), "analysis": PuctSettings(early_stop=0, root_width=0.25)}
 GROWTH_MAX = 8  # of the simulations from one search by time to the next: cached evaluations make it look too fast
-DIGITS = 4  # of chances
+DIGITS = 4  # of probabilities
 
 Clock = Callable[[], float]
 MoveSteps = Generator[SearchQuery, SearchResult | None, schemas.MoveResponse]
@@ -69,11 +69,10 @@ def compute_move(start: Game, spec: MoveSpec, evaluator: NamedEvaluator, task: s
         return _build_response(spec, start, game, values, [_build_forced_ply(start, game, values)], 0)
     settings = PUCT_SETTINGS[task] if spec.search == PuctSettings.VERSION else GumbelSettings()
     search = partial(_search_within_limit, game, evaluator, settings, until=spec.until, clock=clock)
-    if game.plies:  # the ply is forced, so the chances are those at the next choice; a move needs no search for them
+    if game.plies:  # the ply is forced, so the values are those at the next choice; a move needs no search for them
         found = yield from search(spec.sims if task == "analysis" else 0)
-        return _build_response(
-            spec, start, game, found.values, [_build_forced_ply(start, game, found.values)], found.sims
-        )
+        forced = _build_forced_ply(start, game, found.values)
+        return _build_response(spec, start, game, found.values, [forced], found.sims)
     found = yield from search(spec.sims)
     chosen = _choose_decision(found, spec)
     others = [_build_considered_ply(start, found, it) for it in _top_decisions(found, CONSIDERED[task]) if it != chosen]
@@ -124,9 +123,8 @@ def _choose_decision(found: SearchResult, spec: MoveSpec) -> int:
     if spec.temperature is None:
         return found.best
     legal = RaggedIds(np.array(found.ids, np.uint16), np.array([0, len(found.ids)]))
-    return int(
-        sample_plausible(legal, np.log(found.priors), spec.temperature, np.random.default_rng(spec.form.seed))[0]
-    )
+    rng = np.random.default_rng(spec.form.seed)
+    return int(sample_plausible(legal, np.log(found.priors), spec.temperature, rng)[0])
 
 
 def _top_decisions(found: SearchResult, count: int) -> list[int]:

@@ -1,4 +1,4 @@
-"""Requests and answers of the routes for moves (docs/guide/serve.md); deploy/client/ringrift.ts has the same types.
+"""Requests and responses of the move routes (docs/guide/serve.md); deploy/client/ringrift.ts has the same types.
 
 Seats are counted from 1, and lists are by seat. This module loads no kernels.
 """
@@ -21,7 +21,7 @@ PLY_CHARS_MAX = 4000  # a region that covers the largest board has fewer
 
 
 class UnplayableError(RingriftError):
-    """The request is well formed, but cannot be answered; `code` tells programs why."""
+    """The request is well formed, but cannot be served; `code` tells programs why."""
 
     def __init__(self, code: Literal["game_over", "other_rules", "no_champion"], message: str) -> None:
         super().__init__(message)

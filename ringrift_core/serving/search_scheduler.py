@@ -48,7 +48,7 @@ class SearchResult:
 
     ids: list[int]  # of the legal decisions
     priors: Float32Array  # [ids]
-    values: list[float]  # chance to win, by agent
+    values: list[float]  # win probability, by agent
     best: int
     branches: dict[int, RootBranch]  # of the decisions that were visited
     sims: int  # the part of the budget that was spent
@@ -61,7 +61,7 @@ class SearchLane:
     """The searches of one evaluator up to a certain length."""
 
     def __init__(self, first: SearchQuery, longest: int) -> None:
-        """A lane for the game and the evaluator of a question; `longest` is a key of SLOTS."""
+        """A lane for the game and the evaluator of a query; `longest` is a key of SLOTS."""
         slots = SLOTS[longest] // (1 if first.game.board.cell_count <= SMALL_CELLS else LARGE_SHARE)
         settings = first.settings
         if isinstance(settings, GumbelSettings):
@@ -131,10 +131,10 @@ class SearchLane:
 
 
 class SearchScheduler:
-    """All lanes of a worker. The caller limits the number of questions."""
+    """All lanes of a worker. The caller limits the number of queries."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
-        """`clock` gives the time in which questions state their end."""
+        """`clock` gives the time in which queries state their deadline."""
         self._clock = clock
         # by game, evaluator, digest, settings and longest search: new weights of an evaluator need a new cache
         self._lanes: dict[tuple[str, int, str, AnySettings, int], SearchLane] = {}
@@ -179,6 +179,6 @@ class SearchScheduler:
 
     def _free_idle_lanes(self) -> None:
         idle = sorted(((it.stepped_at, name) for name, it in self._lanes.items() if not it.is_busy), reverse=True)
-        for place, (at, name) in enumerate(idle):
-            if place >= IDLE_LANES_MAX or self._clock() - at > IDLE_S:
+        for rank, (at, name) in enumerate(idle):
+            if rank >= IDLE_LANES_MAX or self._clock() - at > IDLE_S:
                 del self._lanes[name]

@@ -1,5 +1,4 @@
-"""The promotion gate: gauntlets, their thresholds and sequential test, chunks that other nodes play, and the
-regression gate for CI.
+"""The promotion gate (gauntlets, thresholds, the SPRT, parts played by other nodes) and the regression gate for CI.
 
 Open first: gauntlet.py.
 """

@@ -33,15 +33,9 @@ class GateMode(StrEnum):
 
 
 CI_GAMES = ("square8_2p", "hex8_2p")
-NIGHTLY_GAMES = (
-    *(*CI_GAMES, "square8_3p", "hex8_3p", "square8_4p", "hex8_4p"),
-    *("square19_2p", "hexagonal_2p"),
-)
+NIGHTLY_GAMES = (*CI_GAMES, "square8_3p", "hex8_3p", "square8_4p", "hex8_4p", "square19_2p", "hexagonal_2p")
 GAMES = {GateMode.CI: 100, GateMode.NIGHTLY: 400}  # per match
-SEARCH_GAMES = {
-    GateMode.CI: 200,
-    GateMode.NIGHTLY: 400,
-}  # of heuristic:16 against heuristic, which are closer in strength
+SEARCH_GAMES = {GateMode.CI: 200, GateMode.NIGHTLY: 400}  # of heuristic:16 against heuristic, a closer match
 LARGE_GAMES = 60  # per match on a large board
 SMALL_BOARDS = ("square8", "hex8")
 # two-player shares that heuristic-v1 must exceed against random and greedy, with the low end of its 95 % interval
@@ -169,7 +163,7 @@ def play_fixed_match(match: FixedMatch, seed: list[int], model: Agent | None) ->
 
 
 def build_match_report(match: FixedMatch, blocks: Sequence[int], draws: int = 0) -> MatchReport:
-    """The report of a match; `blocks` is what `play` returns. A match without decided games does not pass."""
+    """The report of a match; `blocks` is from `play_fixed_match`. A match without decided games does not pass."""
     decisive = sum(blocks) * (len(blocks) - 1)
     wins = sum(won * count for won, count in enumerate(blocks))
     rate = wins / decisive if decisive else 0.0

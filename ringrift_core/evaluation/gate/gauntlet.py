@@ -1,6 +1,6 @@
 """GameGauntlet tests a candidate against each opponent in turn, cheap ones first, until it fails against one.
 
-The match against one opponent is a row. It starts from the opening book and is played in chunks; after each chunk a
+The match against one opponent is a matchup. It starts from the opening book and is played in chunks; after each chunk a
 sequential test (sprt.py) decides whether to continue. A GPU plays several chunks at once, and the test still stops at
 the first one that decides. The numbers are in thresholds.py, and the rationale in docs/design/evaluation.md.
 """
@@ -40,7 +40,7 @@ CHUNK_GAMES = 64  # played in lockstep: enough for the batches of a CPU, few eno
 
 @dataclass(frozen=True, slots=True)
 class GauntletOpponent:
-    """An opponent; its role selects the thresholds of its row."""
+    """An opponent; its role selects the thresholds of its matchup."""
 
     role: OpponentRole
     agent: Agent
@@ -75,9 +75,9 @@ class GauntletSettings:
             return self.games
         return GAMES_MIN if self.games_max is None else min(GAMES_MIN, self.games_max)
 
-    def blocks(self, row: MatchupRule, players: int) -> tuple[int, int]:
-        """Minimum and maximum number of blocks of a row; RulesError if no whole number of blocks fits the limits."""
-        least, most = -(-self.games_min // players), (self.games_max or row.cap) // players
+    def blocks(self, rule: MatchupRule, players: int) -> tuple[int, int]:
+        """Minimum and maximum number of blocks of a matchup; InvalidArgumentError if no whole number fits."""
+        least, most = -(-self.games_min // players), (self.games_max or rule.cap) // players
         if self.games_max is None:
             most = max(least, most)
         elif self.games is None:
@@ -92,7 +92,7 @@ class GauntletSettings:
 
 @dataclass(frozen=True, slots=True)
 class MatchupProgress:
-    """Progress of the row that is being played."""
+    """Progress of the matchup that is being played."""
 
     opponent: OpponentRole
     name: str
@@ -126,7 +126,7 @@ class GameGauntlet:
         watch: SeriesHooks = NO_HOOKS,
         helpers: split_matchup.HelperHooks = split_matchup.NO_HELPERS,
     ) -> None:
-        """RulesError if the book has too few openings for the maximum number of games."""
+        """InvalidArgumentError if the book has too few openings for the maximum number of games."""
         self._key = key
         self._settings = settings
         self._folder = folder
@@ -145,7 +145,7 @@ class GameGauntlet:
         now: datetime,
         progress: Callable[[MatchupProgress], None] = lambda _: None,
     ) -> gauntlet_result.GauntletResult:
-        """Play the opponents, cheap ones first, until a row is not passed; `now` is stored as `created_at`."""
+        """Play the opponents, cheap ones first, until a matchup is not passed; `now` is stored as `created_at`."""
         check_opponents(candidate, opponents)
         make_writable_folder(self._folder)
         matchups: list[gauntlet_result.MatchupResult] = []
@@ -184,15 +184,13 @@ class GameGauntlet:
         now: datetime,
         progress: Callable[[MatchupProgress], None],
     ) -> gauntlet_result.MatchupResult:
-        """Play one row and store its match."""
+        """Play one matchup and store its match."""
         rule = self._rules[opponent.role]
         test = Sprt(rule.h0, rule.h1, self._alpha, BETA)
         series = self.series(number, candidate, opponent)
         chunks = self.chunks(opponent.role)
-        player = split_matchup.MatchupRunner(
-            number, series, join_chunks(chunks, series.chunks_at_once), self._helpers, self._timeout
-        )
-        coming = chain.from_iterable(player)
+        joined = join_chunks(chunks, series.chunks_at_once)
+        coming = chain.from_iterable(split_matchup.MatchupRunner(number, series, joined, self._helpers, self._timeout))
         games: list[MatchGame] = []
         result = series.result(games)
         for first, last in chunks:
@@ -206,21 +204,21 @@ class GameGauntlet:
         return build_matchup_result(rule, opponent.agent.identity, test, result.blocks(), path.stem)
 
     def series(self, number: int, candidate: Agent, opponent: GauntletOpponent) -> MatchSeries:
-        """The series of row `number`, with openings for its maximum number of games."""
+        """The series of matchup `number`, with openings for its maximum number of games."""
         openings, seed = self.openings(number, opponent.role), self._matchup_seed(number)
         return MatchSeries(f"row {number}", candidate, opponent.agent, self._book, openings, seed, self._hooks)
 
     def openings(self, number: int, role: OpponentRole) -> tuple[Opening, ...]:
-        """The openings of row `number`, one for each block of its maximum number of games."""
+        """The openings of matchup `number`, one for each block of its maximum number of games."""
         _, most = self._settings.blocks(self._rules[role], self._key.players)
         return self._book.draw(most, self._matchup_seed(number))
 
     def _matchup_seed(self, number: int) -> list[int]:
-        """Gives each row its own openings and random generators."""
+        """Gives each matchup its own openings and random generators."""
         return [self._settings.seed, number]
 
     def chunks(self, role: OpponentRole) -> tuple[split_matchup.ChunkRange, ...]:
-        """The chunks of a row; one ends exactly at the minimum number of blocks, where the test may first decide."""
+        """The chunks of a matchup; one ends at the minimum number of blocks, where the test may first decide."""
         least, most = self._settings.blocks(self._rules[role], self._key.players)
         size = max(1, CHUNK_GAMES // self._key.players)
         found: list[split_matchup.ChunkRange] = []
@@ -274,7 +272,7 @@ def check_opponents(candidate: Agent, opponents: Sequence[GauntletOpponent]) -> 
 def build_matchup_result(
     rule: MatchupRule, agent: MatchAgent, test: Sprt, blocks: Sequence[int], match: str
 ) -> gauntlet_result.MatchupResult:
-    """The result of a finished row; blocks[k]: number of openings with k of P games won by the candidate, [P + 1]."""
+    """The result of a finished matchup; blocks[k]: openings with k of P games won by the candidate, [P + 1]."""
     games, wins = sum(blocks) * (len(blocks) - 1), sum(won * count for won, count in enumerate(blocks))
     low, high = block_interval(blocks)
     return gauntlet_result.MatchupResult(
@@ -299,7 +297,7 @@ def build_matchup_result(
 
 
 def explain_verdict(matchups: Sequence[gauntlet_result.MatchupResult]) -> str:
-    """Explain the verdict in words."""
+    """The `reason` of a result: who was beaten, or why the last matchup did not pass."""
     matchup = matchups[-1]
     if matchup.passes:
         return f"passed against {', '.join(each.opponent for each in matchups)}"

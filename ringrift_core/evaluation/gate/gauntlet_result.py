@@ -47,9 +47,8 @@ class MatchupResult(FrozenModel):
     @property
     def passes(self) -> bool:
         """Whether the candidate may proceed to the next opponent."""
-        return self.outcome is SprtOutcome.PASSED or (
-            self.needs is PassRule.NO_DISPROOF and self.outcome is SprtOutcome.UNDECIDED
-        )
+        tolerated = self.needs is PassRule.NO_DISPROOF and self.outcome is SprtOutcome.UNDECIDED
+        return self.outcome is SprtOutcome.PASSED or tolerated
 
     @model_validator(mode="after")
     def _check_counts(self) -> Self:
@@ -72,7 +71,7 @@ class SearchParameters(FrozenModel):
 
 
 class GauntletResult(ResultFile):
-    """The rows that were played, at least one, and the verdict."""
+    """The matchups that were played, at least one, and the verdict."""
 
     INDENT: ClassVar[int | None] = 1
     form: Literal["ringrift.gauntlet/1", "ringrift.gauntlet/2"] = "ringrift.gauntlet/1"
@@ -114,7 +113,7 @@ class GauntletResult(ResultFile):
 
 
 def overall_verdict(matchups: tuple[MatchupResult, ...]) -> SprtOutcome:
-    """PASSED if all rows pass, else the outcome of the last row."""
+    """PASSED if all matchups pass, else the outcome of the last matchup."""
     return SprtOutcome.PASSED if all(matchup.passes for matchup in matchups) else matchups[-1].outcome
 
 

@@ -1,7 +1,6 @@
 """Reads and writes the offer file of a gauntlet: which chunks other nodes play, and the paths of finished ones.
 
-The control process of a node writes it, so this module must not load the game's compiler or torch. split_matchup.py checks the
-offered files.
+A node's control process writes it, so this module must not load numba or torch. split_matchup.py checks the parts.
 """
 
 from pathlib import Path

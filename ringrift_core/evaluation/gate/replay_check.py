@@ -1,7 +1,7 @@
 """Checks stored matches and gauntlets: replays every game and recomputes every figure.
 
 A match is valid if each of its games begins with its opening, has only legal decisions and ends as recorded. A gauntlet
-is valid if its matches are valid and agree with its rows.
+is valid if its matches are valid and agree with its matchups.
 """
 
 from collections.abc import Collection
@@ -33,11 +33,8 @@ def check_match(match: StoredMatch) -> None:
         used = [game.opening for game in match.games[:: match.players]]
         for block, number in enumerate(used):
             if number >= len(book.openings) or number in used[:block]:
-                problem = (
-                    "has no such opening"
-                    if number >= len(book.openings)
-                    else ("contains this opening, but it was already used in this match")
-                )
+                reused = "contains this opening, but it was already used in this match"
+                problem = "has no such opening" if number >= len(book.openings) else reused
                 raise StorageError(f"game {block * match.players}: opening {number}: {match.book} {problem}")
     for first in range(0, len(match.games), GAMES_AT_ONCE):
         part = match.games[first : first + GAMES_AT_ONCE]
@@ -48,9 +45,9 @@ def check_match(match: StoredMatch) -> None:
 
 
 def check_gauntlet(result: GauntletResult, folder: Path, absent: Collection[str] = ()) -> tuple[StoredMatch, ...]:
-    """Check the matches of a gauntlet, in `folder`, and its rows against them; StorageError says what is wrong.
+    """Check the matches of a gauntlet, in `folder`, and its matchups against them; StorageError if one is invalid.
 
-    Returns the matches, in the order of the rows. For the `absent` ones only the statistics are checked.
+    Returns the matches, in the order of the matchups. For the `absent` ones only the statistics are checked.
     """
     matches: list[StoredMatch] = []
     for matchup in result.rows:
@@ -67,8 +64,8 @@ def check_gauntlet(result: GauntletResult, folder: Path, absent: Collection[str]
         check_match(match)
         if tuple(match.blocks_by_wins()) != matchup.blocks:
             raise StorageError(
-                f"inconsistent result: the score of match {matchup.match} (block counts {match.blocks_by_wins()}) does not "
-                f"match the result against {matchup.opponent}"
+                f"inconsistent result: the score of match {matchup.match} (block counts {match.blocks_by_wins()}) does "
+                f"not match the result against {matchup.opponent}"
             )
         _check_matchup_stats(matchup)
         matches.append(match)
@@ -76,7 +73,6 @@ def check_gauntlet(result: GauntletResult, folder: Path, absent: Collection[str]
 
 
 def _check_matchup_stats(matchup: MatchupResult) -> None:
-    """Recompute the figures of a row from its blocks; StorageError if they differ."""
     try:
         test = Sprt(matchup.h0, matchup.h1, matchup.alpha, matchup.beta)
     except RulesError as error:
@@ -85,13 +81,13 @@ def _check_matchup_stats(matchup: MatchupResult) -> None:
     recorded, found = (matchup.llr, matchup.low, matchup.high), (test.llr(matchup.blocks), low, high)
     if not all(isclose(*pair, rel_tol=TOLERANCE, abs_tol=TOLERANCE) for pair in zip(recorded, found, strict=True)):
         raise StorageError(
-            f"inconsistent statistics: the result against {matchup.opponent} records llr, low and high as {recorded}, but "
-            f"its games give {found}"
+            f"inconsistent statistics: the result against {matchup.opponent} records llr, low and high as {recorded}, "
+            f"but its games give {found}"
         )
     if test.outcome(matchup.blocks) is not matchup.outcome:
         raise StorageError(
-            f"inconsistent outcome: the result against {matchup.opponent} is recorded as {matchup.outcome}, but its test "
-            f"gives {test.outcome(matchup.blocks)}"
+            f"inconsistent outcome: the result against {matchup.opponent} is recorded as {matchup.outcome}, but its "
+            f"test gives {test.outcome(matchup.blocks)}"
         )
 
 
@@ -129,7 +125,6 @@ def _apply_one_by_one(
 
 
 def _finished_endings(batch: GameBatch, games: tuple[StoredGame, ...]) -> dict[int, MatchGameEnding]:
-    """The endings of the games that are over, by index."""
     rows = np.flatnonzero(batch.over).tolist()
     if not rows:
         return {}

@@ -1,12 +1,12 @@
 """Plays a gauntlet's matchup in chunks, here or on other nodes, and checks the parts that those deliver.
 
-A part is a stored match with the purpose "part". It is accepted if its agents, book and seed are those of the row, its
-openings and rotations are those of the chunk, and every game replays to its recorded end.
+While a helper (another node) plays a chunk, this process plays others that are missing. If the next chunk in order is
+still missing after twice the time that this process needs for one, it plays that chunk itself. Each such timeout halves
+the following waits, until a helper delivers. So the test sees the same chunks in the same order as without help, and
+helpers that are slow, vanish or lie cost some time but never change a verdict.
 
-While a helper plays a chunk, this process plays others that are missing. If the next chunk in order is still missing
-after twice the time that this process needs for one, it plays that chunk itself. Each such timeout halves the following
-waits, until a helper delivers a chunk. So the test sees the same chunks in the same order as without help, and helpers
-that are slow, vanish or lie cost some time but never change a verdict.
+A helper delivers a part: a stored match with the purpose "part". It is accepted if its agents, book and seed are the
+matchup's, its openings and rotations are the chunk's, and every game replays to its recorded end.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -25,9 +25,7 @@ from ringrift_core.evaluation.matches.stored_match import StoredMatch, read_matc
 PART_PURPOSE = "part"  # stored with the matches
 ChunkRange = tuple[int, int]  # number of the first block, and of the one after the last
 AHEAD_MAX = 16  # missing chunks offered to helpers: twice as many as may help (evaluation.split_max)
-TIMEOUT_FACTOR = (
-    2.0  # time for a helper since it was first seen playing a chunk, in multiples of this process' own time
-)
+TIMEOUT_FACTOR = 2.0  # a helper's time since it was first seen playing a chunk, in multiples of this process' own time
 GRACE = 0.5  # minimum wait once the chunk is needed, in the same unit
 UNMEASURED_S = 30.0  # assumed own time for a chunk until this process has played one
 PAUSE_S = 0.2  # between two checks for finished parts
@@ -37,7 +35,7 @@ class PartSource(Protocol):
     """Gives access to the chunks that other processes play."""
 
     def offered_chunks(self, matchup: int) -> Mapping[ChunkRange, Path | None]:
-        """The chunks of a row that others play or have played; the value is the path of a finished one, else None."""
+        """The chunks of a matchup that others play or have played, each with its path once it is finished."""
 
     def load_games(self, path: Path, series: MatchSeries, chunk: ChunkRange) -> Sequence[MatchGame]:
         """The games of a finished chunk; empty if they fail the checks."""
@@ -55,6 +53,9 @@ class NoPartSource:
         return ()
 
 
+NO_PART_SOURCE = NoPartSource()
+
+
 class OfferFilePartSource:
     """The parts that an offer file lists (part_offer.py); a damaged file counts as empty."""
 
@@ -65,7 +66,7 @@ class OfferFilePartSource:
         self._rejected: set[Path] = set()
 
     def offered_chunks(self, matchup: int) -> Mapping[ChunkRange, Path | None]:
-        """Read the offer file again and return its chunks of a row, without refused ones."""
+        """Read the offer file again and return its chunks of a matchup, without rejected ones."""
         try:
             parts = read_offer(self._path).parts
         except StorageError as error:
@@ -77,8 +78,7 @@ class OfferFilePartSource:
     def load_games(self, path: Path, series: MatchSeries, chunk: ChunkRange) -> Sequence[MatchGame]:
         """Check and replay the games of a part; if they fail, report that and return none."""
         try:
-            match = read_match(path)
-            return verify_part(match, series, chunk)
+            return verify_part(read_match(path), series, chunk)
         except StorageError as error:
             self._reject_file(path, str(error))
             return ()
@@ -87,28 +87,6 @@ class OfferFilePartSource:
         if path not in self._rejected:
             self._rejected.add(path)
             self._on_rejected(path.name, reason)
-
-
-def verify_part(match: StoredMatch, series: MatchSeries, chunk: ChunkRange) -> list[MatchGame]:
-    """Check and replay a part and return its games; StorageError if they are not those of this chunk and series."""
-    expected = (str(series.book.key), [agent.id for agent in series.identities], series.book.record, series.seed[0])
-    if (match.config_key, [agent.id for agent in match.agents], match.book, match.seed) != expected:
-        raise StorageError(
-            "this partial result belongs to another match: its game, agents, opening book or seed differs"
-        )
-    games = [MatchGame(**dict(game)) for game in match.games]
-    if match.purpose != PART_PURPOSE or not is_complete_chunk(
-        games, series.openings[slice(*chunk)], series.book.key.players
-    ):
-        raise StorageError(
-            f"this partial result does not contain the games of blocks {chunk[0]} to {chunk[1] - 1}, which were "
-            "requested"
-        )
-    check_match(match)
-    return games
-
-
-NO_PART_SOURCE = NoPartSource()
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,7 +113,7 @@ NO_HELPERS = HelperHooks()
 
 
 class HelperTimeout:
-    """Measures how fast this process plays and adapts the waits for helpers; shared by all rows of a gauntlet."""
+    """Measures how fast this process plays and adapts the waits for helpers; shared by all matchups of a gauntlet."""
 
     def __init__(self) -> None:
         self.wait_factor = 1.0  # factor of the waits: halved by each timeout, 1 again after each part that arrives
@@ -161,7 +139,7 @@ def choose_next_chunk(missing: Sequence[int], claimed: Collection[int], *, overd
 
 
 class MatchupRunner:
-    """Plays one row; iterate over it to get the games chunk by chunk, and stop after any chunk."""
+    """Plays one matchup; iterate over it to get the games chunk by chunk, and stop after any chunk."""
 
     def __init__(
         self,
@@ -176,9 +154,7 @@ class MatchupRunner:
         self._chunks = chunks
         self._helpers = helpers
         self._timeout = timeout
-        self._known = {
-            number: list(games) for number, chunk in enumerate(chunks) if (games := series.stored_games(*chunk))
-        }
+        self._known = {i: list(games) for i, chunk in enumerate(chunks) if (games := series.stored_games(*chunk))}
         self._claimed_at: dict[int, float] = {}  # when a helper was first seen playing a chunk
 
     def __iter__(self) -> Iterator[list[MatchGame]]:
@@ -204,7 +180,6 @@ class MatchupRunner:
         return self._known[number]
 
     def _is_overdue(self, number: int, needed_at: float) -> bool:
-        """Whether the helpers' time for a chunk is up."""
         first, last = self._chunks[number]
         now, own_s = self._helpers.clock(), self._timeout.local_duration_s(last - first) * self._timeout.wait_factor
         return now - self._claimed_at.get(number, now) >= TIMEOUT_FACTOR * own_s and now - needed_at >= GRACE * own_s
@@ -234,3 +209,21 @@ class MatchupRunner:
         began = self._helpers.clock()
         self._known[number] = self._series.play(*chunk)
         self._timeout.record_duration(chunk[1] - chunk[0], self._helpers.clock() - began)
+
+
+def verify_part(match: StoredMatch, series: MatchSeries, chunk: ChunkRange) -> list[MatchGame]:
+    """Check and replay a part and return its games; StorageError if they are not those of this chunk and series."""
+    expected = (str(series.book.key), [agent.id for agent in series.identities], series.book.record, series.seed[0])
+    if (match.config_key, [agent.id for agent in match.agents], match.book, match.seed) != expected:
+        raise StorageError(
+            "this partial result belongs to another match: its game, agents, opening book or seed differs"
+        )
+    games = [MatchGame(**dict(game)) for game in match.games]
+    openings, players = series.openings[slice(*chunk)], series.book.key.players
+    if match.purpose != PART_PURPOSE or not is_complete_chunk(games, openings, players):
+        raise StorageError(
+            f"this partial result does not contain the games of blocks {chunk[0]} to {chunk[1] - 1}, which were "
+            "requested"
+        )
+    check_match(match)
+    return games

@@ -1,19 +1,18 @@
 """A sequential test of a candidate's share of wins, over blocks of games.
 
 A block is one opening played once in every seat rotation; the candidate wins k of its P games. The games of a block
-depend on one another in unknown ways, so the test asks of blocks only that their mean share k / P is at most h0
+depend on one another in unknown ways, so the test assumes only that the mean share k / P is at most h0
 (H0) or at least h1 (H1), and holds its error rates for every distribution of k with such a mean.
 
-Two gamblers play against the hypotheses. The one who doubts H0 stakes a fraction f of their wealth on each block: a
-block of share x multiplies it by 1 - f + f * x / h0. While the mean is at most h0 no such factor has a mean above 1, so
-the bettor's wealth is a non-negative supermartingale and ever reaches 1 / alpha with a probability of at most alpha
-(Ville 1939), however often it is checked and however few the losses are: no pseudo-counts, no minimum number of blocks.
-The one who doubts H1 stakes on losses in the same way. For single games and f = (h1 - h0) / (1 - h0) the first is
-Wald's likelihood ratio and the second its inverse; the generalised test of fishtest is the pair with f chosen in
-hindsight, whose error rates only simulation vouches for, and in its normal approximation they do not hold where losses
-are few.
+It is a betting test with one bettor against each hypothesis. The one against H0 stakes a fraction f of their wealth on
+each block: a block of share x multiplies it by 1 - f + f * x / h0. While the mean is at most h0 no such factor has a
+mean above 1, so the wealth is a non-negative supermartingale and ever reaches 1 / alpha with a probability of at most
+alpha (Ville 1939), however often it is checked and however few the losses are: no pseudo-counts, no minimum number of
+blocks. The one against H1 stakes on losses in the same way. For single games and f = (h1 - h0) / (1 - h0) the first is
+Wald's likelihood ratio and the second its inverse; fishtest's generalised test is the pair with f chosen in hindsight:
+only simulation vouches for its error rates, and in its normal approximation they do not hold where losses are few.
 
-Each gambler divides their wealth among four fractions, each the best (Kelly) against one alternative of mean h1 or
+Each bettor divides their wealth among four fractions, each the best (Kelly) against one alternative of mean h1 or
 more: games of an opening independent, some openings decided alike in all their games, all openings so, a candidate
 better by the same odds again. The third guarantees that the test terminates: log is concave, so under any distribution
 of mean h1 its wealth grows by at least kl(h1, h0) a block. docs/measurements.md has the number of games needed.
@@ -49,10 +48,10 @@ class SprtOutcome(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Sprt:
-    """The test of a share of at most h0 against one of at least h1; RulesError for invalid parameters.
+    """The test of a share of at most h0 against one of at least h1; InvalidArgumentError for invalid parameters.
 
-    If the true share is h0 or less, the probability that it ever says PASSED is at most alpha; if it is h1 or more, the
-    probability that it ever says FAILED is at most beta. This holds however often the test is evaluated.
+    If the true share is h0 or less, the probability that it ever returns PASSED is at most alpha; if it is h1 or more,
+    that of FAILED is at most beta. This holds however often the test is evaluated.
     """
 
     h0: float  # share of its games that the candidate wins, mean of k / P over openings
@@ -72,10 +71,10 @@ class Sprt:
         return log(self.beta), -log(self.alpha)
 
     def llr(self, counts: Sequence[int]) -> float:
-        """Log wealth of the gambler who is closer to ending the test, negated for the one who doubts H1.
+        """Log wealth of the bettor who is closer to ending the test, negated for the one against H1.
 
         It is 0 while neither has gained. counts[k]: number of blocks in which the candidate won k of P games, [P + 1],
-        P = 1..4; RulesError for anything else.
+        P = 1..4; InvalidArgumentError for anything else.
         """
         return float(self.llrs(_validate_counts(counts)))
 
@@ -135,7 +134,7 @@ def _wealth_factors(h0: float, h1: float, games: int) -> FloatArray:
 
 
 def _kelly_fraction(gains: FloatArray, probs: FloatArray) -> float:
-    """The fraction at which wealth grows fastest if a bet of 1 gains gains[k] with probability chances[k], [P + 1]."""
+    """The fraction at which wealth grows fastest if a bet of 1 gains gains[k] with probability probs[k], [P + 1]."""
 
     def growth(fraction: float) -> float:
         return float((probs * gains / (1 + fraction * gains)).sum())

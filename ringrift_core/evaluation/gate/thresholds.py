@@ -12,8 +12,8 @@ from math import pi
 from ringrift_core.errors import InvalidArgumentError
 from ringrift_core.evaluation.elo_conversion import elo_to_win_rate, scale_win_rate
 
-ALPHA = 0.05  # chance that any candidate no better than the champion is promoted while that champion stands
-BETA = 0.05  # chance that a row fails a candidate as strong as H1
+ALPHA = 0.05  # probability that any candidate no better than the champion is promoted during its reign
+BETA = 0.05  # probability that a matchup fails a candidate as strong as H1
 GAMES_MIN = 50  # default minimum of games against an opponent before a decision
 
 
@@ -23,11 +23,11 @@ class OpponentRole(StrEnum):
     RANDOM = "random"
     HEURISTIC = "heuristic"
     CHAMPION = "champion"
-    ANCHOR = "anchor"  # the best net so far and other nets that were beaten before: one row each
+    ANCHOR = "anchor"  # the best net so far and other nets that were beaten before: one matchup each
 
 
 class PassRule(StrEnum):
-    """What a candidate needs to pass a row."""
+    """What a candidate needs to pass a matchup."""
 
     PROOF = "proof"  # undecided at the cap is not passed
     NO_DISPROOF = "no disproof"  # only a proven loss fails
@@ -35,7 +35,7 @@ class PassRule(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class GateThresholds:
-    """Shares of two-player games that a candidate must exceed; RulesError outside (0, 1)."""
+    """Shares of two-player games that a candidate must exceed; InvalidArgumentError outside (0, 1)."""
 
     random: float = 0.85
     heuristic: float = 0.60
@@ -59,7 +59,6 @@ class MatchupRule:
 
 
 DEFAULT_THRESHOLDS = GateThresholds()
-# (opponent, H0, H1, cap, needs) with two players
 TWO_PLAYER_RULES = (
     MatchupRule(OpponentRole.RANDOM, DEFAULT_THRESHOLDS.random, 0.92, 300, PassRule.PROOF),
     MatchupRule(OpponentRole.HEURISTIC, DEFAULT_THRESHOLDS.heuristic, 0.68, 400, PassRule.PROOF),
@@ -69,7 +68,7 @@ TWO_PLAYER_RULES = (
 
 
 def matchup_rules(players: int, thresholds: GateThresholds = DEFAULT_THRESHOLDS) -> dict[OpponentRole, MatchupRule]:
-    """The rows of the gate by opponent; RulesError unless `players` is 2..4 and each threshold leaves room for H1."""
+    """The rules by opponent; InvalidArgumentError unless `players` is 2..4 and each threshold allows a higher H1."""
     shares = {
         OpponentRole.RANDOM: thresholds.random,
         OpponentRole.HEURISTIC: thresholds.heuristic,

@@ -43,7 +43,7 @@ Line = TypeVar("Line", JournalHeader, ChunkLine)
 
 
 class ChunkJournal:
-    """A Memory (series.py) in a file; the `with` block locks it, so that only one process uses it at a time."""
+    """A ChunkStore (series.py) in a file; the `with` block locks it, so that only one process uses it at a time."""
 
     def __init__(self, path: Path, job: bytes, now: datetime) -> None:
         """`job` identifies the job: chunks of other jobs are ignored. `now` becomes `begun_at` if the job is new."""
@@ -135,8 +135,7 @@ class ChunkJournal:
             fsync_file(self._file)
 
     def _line_digest(self, content: bytes) -> bytes:
-        whole = hashlib.sha256(hashlib.sha256(self._job).digest() + content)
-        return whole.hexdigest().encode()
+        return hashlib.sha256(hashlib.sha256(self._job).digest() + content).hexdigest().encode()
 
     @contextmanager
     def _wrap_os_errors(self) -> Iterator[None]:

@@ -51,7 +51,7 @@ class EqualTimeResult:
 
 
 class TimedPlayer(SearchPlayer):
-    """Remembers how long its decisions took."""
+    """Records how long its decisions took."""
 
     def __init__(self, net: NamedEvaluator, rng: np.random.Generator) -> None:
         super().__init__(net.name, net.evaluator, NET_SIMS, rng)
@@ -78,14 +78,10 @@ def play_equal_time(
 
     The match ends after any of the `stages`, which are shares of the games, if it `can_stop_early`.
     """
-    sims = min(
-        (equal_time_sims(key, one, it, seed, beat) for it in _precision_variants(other, one)),
-        key=lambda it: it[0] / it[1],
-    )
-    players, (openings, _) = (
-        _create_players(key, [(one, sims[0]), (other, sims[1])], seed),
-        choose_openings(key, games, seed),
-    )
+    options = (equal_time_sims(key, one, variant, seed, beat) for variant in _precision_variants(other, one))
+    sims = min(options, key=lambda pair: pair[0] / pair[1])
+    players = _create_players(key, [(one, sims[0]), (other, sims[1])], seed)
+    openings, _ = choose_openings(key, games, seed)
     blocks = np.zeros(key.players + 1, np.int64)
     for end in sorted({ceil(stage * len(openings)) for stage in stages}):
         blocks += play_match(key, players, openings[blocks.sum() : end], beat).blocks()
@@ -136,11 +132,8 @@ def is_weaker(key: ConfigKey, one: NamedEvaluator, other: NamedEvaluator, seed: 
 def _create_players(key: ConfigKey, sides: Sequence[tuple[NamedEvaluator, int]], seed: int) -> list[SearchPlayer]:
     """The first of two nets, each with its simulations, and the second for all other seats."""
     rngs = map(np.random.default_rng, np.random.SeedSequence([seed, 1]).spawn(2))
-    players = [
-        SearchPlayer(f"{net.name}:{sims}", net.evaluator, sims, rng)
-        for (net, sims), rng in zip(sides, rngs, strict=True)
-    ]
-    return players[:1] + players[1:] * (key.players - 1)
+    first, second = (SearchPlayer(f"{net.name}:{sims}", net.evaluator, sims, next(rngs)) for net, sims in sides)
+    return [first] + [second] * (key.players - 1)
 
 
 def equal_time_sims(

@@ -63,9 +63,7 @@ class MatchResult:
     @property
     def mean_ranks(self) -> tuple[float, ...]:
         """Mean rank of each player."""
-        return tuple(
-            sum(game.ranks[player] for game in self.games) / len(self.games) for player in range(len(self.names))
-        )
+        return tuple(sum(game.ranks[i] for game in self.games) / len(self.games) for i in range(len(self.names)))
 
     def blocks(self, player: int = 0) -> list[int]:
         """Number of blocks in which the player won 0, 1, .. P of the P games, [P + 1]."""
@@ -87,8 +85,8 @@ def play_match(
 
     Each player brings its own random generator. The same player object may appear more than once; it then decides for
     all its seats in one call. `beat` is called after each lockstep decision; an exception from it ends the match.
-    `watch` keeps the first game of each batch.
-    RulesError if a player chooses an illegal decision, if the number of players is wrong or if there are no openings.
+    `watch` records the first game of each batch. InvalidArgumentError for a wrong number of players or no openings;
+    RulesError if a player chooses an illegal decision.
     """
     seats = ConfigKey.parse(str(key)).players
     if len(players) != seats:
@@ -161,11 +159,10 @@ class MatchInProgress:
     def finished_games(self) -> list[MatchGame]:
         """The records of the games; call this only once all games are over."""
         endings = game_endings(self._batch, self._rotations.tolist())
+        games = zip(self._openings, self._rotations, endings, self._decisions, strict=True)
         return [
             MatchGame(**asdict(ending), opening=opening.number, rotation=int(rotation), decisions=tuple(decisions))
-            for opening, rotation, ending, decisions in zip(
-                self._openings, self._rotations, endings, self._decisions, strict=True
-            )
+            for opening, rotation, ending, decisions in games
         ]
 
     def _play_forced(self) -> IntArray:
@@ -183,10 +180,8 @@ class MatchInProgress:
     def _choose_decisions(self, turns: Sequence[tuple[Player, IntArray]]) -> list[IntArray]:
         """Each player's decisions in its games. Of two nets on a GPU, one searches while the other is evaluated."""
         match turns:
-            case [(SearchPlayer() as one, rows), (SearchPlayer() as other, other_rows)] if one.can_run_concurrently(
-                other
-            ):
-                pending = _second_thread.submit(other.choose, self._batch, other_rows)
+            case [(SearchPlayer() as one, rows), (SearchPlayer() as two, rows_two)] if one.can_run_concurrently(two):
+                pending = _second_thread.submit(two.choose, self._batch, rows_two)
                 try:
                     return [one.choose(self._batch, rows), pending.result()]
                 finally:
@@ -213,12 +208,6 @@ def game_endings(batch: GameBatch, rotations: Sequence[int]) -> list[MatchGameEn
     endings = []
     for row, rotation in enumerate(rotations):
         seated = [(int(agent) - 1 + rotation) % players for agent in agents[row]]
-        endings.append(
-            MatchGameEnding(
-                winner=seated[int(winners[row]) - 1],
-                ranks=tuple(int(seat_ranks[row, seated.index(player)]) for player in range(players)),
-                reason=reasons[row],
-                plies=int(plies[row]),
-            )
-        )
+        ranks = tuple(int(seat_ranks[row, seated.index(player)]) for player in range(players))
+        endings.append(MatchGameEnding(seated[int(winners[row]) - 1], ranks, reasons[row], int(plies[row])))
     return endings

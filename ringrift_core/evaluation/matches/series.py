@@ -47,11 +47,11 @@ NO_CHUNK_STORE = NoChunkStore()
 
 @dataclass(frozen=True, slots=True)
 class SeriesHooks:
-    """Where a series stores finished chunks, a function that it calls while it plays, and who watches."""
+    """Where a series stores finished chunks, a function that it calls while it plays, and a recorder for viewers."""
 
     store: ChunkStore = NO_CHUNK_STORE
     beat: Callable[[], None] = lambda: None  # called after every lockstep decision; an exception ends the games
-    games: GameRecorder | None = None  # keeps the first game of each chunk
+    games: GameRecorder | None = None  # records the first game of each chunk
 
 
 NO_HOOKS = SeriesHooks()
@@ -84,8 +84,7 @@ class MatchSeries:
         openings = self.openings[first:last]
         if known := self.stored_games(first, last):
             return known
-        seeds = np.random.SeedSequence([*self.seed, first]).spawn(2)
-        mine, theirs = map(np.random.default_rng, seeds)
+        mine, theirs = map(np.random.default_rng, np.random.SeedSequence([*self.seed, first]).spawn(2))
         players = [self.one.player(mine), *[self.other.player(theirs)] * (self.book.key.players - 1)]
         if self.watch.games is not None:
             self.watch.games.players = [SeatInfo(**dict(agent)) for agent in self.identities]

@@ -18,29 +18,11 @@ from ringrift_core.game.config_key import ConfigKey
 from ringrift_core.storage import exists, make_folder, read_bounded, write_atomic
 
 UNRATED_FILE = "unrated.txt"
-UNRATED_FORMAT = (
-    "ringrift.unrated/1"  # in the first line, after "# ", which earlier releases read as the name of no match
-)
+UNRATED_FORMAT = "ringrift.unrated/1"  # first line, after "# ", which earlier releases read as an unknown match name
 UNRATED_BYTES_MAX = 1 << 24
 MATCH_BYTES_MAX = 1 << 28
 STEM = re.compile(f"[0-9a-f]{{{result_file.STEM_DIGITS}}}")  # how matches are named
 SearchOption = Annotated[str, Field(pattern="^[a-z_]{1,40}=[0-9.e+-]{1,30}$")]
-
-
-def read_unrated(folder: Path) -> dict[str, str]:
-    """Why each listed match does not count, by its stem; StorageError if the list exists but cannot be read."""
-    path = folder / UNRATED_FILE
-    lines = read_bounded(path, UNRATED_BYTES_MAX).decode("ascii", "replace").splitlines() if exists(path) else []
-    if lines and lines[0].startswith("# ringrift.") and lines[0] != f"# {UNRATED_FORMAT}":
-        raise StorageError(f"{path} has the unknown format {lines[0][2:42]}: upgrade RingRift")
-    return {stem: reason for stem, _, reason in (line.partition(" ") for line in lines) if stem != "#"}
-
-
-def write_unrated(folder: Path, unrated: Mapping[str, str]) -> None:
-    """Replace the list; StorageError if it cannot be written."""
-    make_folder(folder)
-    entries = "".join(f"{stem} {reason}\n" for stem, reason in unrated.items())
-    write_atomic(folder / UNRATED_FILE, f"# {UNRATED_FORMAT}\n{entries}".encode())
 
 
 class MatchAgent(result_file.FrozenModel):
@@ -50,7 +32,7 @@ class MatchAgent(result_file.FrozenModel):
     sha256: result_file.Digest  # of the net's file; for players without a net, a digest that stands for what they do
     sims: Annotated[int, Field(ge=0, le=100_000)] | None  # 0: the policy alone; None: plays without a search
     version: int | None = None  # of a net
-    evaluations: Annotated[int, Field(ge=0)] | None = None  # positions judged by nets in selfplay until it was made
+    evaluations: Annotated[int, Field(ge=0)] | None = None  # positions evaluated by nets in selfplay until it was made
     search: result_file.SearchVersion = 1  # also 1 without a search
     options: Annotated[tuple[SearchOption, ...], Field(max_length=32, exclude_if=lambda options: not options)] = ()
 
@@ -145,6 +127,22 @@ def write_match(folder: Path, match: StoredMatch) -> Path:
 def read_match(path: Path) -> StoredMatch:
     """Read a match; StorageError if it is damaged, was played by other rules, or is not a match."""
     return result_file.read_record(path, StoredMatch, "match", MATCH_BYTES_MAX)
+
+
+def read_unrated(folder: Path) -> dict[str, str]:
+    """Why each listed match does not count, by its stem; StorageError if the list exists but cannot be read."""
+    path = folder / UNRATED_FILE
+    lines = read_bounded(path, UNRATED_BYTES_MAX).decode("ascii", "replace").splitlines() if exists(path) else []
+    if lines and lines[0].startswith("# ringrift.") and lines[0] != f"# {UNRATED_FORMAT}":
+        raise StorageError(f"{path} has the unknown format {lines[0][2:42]}: upgrade RingRift")
+    return {stem: reason for stem, _, reason in (line.partition(" ") for line in lines) if stem != "#"}
+
+
+def write_unrated(folder: Path, unrated: Mapping[str, str]) -> None:
+    """Replace the list of unrated matches; StorageError if it cannot be written."""
+    make_folder(folder)
+    entries = "".join(f"{stem} {reason}\n" for stem, reason in unrated.items())
+    write_atomic(folder / UNRATED_FILE, f"# {UNRATED_FORMAT}\n{entries}".encode())
 
 
 def list_rated_files(folder: Path) -> list[Path]:

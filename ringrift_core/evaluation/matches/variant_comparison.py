@@ -13,7 +13,7 @@ from typing import Literal
 from ringrift_core.evaluation.confidence_intervals import CONFIDENCE, block_interval, student_quantile, wilson_interval
 from ringrift_core.evaluation.elo_conversion import ELO_PER_UNIT, win_rate_to_elo
 
-POWER = 0.8  # the chance of detecting the smallest detectable difference
+POWER = 0.8  # the probability of detecting the smallest detectable difference
 SEED_ELO = 20.0  # assumed for planning only: the standard deviation of a variant's lead over the base between seeds
 SHARE_MIN = 1e-9  # closer to 0 or 1, a share has no finite Elo difference
 
@@ -33,7 +33,7 @@ class EloComparison:
 
     @property
     def difference_text(self) -> str:
-        """The difference and its interval in words."""
+        """The difference and its interval as text."""
         if self.elo is not None and self.low is not None and self.high is not None:
             return f"{round(self.elo):+} Elo (95% interval {round(self.low):+} to {round(self.high):+})"
         if self.low is not None:
@@ -55,7 +55,7 @@ def compare_players(counts: BlockCounts, variants: int = 1) -> EloComparison:
 
 
 def compare_seeds(seeds: Sequence[BlockCounts], variants: int = 1) -> EloComparison:
-    """Compare two ways to train, from one equally long match for each seed.
+    """Compare two training recipes, from one equally long match for each seed.
 
     The seed is the unit of the test, so no number of games can make one lucky net look like a better recipe. Seeds
     that happen to agree never make the interval narrower than that of independent games.

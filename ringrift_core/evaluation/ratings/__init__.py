@@ -1,5 +1,4 @@
-"""Elo ratings that are fitted to all stored matches of a configuration, and the leaderboards and learning curves made
-from them.
+"""Elo ratings, fitted to all stored matches of a configuration, and the leaderboards and learning curves they give.
 
 Open first: elo.py.
 """

@@ -1,7 +1,7 @@
 """Draws a learning curve, with its axes, as a self-contained SVG document for light and dark pages.
 
-The upper panel shows win rates against the yardsticks with 95 % intervals and the thresholds of the gate; the lower one
-shows Elo. A strip between them lists the version and number of games of each net; a tooltip shows them for each point.
+The upper panel shows win rates against the reference players with 95 % intervals and the gate's thresholds; the lower
+one shows Elo. A strip between them lists each net's version and number of games; a tooltip shows them for each point.
 """
 
 from collections.abc import Iterable, Sequence
@@ -33,7 +33,7 @@ INSET_PX = 14.0  # between the edge of a panel and its first and last point
 DODGE_PX = 3.5  # sideways shift, so that bars of the same net do not cover each other
 LETTER_PX = 6.3  # approximate width of a letter of small text
 NAME_MAX = 60
-CLASSES = ("random", "heuristic")  # by yardstick
+CLASSES = ("random", "heuristic")  # by reference player
 FONT = "font-family='Inter, Segoe UI, Helvetica, Arial, sans-serif'"
 # hues that stay apart for colour-blind eyes, on paper and on a dark page; the marks differ in shape too
 STYLE = """<style>
@@ -74,6 +74,30 @@ class AxisScale:
         return log10(1 + value / self.knee) if self.knee else value
 
 
+def render_curve_svg(curve: LearningCurve) -> str:
+    """The SVG document of a curve."""
+    x_scale = _x_scale(curve)
+    notes = _footnotes(curve)
+    height = ELO_PX[1] + 62 + LINE_PX * len(notes)
+    heading = f"{curve.tally.key}: how the nets got stronger"
+    parts = [
+        f"<svg xmlns='http://www.w3.org/2000/svg' width='{WIDTH_PX:.0f}' height='{height:.0f}' "
+        f"viewBox='0 0 {WIDTH_PX:.0f} {height:.0f}' role='img' aria-label='{heading}' {FONT}>",
+        STYLE,
+        "<rect class='paper' width='100%' height='100%'/>",
+        _svg_text(LEFT_PX, 36, heading, "ink", size=20, weight=650),
+        _svg_text(LEFT_PX, 58, _subheading(curve), "faint", size=13),
+        *_draw_legend(curve),
+        *_draw_x_axis(curve, x_scale),
+        *_draw_win_rate_panel(curve, x_scale),
+        *_draw_game_counts(curve, x_scale),
+        *_draw_elo_panel(curve, x_scale),
+        *(_svg_text(LEFT_PX, ELO_PX[1] + 60 + LINE_PX * line, note, "faint") for line, note in enumerate(notes)),
+        "</svg>",
+    ]
+    return "\n".join(parts) + "\n"
+
+
 def axis_from_zero(values: Sequence[float], start: float, end: float) -> AxisScale:
     """An axis for values >= 0, logarithmic if they span decades; it includes 0 if it is linear or if a value is 0."""
     positive = [value for value in values if value > 0]
@@ -100,7 +124,7 @@ def round_ticks(low: float, high: float) -> list[float]:
 
 
 def separate_labels(positions: Sequence[float], gap: float) -> list[float]:
-    """Increase places where needed, so that neighbours are at least `gap` apart; their order stays the same."""
+    """Increase positions where needed, so that neighbours are at least `gap` apart; their order stays the same."""
     order = sorted(range(len(positions)), key=positions.__getitem__)
     moved = list(positions)
     for before, after in pairwise(order):
@@ -116,48 +140,17 @@ def format_compact(value: float) -> str:
     return f"{value:.3g}"
 
 
-def render_curve_svg(curve: LearningCurve) -> str:
-    """The SVG document of a curve."""
-    x_scale = _x_scale(curve)
-    notes = _footnotes(curve)
-    height = ELO_PX[1] + 62 + LINE_PX * len(notes)
-    heading = f"{curve.tally.key}: how the nets got stronger"
-    parts = [
-        f"<svg xmlns='http://www.w3.org/2000/svg' width='{WIDTH_PX:.0f}' height='{height:.0f}' "
-        f"viewBox='0 0 {WIDTH_PX:.0f} {height:.0f}' role='img' aria-label='{heading}' {FONT}>",
-        STYLE,
-        "<rect class='paper' width='100%' height='100%'/>",
-        _svg_text(LEFT_PX, 36, heading, "ink", size=20, weight=650),
-        _svg_text(LEFT_PX, 58, _subheading(curve), "faint", size=13),
-        *_draw_legend(curve),
-        *_draw_x_axis(curve, x_scale),
-        *_draw_win_rate_panel(curve, x_scale),
-        *_draw_game_counts(curve, x_scale),
-        *_draw_elo_panel(curve, x_scale),
-        *(_svg_text(LEFT_PX, ELO_PX[1] + 60 + LINE_PX * line, note, "faint") for line, note in enumerate(notes)),
-        "</svg>",
-    ]
-    return "\n".join(parts) + "\n"
-
-
 def _x_scale(curve: LearningCurve) -> AxisScale:
     places = [point.x for point in curve.points]
     start, end = LEFT_PX + INSET_PX, RIGHT_PX - INSET_PX
-    return (
-        padded_axis(places, start, end, 0.0) if curve.axis is CurveXAxis.VERSION else axis_from_zero(places, start, end)
-    )
+    is_linear = curve.axis is CurveXAxis.VERSION
+    return padded_axis(places, start, end, 0.0) if is_linear else axis_from_zero(places, start, end)
 
 
 def _subheading(curve: LearningCurve) -> str:
-    zero = (
-        "heuristic-v1 has 1200 Elo"
-        if curve.anchored
-        else ("heuristic-v1 did not play; the average rating is set to 1200 Elo")
-    )
-    return (
-        f"{curve.tally.games:,} games of {len(curve.tally.agents)} agents, rated together; {zero}; bars: 95 % "
-        "confidence"
-    )
+    anchor = "has" if curve.anchored else "did not play; the average rating is set to"
+    games = f"{curve.tally.games:,} games of {len(curve.tally.agents)} agents, rated together"
+    return f"{games}; heuristic-v1 {anchor} 1200 Elo; bars: 95 % confidence"
 
 
 def _draw_legend(curve: LearningCurve) -> list[str]:
@@ -170,19 +163,15 @@ def _draw_legend(curve: LearningCurve) -> list[str]:
         parts.append(f"<g class='{CLASSES[number]}'>{mark}</g>" + _svg_text(x + 18, 90, label, "ink"))
         x += 40 + LETTER_PX * len(label)
     if not parts:
-        return [
-            _svg_text(
-                LEFT_PX, 90, "no net has played a match with only random or only heuristic-v1 as opponents", "faint"
-            )
-        ]
+        note = "no net has played a match with only random or only heuristic-v1 as opponents"
+        return [_svg_text(LEFT_PX, 90, note, "faint")]
     parts.append(f"<line class='line' x1='{x:.1f}' y1='86' x2='{x + 24:.1f}' y2='86' stroke-dasharray='5 4'/>")
     return [*parts, _svg_text(x + 30, 90, "needed to pass the gate", "ink")]
 
 
 def _draw_win_rate_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
-    """The upper panel."""
     top, bottom = SHARES_PX
-    y_scale = AxisScale(0.0, 1.04, bottom, top)  # room for points at 100 %
+    y_scale = AxisScale(0.0, 1.04, bottom, top)  # space for points at 100 %
     parts = _draw_panel_frame(SHARES_PX, "share of first places")
     for tick in (0.0, 0.2, 0.4, 0.6, 0.8, 1.0):
         parts.append(_draw_gridline(y_scale.to_px(tick), f"{tick:.0%}"))
@@ -201,11 +190,7 @@ def _draw_win_rate_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
             _draw_error_bar(
                 CLASSES[number],
                 x_scale.to_px(point.x) + dodge,
-                (
-                    y_scale.to_px(share.value),
-                    y_scale.to_px(share.confidence_interval[0]),
-                    y_scale.to_px(share.confidence_interval[1]),
-                ),
+                map(y_scale.to_px, (share.value, *share.confidence_interval)),
                 hollow=not point.placed,
                 pale=False,
                 title=_win_rate_tooltip(point, number, share),
@@ -218,15 +203,12 @@ def _draw_win_rate_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
 
 
 def _draw_elo_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
-    """The lower panel."""
     top, bottom = ELO_PX
     levels = [elo for _, elo in curve.baselines]
     ends = [end for point in curve.points for end in (point.elo - point.margin, point.elo + point.margin)]
     y_scale = padded_axis([*levels, *ends], bottom, top, 0.06)
-    parts = [
-        *_draw_panel_frame(ELO_PX, "Elo"),
-        *(_draw_gridline(y_scale.to_px(tick), f"{tick:.0f}") for tick in y_scale.ticks()),
-    ]
+    parts = _draw_panel_frame(ELO_PX, "Elo")
+    parts += [_draw_gridline(y_scale.to_px(tick), f"{tick:.0f}") for tick in y_scale.ticks()]
     labels = separate_labels([y_scale.to_px(elo) for elo in levels], LINE_PX - 2)
     for (name, elo), label in zip(curve.baselines, labels, strict=True):
         css = next(own for own, reference in zip(CLASSES, REFERENCES, strict=True) if reference.name == name)
@@ -240,11 +222,7 @@ def _draw_elo_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
         _draw_error_bar(
             "elo",
             x_scale.to_px(point.x),
-            (
-                y_scale.to_px(point.elo),
-                y_scale.to_px(point.elo - point.margin),
-                y_scale.to_px(point.elo + point.margin),
-            ),
+            map(y_scale.to_px, (point.elo, point.elo - point.margin, point.elo + point.margin)),
             hollow=not point.placed,
             pale=point.link is not AnchorConnectivity.MEASURED,
             title=f"{_escaped_name(point)}: {point.elo:.0f} ± {point.margin:.0f} Elo from {point.games:,} games",
@@ -256,26 +234,19 @@ def _draw_elo_panel(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
 
 
 def _draw_game_counts(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
-    """Version and number of games below each net; if room is short, the last and the first net have priority."""
+    """Version and number of games below each net; if space is short, the last and the first net have priority."""
     points = curve.points
-    rows = [
-        ("net", [f"v{point.agent.version}" for point in points], "ink"),
-        *(
-            (
-                f"games, {CLASSES[n]}",
-                [f"{share.games:,}" if (share := point.shares[n]) else "" for point in points],
-                CLASSES[n],
-            )
-            for n in _played_references(curve)
-        ),
-        ("games, all", [f"{point.games:,}" for point in points], "faint"),
-    ]
+    rows = [("net", [f"v{point.agent.version}" for point in points], "ink")]
+    for number in _played_references(curve):
+        games = [f"{share.games:,}" if (share := point.shares[number]) else "" for point in points]
+        rows.append((f"games, {CLASSES[number]}", games, CLASSES[number]))
+    rows.append(("games, all", [f"{point.games:,}" for point in points], "faint"))
     places = [x_scale.to_px(point.x) for point in points]
     parts = []
     for line, (label, labels, css) in enumerate(rows):
         y = STRIP_PX + LINE_PX * line
         own = "own" if css in CLASSES else css
-        shown = _labels_that_fit(places, [LETTER_PX * len(word) for word in labels])
+        shown = _labels_that_fit(places, [LETTER_PX * len(text) for text in labels])
         numbers = [_svg_text(places[point], y, labels[point], own, anchor="middle", size=11) for point in shown]
         heading = _svg_text(LEFT_PX - 8, y, label, own, anchor="end", size=11)
         parts.append(f"<g class='strip {css if css in CLASSES else ''}'>{heading}{''.join(numbers)}</g>")
@@ -283,12 +254,11 @@ def _draw_game_counts(curve: LearningCurve, x_scale: AxisScale) -> list[str]:
 
 
 def _played_references(curve: LearningCurve) -> list[int]:
-    """Indices of the yardsticks that at least one net has played."""
     return [number for number in range(len(REFERENCES)) if any(point.shares[number] for point in curve.points)]
 
 
 def _labels_that_fit(middles: Sequence[float], widths: Sequence[float]) -> list[int]:
-    """Indices of the words that fit side by side; the last and the first have priority, then those on the left."""
+    """Indices of the labels that fit side by side; the last and the first have priority, then those on the left."""
     order = [len(middles) - 1, *range(len(middles) - 1)]
     taken: list[int] = []
     for number in order:
@@ -340,15 +310,12 @@ def _draw_panel_frame(panel: tuple[float, float], label: str) -> list[str]:
 
 
 def _draw_gridline(y: float, label: str) -> str:
-    return f"<line class='grid' x1='{LEFT_PX}' y1='{y:.1f}' x2='{RIGHT_PX}' y2='{y:.1f}'/>" + _svg_text(
-        LEFT_PX - 8, y + 4, label, "tick-y faint", anchor="end"
-    )
+    line = f"<line class='grid' x1='{LEFT_PX}' y1='{y:.1f}' x2='{RIGHT_PX}' y2='{y:.1f}'/>"
+    return line + _svg_text(LEFT_PX - 8, y + 4, label, "tick-y faint", anchor="end")
 
 
-def _draw_error_bar(
-    css: str, x: float, heights: tuple[float, float, float], *, hollow: bool, pale: bool, title: str
-) -> str:
-    """A point at the first of the heights (px) with an error bar between the others."""
+def _draw_error_bar(css: str, x: float, heights: Iterable[float], *, hollow: bool, pale: bool, title: str) -> str:
+    """A point at the first of three heights (px) with an error bar between the others."""
     y, low, high = heights
     faded = " opacity='.5'" if pale else ""
     return (
@@ -381,7 +348,6 @@ def _win_rate_tooltip(point: LearningCurvePoint, number: int, share: WinRate) ->
 
 
 def _escaped_name(point: LearningCurvePoint) -> str:
-    """The name of a net, shortened and escaped for the SVG."""
     return escape(replace_unprintable(point.agent.name)[:NAME_MAX])
 
 

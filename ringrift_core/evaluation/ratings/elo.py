@@ -71,14 +71,14 @@ class Ratings:
     def ratings(self) -> list[Rating]:
         """The ratings of all agents, best first; equal ones are sorted by id."""
         played, won = self.tally.games_by_agent(), self.tally.wins_by_agent()
-        rows = []
+        ratings = []
         for number, agent in enumerate(self.agents):
             elo, se = self._elo_relative_to(number, self._anchor_weights())
-            rows.append(Rating(agent, ANCHOR_ELO + elo, se, played[agent], won[agent], self.links[number]))
-        return sorted(rows, key=lambda row: (-row.elo, row.agent))
+            ratings.append(Rating(agent, ANCHOR_ELO + elo, se, played[agent], won[agent], self.links[number]))
+        return sorted(ratings, key=lambda rating: (-rating.elo, rating.agent))
 
     def difference(self, one: str, other: str) -> tuple[float, float]:
-        """Elo of `one` minus Elo of `other`, and the standard error of that; RulesError for an agent without rating."""
+        """Elo of `one` minus Elo of `other`, and its standard error; InvalidArgumentError for an unrated agent."""
         for agent in (one, other):
             if agent not in self.agents:
                 raise InvalidArgumentError(f"agent {agent} has no rating in {self.tally.key}")
@@ -107,16 +107,15 @@ class Ratings:
         contrast = np.zeros(len(self.strengths.covariance))
         contrast[: len(self.agents)] = -weights
         contrast[number] += 1
-        return ELO_PER_UNIT * float(contrast[: len(self.agents)] @ self.strengths.agents), self._standard_error(
-            contrast
-        )
+        lead = float(contrast[: len(self.agents)] @ self.strengths.agents)
+        return ELO_PER_UNIT * lead, self._standard_error(contrast)
 
     def _standard_error(self, contrast: plackett_luce.FloatArray) -> float:
         return ELO_PER_UNIT * sqrt(max(0.0, float(contrast @ self.strengths.covariance @ contrast)))
 
 
 def fit_ratings(tally: GameTally, virtual_draws: float = VIRTUAL_DRAWS) -> Ratings:
-    """Fit all games of a tally; RulesError when there are none. `virtual_draws` > 0 is the weight of the prior."""
+    """Fit all games of a tally; PreconditionError if there are none. `virtual_draws` > 0 weighs the prior."""
     if not tally.finishes:
         raise PreconditionError(f"no games of {tally.key} to rate")
     agents = tuple(sorted({agent for finish in tally.finishes for agent in finish.agents}))
@@ -146,19 +145,18 @@ def build_rankings(tally: GameTally, agents: tuple[str, ...]) -> plackett_luce.R
 @lru_cache(maxsize=128)  # four seats have 26 ways to share places below the first
 def _tie_orderings(places: tuple[int, ...]) -> list[tuple[int, ...]]:
     """Every order of the seats, best first, that agrees with the places."""
-    return [
-        order
-        for order in permutations(range(len(places)))
-        if all(places[one] <= places[next_one] for one, next_one in pairwise(order))
-    ]
+    orders = permutations(range(len(places)))
+    return [order for order in orders if all(places[ahead] <= places[behind] for ahead, behind in pairwise(order))]
 
 
 def _anchor_connectivity(rankings: plackett_luce.Rankings, agents: int, centre: int) -> tuple[AnchorConnectivity, ...]:
-    """Link of each agent to `centre`; without a prior only agents connected by wins both ways get finite ratings.
+    """How each agent is connected to `centre`.
 
-    This condition is due to Ford (1957).
+    Without a prior only agents connected by wins both ways get finite ratings (Ford 1957).
     """
-    ahead, behind = _winner_loser_pairs(rankings, agents)
+    first, second = np.triu_indices(rankings.agents.shape[1], 1)
+    pairs = np.unique(rankings.agents[:, first].ravel() * agents + rankings.agents[:, second].ravel())
+    ahead, behind = pairs // agents, pairs % agents  # `ahead` has finished ahead of `behind` at least once
     graph = csr_array((np.ones(len(ahead)), (ahead, behind)), shape=(agents, agents))
     met = connected_components(graph, directed=False)[1]
     both = connected_components(graph, directed=True, connection="strong")[1]
@@ -170,12 +168,3 @@ def _anchor_connectivity(rankings: plackett_luce.Rankings, agents: int, centre: 
         else AnchorConnectivity.UNCONNECTED
         for agent in range(agents)
     )
-
-
-def _winner_loser_pairs(
-    rankings: plackett_luce.Rankings, agents: int
-) -> tuple[plackett_luce.IndexArray, plackett_luce.IndexArray]:
-    """Distinct pairs of agents, as two arrays: the first finished ahead of the second at least once."""
-    first, second = np.triu_indices(rankings.agents.shape[1], 1)
-    pairs = np.unique(rankings.agents[:, first].ravel() * agents + rankings.agents[:, second].ravel())
-    return pairs // agents, pairs % agents

@@ -15,9 +15,9 @@ from ringrift_core.evaluation.confidence_intervals import Z
 from ringrift_core.evaluation.ratings.elo import Ratings
 from ringrift_core.evaluation.ratings.plackett_luce import FloatArray, IndexArray
 
-EXPECTED_MIN = 5.0  # expected wins of each agent at a table; with fewer its residual has no chi-square distribution
+EXPECTED_MIN = 5.0  # expected wins of each agent in a lineup; with fewer its residual has no chi-square distribution
 FREEDOM_MIN = 0.5  # with fewer degrees of freedom the fit would explain any result
-NOBODY = -1  # marks an empty cell of a table
+NOBODY = -1  # marks an empty cell of a lineup
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,8 +27,8 @@ class GoodnessOfFit:
     chi_square: float
     freedom: float  # degrees of freedom, without those that the fit uses up
     p_value: float | None  # None: too few games for a test
-    worst: tuple[str, ...]  # agents of the table with the least probable residual; empty where p_value is None
-    triads: int  # rings of three agents, each of which beats the next
+    worst: tuple[str, ...]  # agents of the lineup with the least probable residual; empty where p_value is None
+    triads: int  # cycles of three agents, each of which beats the next
     sure_triads: int  # those in which each of the three is ahead with 95 % confidence
 
 
@@ -43,13 +43,13 @@ class _PlacementArrays:
 
 @dataclass(frozen=True, slots=True)
 class _LineupSums:
-    """Sums by table, which is a set of agents that met in a game; a cell is one agent of a table."""
+    """Sums by lineup, which is a set of agents that met in a game; a cell is one agent of a lineup."""
 
-    members: IndexArray  # [tables, players], filled up with NOBODY
-    expected: FloatArray  # [tables, players] first places
-    residuals: FloatArray  # [tables, players] first places beyond the expected ones
-    covariance: FloatArray  # [tables, players, players] covariance of first places
-    slopes: FloatArray  # [tables, players, seats] derivatives of the expected first places by seat advantage
+    members: IndexArray  # [lineups, players], filled up with NOBODY
+    expected: FloatArray  # [lineups, players] first places
+    residuals: FloatArray  # [lineups, players] first places beyond the expected ones
+    covariance: FloatArray  # [lineups, players, players] covariance of first places
+    slopes: FloatArray  # [lineups, players, seats] derivatives of the expected first places by seat advantage
 
 
 def check_fit(ratings: Ratings) -> GoodnessOfFit:
@@ -68,11 +68,11 @@ def check_fit(ratings: Ratings) -> GoodnessOfFit:
 
 
 def _sum_by_lineup(games: _PlacementArrays, ratings: Ratings) -> _LineupSums:
-    """Sum up first places by table; copies of an agent share one cell."""
-    members, table = np.unique(_distinct_agents(games.agents), axis=0, return_inverse=True)
+    """Sum up first places by lineup; copies of an agent share one cell."""
+    members, lineup = np.unique(_distinct_agents(games.agents), axis=0, return_inverse=True)
     rows, players = games.agents.shape
     every, counts = np.arange(rows), games.counts[:, None]
-    own = (games.agents[:, :, None] == members[table][:, None, :]).astype(np.float64)  # the cell of each seat
+    own = (games.agents[:, :, None] == members[lineup][:, None, :]).astype(np.float64)  # the cell of each seat
     sums = ratings.strengths.agents[games.agents] + ratings.strengths.seats
     odds = np.exp(sums - sums.max(axis=1, keepdims=True))
     by_seat = odds / odds.sum(axis=1, keepdims=True)
@@ -82,51 +82,51 @@ def _sum_by_lineup(games: _PlacementArrays, ratings: Ratings) -> _LineupSums:
     slopes = (own - probs[:, None, :]).transpose(0, 2, 1) * by_seat[:, None, :]
     return _LineupSums(
         members,
-        _group_sum(counts * probs, table, len(members)),
-        _group_sum(misses, table, len(members)),
-        _group_sum(counts[:, :, None] * covariance, table, len(members)),
-        _group_sum(counts[:, :, None] * slopes, table, len(members)),
+        _group_sum(counts * probs, lineup, len(members)),
+        _group_sum(misses, lineup, len(members)),
+        _group_sum(counts[:, :, None] * covariance, lineup, len(members)),
+        _group_sum(counts[:, :, None] * slopes, lineup, len(members)),
     )
 
 
-def _group_sum(values: FloatArray, table: IndexArray, tables: int) -> FloatArray:
-    total = np.zeros((tables, *values.shape[1:]))
-    np.add.at(total, table, values)
+def _group_sum(values: FloatArray, lineup: IndexArray, lineups: int) -> FloatArray:
+    total = np.zeros((lineups, *values.shape[1:]))
+    np.add.at(total, lineup, values)
     return total
 
 
-def _chi_square_test(tables: _LineupSums, ratings: Ratings) -> tuple[float, float, tuple[str, ...]]:
-    """Chi-square of the first places, its degrees of freedom, and the agents of the worst table.
+def _chi_square_test(lineups: _LineupSums, ratings: Ratings) -> tuple[float, float, tuple[str, ...]]:
+    """Chi-square of the first places, its degrees of freedom, and the agents of the worst lineup.
 
-    The winners of games are independent, so the covariance at a table is exact. The residuals are smaller than that,
-    because the ratings are fitted to the same games, but only in part, because lower places and other tables also
+    The winners of games are independent, so the covariance in a lineup is exact. The residuals are smaller than that,
+    because the ratings are fitted to the same games, but only in part, because lower places and other lineups also
     determine the fit. Their sum is therefore distributed as a weighted sum of chi-squares, which is approximated by a
     single one with the same mean and variance (Satterthwaite 1946).
     """
-    seated = (tables.members != NOBODY).sum(axis=1)
-    used = (seated > 1) & ((tables.expected >= EXPECTED_MIN) | (tables.members == NOBODY)).all(axis=1)
-    inverse = np.linalg.pinv(tables.covariance[used], hermitian=True)
-    statistics = np.einsum("ti,tij,tj->t", tables.residuals[used], inverse, tables.residuals[used])
+    seated = (lineups.members != NOBODY).sum(axis=1)
+    used = (seated > 1) & ((lineups.expected >= EXPECTED_MIN) | (lineups.members == NOBODY)).all(axis=1)
+    inverse = np.linalg.pinv(lineups.covariance[used], hermitian=True)
+    statistics = np.einsum("ti,tij,tj->t", lineups.residuals[used], inverse, lineups.residuals[used])
     cells = int((seated[used] - 1).sum())
-    taken = ratings.strengths.covariance @ _fisher_information(tables, used, inverse, len(ratings.agents))
+    taken = ratings.strengths.covariance @ _fisher_information(lineups, used, inverse, len(ratings.agents))
     mean = cells - float(np.trace(taken))
     if mean < FREEDOM_MIN:
         return 0.0, 0.0, ()
     squares = cells - 2 * float(np.trace(taken)) + float(np.sum(taken * taken.T))
     p_values = chdtrc(seated[used] - 1, statistics.clip(min=0))  # of the chi-square distribution
-    worst = tables.members[used][p_values.argmin()]
+    worst = lineups.members[used][p_values.argmin()]
     names = tuple(ratings.agents[agent] for agent in sorted(worst) if agent != NOBODY)
     return float(statistics.sum()) * mean / squares, mean * mean / squares, names
 
 
 def _fisher_information(
-    tables: _LineupSums, used: npt.NDArray[np.bool_], inverse: FloatArray, agents: int
+    lineups: _LineupSums, used: npt.NDArray[np.bool_], inverse: FloatArray, agents: int
 ) -> FloatArray:
-    """Fisher information of the first places at the used tables, [agents + players, agents + players]."""
-    players = tables.members.shape[1]
+    """Fisher information of the first places in the used lineups, [agents + players, agents + players]."""
+    players = lineups.members.shape[1]
     number = agents + players
-    covariance, slopes = tables.covariance[used], tables.slopes[used]
-    agent = np.where(tables.members[used] == NOBODY, 0, tables.members[used])  # empty cells add 0
+    covariance, slopes = lineups.covariance[used], lineups.slopes[used]
+    agent = np.where(lineups.members[used] == NOBODY, 0, lineups.members[used])  # empty cells add 0
     seat = np.broadcast_to(agents + np.arange(players), agent.shape)
     information = np.zeros(number * number)
     for rows, columns, values in (
@@ -149,9 +149,9 @@ def _distinct_agents(agents: IndexArray) -> IndexArray:
 
 
 def _count_cyclic_triads(games: _PlacementArrays, agents: int) -> tuple[int, int]:
-    """Number of rings of three agents that each finish ahead of the next more often than not, and of significant ones.
+    """Count cycles of three agents that each finish ahead of the next more often than not, and the significant ones.
 
-    A ring is significant if all three leads are, at 95 %. A game with several copies of an agent counts once: by the
+    A cycle is significant if all three leads are, at 95 %. A game with several copies of an agent counts once: by the
     share of the pairs of seats in which one agent was ahead of the other.
     """
     same = games.agents[:, :, None] == games.agents[:, None, :]
@@ -167,6 +167,5 @@ def _count_cyclic_triads(games: _PlacementArrays, agents: int) -> tuple[int, int
 
 
 def _count_three_cycles(beats: npt.NDArray[np.bool_]) -> int:
-    """Number of directed rings of three."""
     steps = beats.astype(np.float64)
     return round(float(np.trace(steps @ steps @ steps)) / 3)

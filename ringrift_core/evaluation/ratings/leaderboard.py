@@ -16,9 +16,7 @@ from ringrift_core.evaluation.result_file import replace_unprintable
 from ringrift_core.game.config_key import ConfigKey
 
 NAME_COLUMNS_MAX = 48
-POOR_FIT_P_VALUE = (
-    0.01  # if the p value of the fit is below it, the table warns that the ratings do not explain the games
-)
+POOR_FIT_P_VALUE = 0.01  # below it the table warns that the ratings do not explain the games
 CONNECTIVITY_NOTES = {
     AnchorConnectivity.MEASURED: "",
     AnchorConnectivity.ONE_SIDED: (
@@ -52,7 +50,7 @@ class Leaderboard:
 
 
 def read_all_matches(paths: Iterable[Path]) -> Iterator[StoredMatch]:
-    """Read the matches of folders and files; StorageError at the first that is damaged, of other rules or no match."""
+    """Read the matches of folders and files; StorageError at the first that is damaged, of other rules or invalid."""
     return chain.from_iterable(read_rated_matches(path) if path.is_dir() else [read_match(path)] for path in paths)
 
 
@@ -71,12 +69,10 @@ def read_tally(paths: list[Path], key: ConfigKey | None = None) -> GameTally:
 
 
 def build_leaderboard(tally: GameTally) -> Leaderboard:
-    """Rate all agents; RulesError if there are no games."""
+    """Rate all agents; PreconditionError if there are no games."""
     ratings = fit_ratings(tally)
-    rows = tuple(
-        LeaderboardRow(rank, tally.agents[rating.agent], rating)
-        for rank, rating in enumerate(ratings.ratings(), start=1)
-    )
+    ranked = enumerate(ratings.ratings(), start=1)
+    rows = tuple(LeaderboardRow(rank, tally.agents[rating.agent], rating) for rank, rating in ranked)
     return Leaderboard(ratings, rows, check_fit(ratings))
 
 
@@ -136,11 +132,8 @@ def format_leaderboard(board: Leaderboard) -> str:
             f"{row.rank:>4}  {name:{width}}  {sims:>6}  {rating.elo:>6.0f}  {rating.margin:>6.0f}  {rating.games:>7}  "
             f"{rating.wins:>7}{tally.search_suffix(row.agent)}{mark}"
         )
-    lines += [
-        CONNECTIVITY_NOTES[link]
-        for link in AnchorConnectivity
-        if link is not AnchorConnectivity.MEASURED and _has_connectivity(board, link)
-    ]
+    links = {row.rating.link for row in board.rows} - {AnchorConnectivity.MEASURED}
+    lines += [CONNECTIVITY_NOTES[link] for link in AnchorConnectivity if link in links]
     return "\n".join([*lines, *_footnotes(board)])
 
 
@@ -149,10 +142,6 @@ def distinct_names(agents: Iterable[MatchAgent]) -> dict[str, str]:
     names = {agent.id: replace_unprintable(agent.name)[:NAME_COLUMNS_MAX] for agent in agents}
     counts = Counter(names.values())
     return {key: f"{name} ({key[:8]})" if counts[name] > 1 else name for key, name in names.items()}
-
-
-def _has_connectivity(board: Leaderboard, link: AnchorConnectivity) -> bool:
-    return any(row.rating.link is link for row in board.rows)
 
 
 def _footnotes(board: Leaderboard) -> list[str]:

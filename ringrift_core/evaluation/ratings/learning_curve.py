@@ -46,7 +46,7 @@ REFERENCES = (
 
 @dataclass(frozen=True, slots=True)
 class WinRate:
-    """The results of a net against copies of one yardstick, from at least one block."""
+    """The results of a net against copies of one reference player, from at least one block."""
 
     blocks: tuple[int, ...]  # number of blocks in which the net won 0, 1, .. P games, [P + 1]
 
@@ -82,7 +82,7 @@ class LearningCurvePoint:
     margin: float  # half the 95 % interval, Elo
     games: int  # all of its games
     link: AnchorConnectivity
-    shares: tuple[WinRate | None, ...]  # by yardstick; None: they did not meet
+    shares: tuple[WinRate | None, ...]  # by reference player; None: they did not meet
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,13 +93,13 @@ class LearningCurve:
     axis: CurveXAxis
     points: tuple[LearningCurvePoint, ...]  # by x, then version
     anchored: bool
-    baselines: tuple[tuple[str, float], ...]  # name and Elo of the yardsticks that played
+    baselines: tuple[tuple[str, float], ...]  # name and Elo of the reference players that played
 
     @property
     def thresholds(self) -> tuple[float, ...]:
-        """The win rates that the gate requires, by yardstick."""
-        rows = matchup_rules(self.tally.key.players)
-        return tuple(rows[reference.role].h0 for reference in REFERENCES)
+        """The win rates that the gate requires, by reference player."""
+        rules = matchup_rules(self.tally.key.players)
+        return tuple(rules[reference.role].h0 for reference in REFERENCES)
 
 
 def build_learning_curve(tally: GameTally) -> LearningCurve:
@@ -109,16 +109,16 @@ def build_learning_curve(tally: GameTally) -> LearningCurve:
     if not nets:
         raise PreconditionError(f"no net has played {tally.key}: a learning curve needs matches played by nets")
     axis, places = _x_positions(nets)
-    rows = {row.agent: row for row in ratings.ratings()}
+    rated = {rating.agent: rating for rating in ratings.ratings()}
     points = [
         LearningCurvePoint(
             agent=net,
             x=place,
             placed=axis is CurveXAxis.VERSION or net.evaluations is not None,
-            elo=rows[net.id].elo,
-            margin=rows[net.id].margin,
-            games=rows[net.id].games,
-            link=rows[net.id].link,
+            elo=rated[net.id].elo,
+            margin=rated[net.id].margin,
+            games=rated[net.id].games,
+            link=rated[net.id].link,
             shares=tuple(_win_rate_against(tally, net.id, reference.agent) for reference in REFERENCES),
         )
         for net, place in zip(nets, places, strict=True)
@@ -155,13 +155,13 @@ def _x_positions(nets: Iterable[MatchAgent]) -> tuple[CurveXAxis, list[float]]:
 
 
 def _win_rate_against(tally: GameTally, net: str, reference: str) -> WinRate | None:
-    """The results of a net in games against copies of the yardstick only; None if there are none."""
+    """The results of a net in games against copies of the reference player only; None if there are none."""
     counts = tally.block_counts(net, reference)
     return WinRate(counts) if any(counts) else None
 
 
 def _reference_elos(ratings: Ratings) -> tuple[tuple[str, float], ...]:
-    elo = {row.agent: row.elo for row in ratings.ratings()}
+    elo = {rating.agent: rating.elo for rating in ratings.ratings()}
     return tuple((reference.name, elo[reference.agent]) for reference in REFERENCES if reference.agent in elo)
 
 
@@ -173,9 +173,7 @@ def curve_to_json(curve: LearningCurve) -> dict[str, object]:
         "axis": curve.axis.name.lower(),
         "anchored": curve.anchored,
         "baselines": [{"name": name, "elo": round(elo, 2)} for name, elo in curve.baselines],
-        "thresholds": {
-            reference.name: round(share, 4) for reference, share in zip(REFERENCES, curve.thresholds, strict=True)
-        },
+        "thresholds": {it.name: round(share, 4) for it, share in zip(REFERENCES, curve.thresholds, strict=True)},
         "points": [_point_to_json(point) for point in curve.points],
     }
 

@@ -30,9 +30,8 @@ class FinishOrder:
     def from_ranks(agents: tuple[str, ...], ranks: tuple[int, ...], winner: int) -> "FinishOrder":
         """Convert competition ranks to places; only agent `winner` (from 0) gets place 1, whatever rank others have."""
         others = sorted({rank for agent, rank in enumerate(ranks) if agent != winner})
-        return FinishOrder(
-            agents, tuple(1 if agent == winner else others.index(rank) + 2 for agent, rank in enumerate(ranks))
-        )
+        places = tuple(1 if agent == winner else others.index(rank) + 2 for agent, rank in enumerate(ranks))
+        return FinishOrder(agents, places)
 
     @property
     def winner(self) -> str:
@@ -149,11 +148,8 @@ class _TallyBuilder:
 
 def _finish_order(match: StoredMatch, game: StoredGame) -> FinishOrder:
     players = [(number + game.rotation) % match.players for number in range(match.players)]
-    return FinishOrder.from_ranks(
-        tuple(match.agents[player].id for player in players),
-        tuple(game.ranks[player] for player in players),
-        players.index(game.winner),
-    )
+    agents = tuple(match.agents[player].id for player in players)
+    return FinishOrder.from_ranks(agents, tuple(game.ranks[player] for player in players), players.index(game.winner))
 
 
 def _game_digest(agents: tuple[str, ...], game: StoredGame) -> bytes:

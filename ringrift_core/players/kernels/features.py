@@ -1,6 +1,6 @@
-"""What a position is worth to each seat, in whole numbers: counters, markers in rows, stacks and what they can reach.
+"""What a position is worth to each seat, in integers: counters, runs of markers, stacks and what they can reach.
 
-The judgement of a seat is the sum of features times `weights`, so every machine computes the same one. It is cheap: one
+The score of a seat is the sum of features times `weights`, so every machine computes the same one. It is cheap: one
 scan of the cells, and for each stack its rays up to the first obstacle.
 """
 
@@ -13,7 +13,7 @@ from ringrift_core.game.rules.stacks import cap_height, height
 from ringrift_core.players.kernels.pocket_threats import can_set_up_pocket, count_closed_sides, has_pocket_threat
 from ringrift_core.players.kernels.regions import claim_after_leaving, open_direction_mask
 
-# ---- places in `weights` ----
+# ---- indices into `weights` ----
 ELIMINATED = 0  # rings credited to the seat
 ELIMINATED_NEAR = 1  # their square over the number that wins
 TERRITORY = 2
@@ -43,12 +43,12 @@ NEAR_LATER = 25  # the same for other stacks
 CUT_NEXT = 26  # cells and rings of the best region that the stack just placed cuts off by leaving its cell
 WEIGHTS = 27
 
-WON = 1_000_000  # judgement of the winner; no sum of features comes near it
+WON = 1_000_000  # score of the winner; no sum of features comes near it
 
 
 @kernel
 def score_seats(g: Table, s: Words, w: Words, weights: Words, claims: Words, seats: Words) -> None:
-    """Write the judgement of every seat into `seats` [4]; `claims` [4] is what each could claim, `w` scratch."""
+    """Write the score of every seat into `seats` [4]; `claims` [4] is what each could claim, `w` scratch."""
     n = s[at.SEATS]
     for seat in range(1, 5):
         seats[seat - 1] = 0
@@ -100,7 +100,7 @@ def next_seat_to_act(s: Words) -> int:
 
 @kernel
 def score_counters(g: Table, s: Words, weights: Words, seat: int) -> int:
-    """What follows from the counters of a seat alone."""
+    """The part of a seat's score that depends only on its counters."""
     eliminated = s[at.ELIMINATED + seat]
     territory = s[at.TERRITORY + seat]
     value = weights[ELIMINATED] * eliminated + weights[ELIMINATED_NEAR] * eliminated * eliminated // rings_to_win(g, s)
@@ -119,7 +119,7 @@ def score_counters(g: Table, s: Words, weights: Words, seat: int) -> int:
 
 @kernel
 def score_marker(g: Table, s: Words, weights: Words, cell: int) -> int:
-    """How many rows of two and three the marker on `cell` begins."""
+    """The score for the runs of two and three markers that begin on `cell`."""
     code = s[at.CODE + cell]
     value = 0
     for axis in range(g[at.AXES]):
@@ -133,7 +133,7 @@ def score_marker(g: Table, s: Words, weights: Words, cell: int) -> int:
 
 @kernel
 def score_stack(g: Table, s: Words, weights: Words, seats: Words, cell: int, hit: int) -> tuple[int, int]:
-    """What a stack is worth to its controller, and how many acts it has; its threats are taken off the victims here."""
+    """What a stack is worth to its controller, and its number of actions; subtracts its threats from the victims."""
     tall = height(g, s, cell)
     capped = cap_height(g, s, cell)
     value = (weights[CAP] - weights[BURIED]) * capped + weights[HEIGHT] * tall
@@ -165,7 +165,7 @@ def score_stack(g: Table, s: Words, weights: Words, seats: Words, cell: int, hit
 
 @kernel
 def score_enclosure(g: Table, s: Words, w: Words, weights: Words, cell: int, soon: bool, near: bool) -> int:
-    """What the place of a stack is worth: how closed it is, and snares; `near`: also those two moves away."""
+    """The score for how enclosed a stack is, and for pocket threats; `near`: also those two moves away."""
     seat = s[at.CODE + cell] - at.STACK
     tall = height(g, s, cell)
     mask = open_direction_mask(g, s, cell, seat)

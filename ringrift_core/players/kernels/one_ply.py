@@ -1,4 +1,4 @@
-"""One ply: the judgement of a position, and of what each legal decision leads to.
+"""One-ply lookahead: scores a position, and the position that each legal decision leads to.
 
 A decision leads to the state after it and after what follows in the same turn automatically: forced decisions, lines
 and regions (the largest, paid with the smallest cap), up to a choice of placement, movement or capture. Regions are
@@ -14,7 +14,7 @@ from ringrift_core.game.rules.stacks import cap_height
 from ringrift_core.players.kernels.features import score_seats
 from ringrift_core.players.kernels.regions import find_best_claims, is_board_connected, largest_region, may_cut_region
 
-FORCED_MAX = 32  # forced decisions played after one that is judged
+FORCED_MAX = 32  # forced decisions played after one that is scored
 
 
 @entry("g states longs longs s s ids ids longs longs longs_rows longs_rows")
@@ -32,9 +32,9 @@ def judge_decisions(
     values: Rows,
     sums: Rows,
 ) -> None:
-    """Judge the positions states[rows[i]] and their decisions ids[offsets[i] : offsets[i + 1]].
+    """Score the positions states[rows[i]] and their decisions ids[offsets[i] : offsets[i + 1]].
 
-    Writes values[i] [4], the judgement of each seat, and one score for each id. `w`, `trial` [words], `out` [actions]
+    Writes values[i] [4], the score of each seat, and one score for each id. `w`, `trial` [words], `out` [actions]
     and `sums` [3, 4] are scratch.
     """
     seats = sums[0]
@@ -64,14 +64,14 @@ def judge_decisions(
 
 @kernel
 def clear_claims(claims: Words) -> None:
-    """No claims."""
+    """Set every seat's claim to 0."""
     for seat in range(4):
         claims[seat] = 0
 
 
 @kernel
 def score_vs_opponents(s: Words, seats: Words, agent: int) -> int:
-    """Twice the judgement of the agent, less the best and less the mean of its opponents."""
+    """Twice the score of the agent, minus the best and the mean score of its opponents."""
     own = 0
     best = -(1 << 40)
     total = 0

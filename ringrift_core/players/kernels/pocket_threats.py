@@ -1,4 +1,4 @@
-"""Snares: a stack whose next step shuts it into a small pocket, so that its owner may claim the rest of the board.
+"""Pocket threats: a stack's next move shuts it into a small pocket, so that its owner may claim the rest.
 
 The strongest threat there is (R142): a seat with all its stacks in a pocket behind its own markers claims everything
 outside, with every ring there, and usually wins at once.
@@ -14,7 +14,7 @@ POCKET_MAX = 6  # cells; a larger pocket takes so many markers that the search f
 
 @kernel
 def count_closed_sides(g: Table, mask: int) -> int:
-    """Sides of a cell that the seat's markers, territory or the edge of the board close, from its openness."""
+    """Sides of a cell that the seat's markers, territory or the edge of the board close, from its open directions."""
     dirs = g[at.DIRS]
     count = 0
     for direction in range(0, dirs, dirs // g[at.SIDES]):
@@ -26,7 +26,7 @@ def count_closed_sides(g: Table, mask: int) -> int:
 def has_pocket_threat(g: Table, s: Words, w: Words, cell: int, seat: int, tall: int, marked: int, mask: int) -> bool:
     """True when a stack of this height on `cell` can shut itself in so that `seat` may claim the rest.
 
-    `marked` is a cell taken to hold a marker of the seat, or NONE; `mask` the openness of `cell` for the seat.
+    `marked` is a cell taken to hold a marker of the seat, or NONE; `mask` the open directions of `cell` for the seat.
     """
     if marked == at.NONE and count_open_sides(g, mask) < 2:
         return False
@@ -48,7 +48,7 @@ def has_pocket_threat(g: Table, s: Words, w: Words, cell: int, seat: int, tall: 
 
 @kernel
 def can_set_up_pocket(g: Table, s: Words, w: Words, cell: int, seat: int, tall: int) -> bool:
-    """True when the shortest move of the stack in some direction sets a snare."""
+    """True when the shortest move of the stack in some direction creates a pocket threat."""
     slot = g[at.RAY_START] + cell * g[at.DIRS]
     for direction in range(g[at.DIRS]):
         start = g[slot + direction]

@@ -1,4 +1,4 @@
-"""Regions, cheaply: whether anything is cut off, whether a move may have cut, and what each seat could claim.
+"""Fast region tests: whether anything is cut off, whether a move may have cut, and what each seat could claim.
 
 The regions' rule floods the cells once per border colour. Here that is done once for a position, and again only for
 those moves that leave a barrier between two sides which do not touch each other around it.
@@ -173,7 +173,7 @@ def open_direction_mask(g: Table, s: Words, cell: int, marker: int) -> int:
 
 @kernel
 def count_open_sides(g: Table, mask: int) -> int:
-    """Groups of open territory neighbours around a cell, from its openness.
+    """Groups of open territory neighbours around a cell, from its `open_direction_mask`.
 
     Ray directions go around the cell; on square boards every second one is a diagonal, which joins its two neighbours
     but opens nothing by itself.

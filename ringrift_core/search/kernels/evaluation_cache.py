@@ -1,6 +1,6 @@
-"""A cache of judgements: state hash and judge -> logits over the legal order, values by seat.
+"""A cache of evaluations: state hash and evaluator number -> logits of the legal ids, values by seat.
 
-Direct-mapped; the logits lie in a ring buffer, so an entry whose logits were overwritten is found out by its place. The
+Direct-mapped; the logits lie in a ring buffer, so an entry whose logits were overwritten is detected by its offset. The
 state hash leaves the clocks out, so transpositions, other games' openings and the last search's subtree are found.
 """
 
@@ -13,7 +13,7 @@ from ringrift_core.game.rules.jit import ARGUMENTS, Rows, Words, kernel
 
 Floats = MutableSequence[float]
 
-KEY_MULTIPLIER = 1181783497276652981  # odd, spreads judges over all bits
+KEY_MULTIPLIER = 1181783497276652981  # odd, spreads evaluator numbers over all bits
 KEY_MAX = (1 << 62) - 1
 
 
@@ -21,10 +21,10 @@ class EvaluationCache(NamedTuple):
     """The arrays of the cache."""
 
     keys: Words  # int64 [entries] key + 1, 0 = empty
-    places: Rows  # int64 [entries, 2] absolute place of the logits, their number
+    places: Rows  # int64 [entries, 2] absolute offset of the logits, their number
     values: Sequence[Floats]  # float32 [entries, AGENTS_MAX] by seat
-    logits: Floats  # float32 [room] a ring buffer
-    head: Words  # int64 [1] absolute place of the next logit
+    logits: Floats  # float32 [capacity] a ring buffer
+    head: Words  # int64 [1] absolute offset of the next logit
 
 
 ARGUMENTS["cache"] = types.NamedTuple(
@@ -34,7 +34,7 @@ ARGUMENTS["cache"] = types.NamedTuple(
 
 @kernel
 def cache_key(state_hash: int, evaluator: int) -> int:
-    """State hash and judge in one number, 0 <= key < 2^62."""
+    """State hash and evaluator number in one number, 0 <= key < 2^62."""
     return state_hash ^ (evaluator * KEY_MULTIPLIER & KEY_MAX)
 
 
@@ -51,13 +51,13 @@ def find_evaluation(cache: EvaluationCache, key: int, count: int) -> int:
 
 @kernel
 def logits_offset(cache: EvaluationCache, entry: int) -> int:
-    """Place of the entry's first logit in the ring buffer."""
+    """Offset of the entry's first logit in the ring buffer."""
     return cache.places[entry][0] % len(cache.logits)
 
 
 @kernel
 def store_evaluation(cache: EvaluationCache, key: int, logits: Floats, first: int, count: int, values: Floats) -> None:
-    """Store a judgement, in place of whatever had its entry."""
+    """Store an evaluation, in place of whatever had its entry."""
     capacity = len(cache.logits)
     if count > capacity:
         return

@@ -1,6 +1,6 @@
 """The search graph of one slot of search version 2, and its nodes and edges. Kernels import this module as `gr`.
 
-A node is a state with a real choice, and all ways to it share it. The first nodes stand for "agent i has won", so the
+A node is a state with a real choice, and all paths to it share it. The first nodes stand for "agent i has won", so the
 end of a game, or a position that the turn solver decides at once, takes an edge only. A node lists its legal decisions
 as *choices*, which get edges in the order of their priors. Values are win probabilities by agent, from 0.
 """

@@ -1,4 +1,4 @@
-"""Collects the leaves of many graphs into a batch, and takes their evaluations.
+"""Collects the leaves of many graphs into a batch, and applies their evaluations.
 
 A PUCT search has one leaf at a time. To need fewer batches it can *prefetch*: add positions that it is likely to reach
 soon, whose evaluations only go to the cache. That changes no result.
@@ -35,8 +35,8 @@ def prefetch_child(g: Table, graph: Graph, shared: SharedArrays, parent: int, sp
 
 @entry("g graphs shared parameters int longs ids longs longs")
 def collect_leaves(
-    g: Table, graphs: Graphs, shared: SharedArrays, p: PuctParameters, prefetch: int, slots: Words, ids: Words, leaves: Words,
-    offsets: Words,
+    g: Table, graphs: Graphs, shared: SharedArrays, p: PuctParameters, prefetch: int, slots: Words, ids: Words,
+    leaves: Words, offsets: Words,
 ) -> int:  # fmt: skip
     """Run each slot up to its next leaf, and add up to `prefetch` positions for each; return how many there are.
 
@@ -67,10 +67,10 @@ def collect_leaves(
 
 @entry("graphs cache parameters longs longs longs floats floats_rows")
 def feed_leaves(
-    graphs: Graphs, cache: EvaluationCache, p: PuctParameters, slots: Words, nodes: Words, offsets: Words, logits: Floats,
-    values: FloatRows,
+    graphs: Graphs, cache: EvaluationCache, p: PuctParameters, slots: Words, nodes: Words, offsets: Words,
+    logits: Floats, values: FloatRows,
 ) -> None:  # fmt: skip
-    """Take the evaluations of the collected positions; values are by seat, [k, AGENTS_MAX]."""
+    """Apply the evaluations of the collected positions; values are by seat, [k, AGENTS_MAX]."""
     for i in range(len(slots)):
         graph = gr.slot_graph(graphs, slots[i])
         if graph.slot[tree.WAITING] == 0:  # another search has begun here

@@ -65,7 +65,7 @@ def plan_sequential_halving(plan: Words, considered: int, simulations: int) -> N
 
 @kernel
 def expand_root(t: Tree, slot: int, logits: Floats, first: int) -> None:
-    """Take the root's logits, draw its noise and plan its simulations."""
+    """Store the root's logits, draw its noise and plan its simulations."""
     root = root_index(t, slot)
     count = t.node[root][COUNT]
     total = exponentiate_logits(t, logits, first, count)
@@ -85,7 +85,7 @@ def q_value(t: Tree, node: int, agent: int) -> float:
 def completed_q(t: Tree, root: int, node: int) -> tuple[float, float, float, int]:
     """What completes the Q values of a node: (value of unvisited decisions, largest Q, weight of Q, all visits).
 
-    Unvisited decisions get a mix of the judged value and the visited decisions' values, weighted by prior.
+    Unvisited decisions get a mix of the evaluator's value and the visited decisions' values, weighted by prior.
     """
     agent = t.node[node][AGENT]
     visits = 0
@@ -107,9 +107,7 @@ def completed_q(t: Tree, root: int, node: int) -> tuple[float, float, float, int
     mixed = float(t.stat[node][VALUE + agent])
     if visits > 0:
         mixed = (mixed + visits * weighted / mass) / (1 + visits)
-    if (
-        t.node[node][EXPANDED] < t.node[node][COUNT]
-    ):  # else no decision has this value, and all others could be too small
+    if t.node[node][EXPANDED] < t.node[node][COUNT]:  # else no decision has this value, and others may be too small
         best = max(best, mixed)
     return mixed, best, (t.visit_weight + most) * t.value_weight, visits
 
@@ -124,7 +122,7 @@ def improved_policy_weight(t: Tree, node: int, agent: int, best: float, weight: 
 def select_interior_child(t: Tree, slot: int, node: int) -> int:
     """The node to follow from an inner node, NONE for its next choice.
 
-    That is the largest improved policy less its share of the visits; of equal ones the lowest decision.
+    That is the largest improved policy minus its share of the visits; of equal ones the lowest decision.
     """
     if t.node[node][EXPANDED] == 0:
         return at.NONE
@@ -196,7 +194,7 @@ def select_root_child(t: Tree, slot: int) -> int:
 
 @kernel
 def select_final_action(t: Tree, slot: int) -> int:
-    """Place of the best decision among those of the root: of the most visited ones."""
+    """Index of the best of the root's most visited decisions."""
     most = max_root_visits(t, slot)
     if most == 0:
         return t.choice_ids[first_choice_index(t, slot, root_index(t, slot))]
@@ -205,7 +203,7 @@ def select_final_action(t: Tree, slot: int) -> int:
 
 @kernel
 def sample_root_action(t: Tree, slot: int, target: Floats, first: int) -> int:
-    """Place of a decision drawn by the target, which stands in target[first:].
+    """Index of a decision sampled from the target in target[first:].
 
     Not by visits: sequential halving gives its candidates equal ones.
     """

@@ -115,7 +115,7 @@ def proven_winner(graph: Graph, node: int) -> int:
 def update_node_value(graph: Graph, node: int) -> None:
     """Recompute a node's value from its children, which stays right when other parents visit them too.
 
-    Children count by their visits. A lost one counts only by its prior: it is a sign of danger, but is not played.
+    Children count by their visits. A lost one counts only by its prior: it signals a risk, but is not played.
     """
     winner = proven_winner(graph, node)
     if winner != at.NONE:

@@ -1,4 +1,4 @@
-"""The trees of many games in flat arrays: where everything stands, and making and scoring nodes.
+"""The trees of many games in flat arrays: their layout, and kernels that create and score nodes.
 
 A *slot* is one game's search. It owns the rows slot * nodes .. of the node arrays; the first one is its root, and nodes
 refer to each other by their distance from it. A node is a state with a real choice or the end of a game: forced
@@ -28,8 +28,8 @@ NODES = 2  # nodes in use
 CHOICES = 3  # choices in use
 WAITING = 4  # leaves that wait for an evaluation
 NOISE = 5  # 1: Gumbel noise at the root
-CONSIDERED = 6  # most decisions looked at in the root
-EVALUATOR = 7  # number of the evaluator; the cache keeps their judgements apart
+CONSIDERED = 6  # most decisions considered at the root
+EVALUATOR = 7  # number of the evaluator; the cache keeps their evaluations apart
 SLOT_COLUMNS = 8
 # ---- columns of `node` ----
 COUNT = 0  # legal decisions; 0 = the game is over here
@@ -41,7 +41,7 @@ EXPANDED = 5  # decisions that have a node: the first ones of the choices
 CHILD = 6  # node of the lowest of them, NONE without one
 NEXT = 7  # the same parent's node of the next higher decision, NONE after the last
 PARENT = 8
-DECISION = 9  # that leads here: its id, under the root its place among the root's decisions
+DECISION = 9  # that leads here: its id, under the root its index among the root's decisions
 VISITS = 10
 STARTED = 11  # visits, including one whose leaf is waiting; under the root only
 NODE_COLUMNS = 12
@@ -49,12 +49,12 @@ NODE_COLUMNS = 12
 PRIOR = 0  # of the decision that leads here
 GUMBEL_LOGIT = 1  # its noise + logit, under the root only
 AGENTS_MAX = 4
-VALUE = 2  # the evaluator's judgement or the result of the game, one column per agent
+VALUE = 2  # the evaluator's value or the result of the game, one column per agent
 VALUE_SUM = VALUE + AGENTS_MAX  # sum of the values that were backed up through the node, one column per agent
 STAT_COLUMNS = VALUE_SUM + AGENTS_MAX
 # ---- counters ----
 EVALUATED = 0  # positions sent to the evaluator
-CACHED = 1  # positions whose judgement was in the cache
+CACHED = 1  # positions whose evaluation was in the cache
 TERMINAL = 2  # simulations that ended in the end of a game
 FORCED = 3  # positions sent to the evaluator although only one decision was legal: always 0
 COUNTERS = 4
@@ -76,7 +76,7 @@ class Tree(NamedTuple):
     schedule: Rows  # int32 [slots, nodes] visits that a root decision must have, by simulation
     seeds: Words  # int64 [slots] generator of each slot
     counters: Words  # int64 [COUNTERS]
-    logits: Floats  # float32 [actions] scratch, as the next two: logits less the largest one
+    logits: Floats  # float32 [actions] scratch, as the next two: logits minus the largest one
     priors: Floats  # float32 [actions] their exponentials, then priors
     scores: Floats  # float32 [actions] noise + logits
     cache: EvaluationCache
@@ -132,7 +132,7 @@ def simulations_started(t: Tree, slot: int) -> int:
 
 @kernel
 def add_node(g: Table, t: Tree, slot: int, node: int, count: int) -> None:
-    """Make `node`, whose state stands and has `count` legal decisions."""
+    """Create `node`, whose state is written already and has `count` legal decisions."""
     s = t.states[node]
     t.keys[node] = state_hash(g, s)
     row = t.node[node]
@@ -180,7 +180,7 @@ def set_terminal_value(t: Tree, node: int) -> None:
 
 @kernel
 def set_value(t: Tree, node: int, values: Floats) -> None:
-    """Write the judged values, which are given by seat, seat 1 first."""
+    """Write the evaluator's values, which are given by seat, seat 1 first."""
     s = t.states[node]
     for agent in range(AGENTS_MAX):
         t.stat[node][VALUE + agent] = 0.0

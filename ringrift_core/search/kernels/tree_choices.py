@@ -1,4 +1,4 @@
-"""Which decisions of a judged node can be followed: the most probable ones, in the root those with the most luck too.
+"""Which decisions of an evaluated node can be followed: the most probable ones, at the root after Gumbel noise.
 
 The selection looks at the visited decisions of a node and its next choice, not at all that are legal. A simulation
 visits at most one new decision of a node. So a node with many decisions keeps as many as simulations can still come to
@@ -41,7 +41,7 @@ def first_choice_index(t: Tree, slot: int, node: int) -> int:
 
 @kernel
 def exponentiate_logits(t: Tree, logits: Floats, first: int, count: int) -> float:
-    """Write `count` logits less the largest one, and their exponentials; return the sum of these."""
+    """Write `count` logits minus the largest one, and their exponentials; return the sum of these."""
     largest = logits[first]
     for i in range(1, count):
         largest = max(largest, logits[first + i])
@@ -81,7 +81,7 @@ def visits_left(t: Tree, slot: int, node: int) -> int:
 
 @kernel
 def keep_top_priors(t: Tree, slot: int, node: int, ids: Words, start: int, total: float, capacity: int) -> None:
-    """Keep the choices of a weighed node with the legal ids ids[start:], for `capacity` simulations: all or the best."""
+    """Keep the choices of a new node with the legal ids ids[start:], for `capacity` simulations: all or the best."""
     count = t.node[node][COUNT]
     t.node[node][FIRST] = t.slot[slot][CHOICES]
     first = first_choice_index(t, slot, node)
@@ -105,7 +105,7 @@ def keep_top_priors(t: Tree, slot: int, node: int, ids: Words, start: int, total
 
 @kernel
 def sort_top_priors(t: Tree, first: int, capacity: int, ids: Words, start: int, total: float, count: int) -> float:
-    """Write the `capacity` best of `count` weighed decisions, best first; return the sum of all priors."""
+    """Write the `capacity` best of `count` decisions in `t.priors`, best first; return the sum of all priors."""
     for i in range(count):
         t.priors[i] = max(t.priors[i] / total, PRIOR_MIN)
     kept = 0
@@ -147,7 +147,7 @@ def best_unvisited_choice(t: Tree, slot: int, node: int) -> int:
 
 @kernel
 def sample_gumbel_top_k(t: Tree, slot: int) -> None:
-    """Draw the noise of a weighed root and keep its choices, those with the largest noise + logit."""
+    """Draw the noise of a new root and keep its choices, those with the largest noise + logit."""
     root = root_index(t, slot)
     count = t.node[root][COUNT]
     capacity = min(count, t.slot[slot][CONSIDERED], max(1, t.slot[slot][BUDGET]))

@@ -1,6 +1,6 @@
-"""What Python calls: run simulations up to the positions that need a judgement, take the judgements, read the results.
+"""Entry points of search version 1: simulate until positions need an evaluation, apply evaluations, read results.
 
-Every call takes the slots it is about [k]. One thread per tree; several trees may run in several threads.
+Every call takes the slots it applies to [k]. One thread per tree; several trees may run in several threads.
 """
 
 import math
@@ -33,7 +33,7 @@ from ringrift_core.search.kernels.tree_choices import (
 def apply_evaluation(
     t: Tree, slot: int, node: int, ids: Words, start: int, logits: Floats, first: int, values: Floats
 ) -> None:
-    """Give a node its judgement: logits[first:] of its legal ids ids[start:], values by seat."""
+    """Give a node its evaluation: logits[first:] of its legal ids ids[start:], values by seat."""
     tree.set_value(t, node, values)
     if node == tree.root_index(t, slot):
         expand_root(t, slot, logits, first)
@@ -46,7 +46,7 @@ def apply_evaluation(
 
 @kernel
 def evaluate_from_cache(t: Tree, slot: int, node: int, ids: Words) -> bool:
-    """Give a new node, whose legal ids are in `ids`, the judgement from the cache; False if it is not cached."""
+    """Give a new node, whose legal ids are in `ids`, the evaluation from the cache; False if it is not cached."""
     found = find_evaluation(t.cache, cache_key(t.keys[node], t.slot[slot][tree.EVALUATOR]), t.node[node][tree.COUNT])
     if found < 0:
         return False
@@ -201,7 +201,7 @@ def gather_ids(t: Tree, slots: Words, ids: Words) -> None:
 
 @entry("tree longs longs longs ids floats floats_rows")
 def feed(t: Tree, slots: Words, nodes: Words, offsets: Words, ids: Words, logits: Floats, values: FloatRows) -> None:
-    """Take the evaluations of leaves, given by slot and distance from its root.
+    """Apply the evaluations of leaves, given by slot and distance from its root.
 
     Logits are in the order of `ids`, values by seat [k, AGENTS_MAX].
     """
@@ -253,7 +253,7 @@ def write_policy_target(t: Tree, slot: int, targets: Floats, visits: Words, firs
 
 @kernel
 def write_root_value(t: Tree, slot: int, targets: Floats, first: int, values: Floats) -> None:
-    """Write the root's value by agent: visited decisions weighted by the improved policy, else the judgement."""
+    """Write the root's value by agent: visited decisions weighted by the improved policy, else its evaluation."""
     root = tree.root_index(t, slot)
     mass = 0.0
     for agent in range(tree.AGENTS_MAX):

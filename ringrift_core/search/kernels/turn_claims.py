@@ -110,7 +110,7 @@ def own_cells_and_colours(f: Words) -> tuple[int, int]:
 
 @kernel
 def push_regions(tables: Words, f: Words, top: int, own: int, present: int) -> int:
-    """Push each way to claim a region of CURRENT and pay for it (R141-R145); see `own_cells_and_colours` for the arguments."""
+    """Push each way to claim and pay for a region of CURRENT (R141-R145); arguments from `own_cells_and_colours`."""
     pushed = 0  # cells of regions that are the same for every border colour
     for border in range(f[tf.PLAYERS] + 1):
         is_borderless = border == f[tf.PLAYERS]

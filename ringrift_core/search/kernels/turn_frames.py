@@ -17,7 +17,7 @@ RING_BITS = 4
 RING_MASK = 15
 MOVER = 1  # a ring of the mover
 EACH_RING = 0x1111111111111
-HEIGHT_MAX = 11  # leaves room in the word for a placed and a captured ring; play reaches 9
+HEIGHT_MAX = 11  # leaves space in the word for a placed and a captured ring; play reaches 9
 
 # ---- words of a frame ----
 MARKERS = 0  # [4] by colour

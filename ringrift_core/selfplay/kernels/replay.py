@@ -1,7 +1,7 @@
-"""Replaying recorded choices: the states at those with a policy target, the endings, and what a net sees.
+"""Replays recorded choices: the states at those with a policy target, the endings, and what a net sees.
 
 Nothing recorded is trusted: a choice is carried out only when it is legal, and what does not fit is reported by game
-as one of the problems below. Array bounds are the caller's business (selfplay/shard_replay.py).
+as one of the problems below. Array bounds are the caller's responsibility (selfplay/shard_replay.py).
 """
 
 from ringrift_core.game.rules import array_layout as at
@@ -17,7 +17,7 @@ FULL_FLAG = 1
 NO_PROBLEM = 0
 ENDED_EARLY = 1  # the game is over before this choice
 ILLEGAL = 2  # the choice is not legal
-WRONG_LENGTH = 3  # the policy target has not as many entries as the legal list
+WRONG_LENGTH = 3  # the policy target and the legal list differ in length
 UNFINISHED = 4  # the game continues after its last choice
 
 # columns of an ending; ranks by agent follow
@@ -73,7 +73,7 @@ def replay_games(
 ) -> None:
     """Replay games; choices[offsets[i] : offsets[i + 1]] are those of game i.
 
-    Writes the final state finals[i] and endings[i], and for each full row the state rows[row] and its legal list
+    Writes the final state finals[i] and endings[i], and for each sample the state rows[row] and its legal list
     legal[id_offsets[row] : id_offsets[row + 1]]; problems[i] is the problem and the number of its choice.
     """
     for i in range(len(offsets) - 1):

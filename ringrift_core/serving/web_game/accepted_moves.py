@@ -20,18 +20,11 @@ def list_accepted_moves(position: Position, caller: WebCaller, *, has_claimed_re
     if position.fields[at.PENDING]:
         return legal[:1]  # the game completes a slide itself
     if special + at.SKIP_RECOVERY in legal:
-        return (
-            []
-            if caller is WebCaller.SANDBOX
-            else [slide for slide in legal[:-1] if _is_playable_slide(position, slide)]
-        )
+        return [] if caller is WebCaller.SANDBOX else [it for it in legal[:-1] if _is_playable_slide(position, it)]
     if phase == at.LINES:
         whole = [decision for decision in legal if actions.kind(decision) is not ActionKind.LINE_SEG]
         return [decision for decision in whole if not is_long_line(position, decision)] or whole
-    missing = {
-        special + at.SKIP_CAPTURE: caller is WebCaller.SERVER,
-        special + at.SKIP_TERRITORY: has_claimed_region,
-    }
+    missing = {special + at.SKIP_CAPTURE: caller is WebCaller.SERVER, special + at.SKIP_TERRITORY: has_claimed_region}
     return [decision for decision in legal if not missing.get(decision)] or legal
 
 
@@ -41,9 +34,8 @@ def is_long_line(position: Position, decision: int) -> bool:
     if board.actions.kind(decision) is not ActionKind.LINE_ALL:
         return False
     action = board.decode(decision)
-    return len(position.line_cells(action.cell, action.number, whole=True)) > board.line_length(
-        position.fields[at.SEATS]
-    )
+    cells = position.line_cells(action.cell, action.number, whole=True)
+    return len(cells) > board.line_length(position.fields[at.SEATS])
 
 
 class HangDetector:
@@ -67,9 +59,7 @@ class HangDetector:
         elif self._positions_left <= 0 or depth >= DEPTH_MAX:
             is_safe = True
         else:
-            is_safe = any(
-                self.is_safe(following, depth + 1) for following in list_accepted_moves(position, self._caller)
-            )
+            is_safe = any(self.is_safe(move, depth + 1) for move in list_accepted_moves(position, self._caller))
         position.state[:] = before
         return is_safe
 

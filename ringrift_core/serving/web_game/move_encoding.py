@@ -40,11 +40,8 @@ def encode_move(position: Position, ids: Ids, caller: WebCaller = WebCaller.SERV
             on_stack = position.fields[at.CODE + action.cell] != at.EMPTY
             return replace(move, placement_count=action.number, placed_on_stack=on_stack)
         case ActionKind.RAY:
-            return (
-                _encode_slide(position, ids)
-                if position.leaves_ply_open(ids[0])
-                else _encode_stack_move(position, ids[0])
-            )
+            is_slide = position.leaves_ply_open(ids[0])
+            return _encode_slide(position, ids) if is_slide else _encode_stack_move(position, ids[0])
         case ActionKind.LINE_ALL | ActionKind.LINE_SEG:
             return _encode_line(position, ids[0])
         case ActionKind.ELIM:

@@ -53,14 +53,14 @@ def current_turn_moves(state: GameState) -> list[PastMove]:
     return turn[::-1]
 
 
-def reset_last_standing(row: state_vector.StateVector) -> None:
+def reset_last_standing(state: state_vector.StateVector) -> None:
     """Count no rounds toward last player standing, and fill in the current round, which is an input of the nets."""
-    seats = [seat for seat in range(1, row[at.SEATS] + 1) if row[at.HAND + seat] or row[at.RINGS + seat]]
-    row[at.LPS_FIRST] = min(seats, default=0)
-    row[at.LPS_EXCLUSIVE] = row[at.LPS_COUNT] = 0
+    seats = [seat for seat in range(1, state[at.SEATS] + 1) if state[at.HAND + seat] or state[at.RINGS + seat]]
+    state[at.LPS_FIRST] = min(seats, default=0)
+    state[at.LPS_EXCLUSIVE] = state[at.LPS_COUNT] = 0
     for seat in seats:
-        can_act = bool(row[at.HAND + seat] or row[at.STACKS + seat])
-        row[at.LPS_ACTION + seat] = 1 + can_act if seat <= row[at.PLAYER] else 0
+        can_act = bool(state[at.HAND + seat] or state[at.STACKS + seat])
+        state[at.LPS_ACTION + seat] = 1 + can_act if seat <= state[at.PLAYER] else 0
 
 
 def _write_board(position: Position, state: GameState) -> None:
@@ -91,28 +91,27 @@ def _write_board(position: Position, state: GameState) -> None:
 
 
 def _write_turn(position: Position, state: GameState) -> None:
-    row, phase, turn = position.state, position.fields[at.PHASE], current_turn_moves(state)
+    vector, phase, turn = position.state, position.fields[at.PHASE], current_turn_moves(state)
     types = {move.type for move in turn}
     last = turn[-1] if turn else PastMove("", state.current_player)
     if turn:
-        row[at.ACTED] = any(not name.startswith(PASSIVE_PREFIXES) for name in types)
-    row[at.RECOVERY_TURN] = "recovery_slide" in types
+        vector[at.ACTED] = any(not name.startswith(PASSIVE_PREFIXES) for name in types)
+    vector[at.RECOVERY_TURN] = "recovery_slide" in types
     bound_key = state.must_move_from_stack_key
     if phase == at.MOVEMENT:
-        row[at.MUST_MOVE] = _find_own_stack(position, last.to if last.type == "place_ring" else None, bound_key)
+        vector[at.MUST_MOVE] = _find_own_stack(position, last.to if last.type == "place_ring" else None, bound_key)
     elif phase in {at.CAPTURE, at.CHAIN}:
-        row[at.ACTIVE] = _find_own_stack(position, last.to, state.chain_capture_position, bound_key)
-        if row[at.ACTIVE] == at.NONE:
+        vector[at.ACTIVE] = _find_own_stack(position, last.to, state.chain_capture_position, bound_key)
+        if vector[at.ACTIVE] == at.NONE:
             raise InvalidArgumentError(f"the state does not say which stack captures in {state.current_phase}")
         if "place_ring" in types:
-            row[at.MUST_MOVE] = row[at.ACTIVE]
+            vector[at.MUST_MOVE] = vector[at.ACTIVE]
     elif phase == at.LINES and last.type in {"process_line", "choose_line_option"}:
-        has_line = (
-            position.legal_decisions()[0] < position.board.flat[at.SPECIAL_ID]
-        )  # the game offers it before the payment
-        row[at.LINE_DUE] = not has_line and row[at.STACKS + state.current_player] > 0
+        # the game offers another line before the payment
+        has_line = position.legal_decisions()[0] < position.board.flat[at.SPECIAL_ID]
+        vector[at.LINE_DUE] = not has_line and vector[at.STACKS + state.current_player] > 0
     elif phase == at.TERRITORY_PHASE:
-        row[at.REGION_DUE] = last.type == "choose_territory_option"
+        vector[at.REGION_DUE] = last.type == "choose_territory_option"
 
 
 def _defer_territory_win(position: Position) -> None:
@@ -133,9 +132,8 @@ def _find_own_stack(position: Position, *places: Point | str | None) -> int:
     for place in places:
         if not place:
             continue
-        cell = position.board.parse_cell(
-            _drop_z_coordinate(place) if isinstance(place, str) else f"{place.x},{place.y}"
-        )
+        text = _drop_z_coordinate(place) if isinstance(place, str) else f"{place.x},{place.y}"
+        cell = position.board.parse_cell(text)
         if position.fields[at.CODE + cell] == at.STACK + position.fields[at.PLAYER]:
             return cell
     return at.NONE

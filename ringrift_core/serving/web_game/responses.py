@@ -15,7 +15,7 @@ from ringrift_core.serving.web_game.difficulty_ladder import LADDER
 from ringrift_core.serving.web_game.worker_protocol import WebTaskResult
 
 DIGITS = 4
-# These requests have no position, so each choice has a rule of thumb: the option with the highest score is selected.
+# These requests have no position, so each choice has a heuristic: the option with the highest score is selected.
 CHOICE_SCORES: Mapping[str, Callable[[Any], float]] = {
     "line_reward_option": lambda option: option == "option_2_min_collapse_no_elimination",
     "line_order": lambda option: len(option["markerPositions"]),
@@ -67,7 +67,7 @@ def build_position_response(
 
 
 def build_score_response(request: messages.SeatScoreRequest, result: WebTaskResult) -> Response:
-    """The response of `/ai/evaluate`; RulesError if the game does not have the seat."""
+    """The response of `/ai/evaluate`; InvalidArgumentError if the game does not have the seat."""
     breakdown = _describe_seat(request.game_state, result, request.player_number)
     return {"score": breakdown["totalEval"], "breakdown": breakdown}
 
@@ -133,7 +133,7 @@ def _describe_seat(state: messages.GameState, result: WebTaskResult, seat: int) 
 
 
 def _win_margin_percent(result: WebTaskResult, seat: int) -> float:
-    """The seat's chance of winning above an equal share, in percentage points."""
+    """The seat's win probability above an equal share, in percentage points."""
     return round(100 * (result.chances[seat - 1] - 1 / len(result.chances)), 2)
 
 

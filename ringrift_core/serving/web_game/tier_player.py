@@ -1,4 +1,4 @@
-"""TierPlayer: chooses a decision at one difficulty. Its generators yield searches, like those of responses.py."""
+"""TierPlayer: chooses a decision at one difficulty. Its generators yield searches, as in serving/responses.py."""
 
 from collections.abc import Generator
 from dataclasses import dataclass
@@ -26,7 +26,7 @@ IMPLAUSIBLE_PENALTY = 1000.0  # in logits: such decisions are played only if all
 
 
 class ChosenDecision(NamedTuple):
-    """A decision, each agent's chance of winning, and the simulations that were run."""
+    """A decision, each agent's win probability, and the simulations that were run."""
 
     decision: int
     chances: list[float]
@@ -64,7 +64,7 @@ class TierPlayer:
         return ChosenDecision(candidates[0], policy.values)
 
     def evaluate(self, position: Position, sims: int) -> Generator[SearchQuery, SearchResult | None, list[float]]:
-        """Each agent's chance of winning, at the next decision with a choice."""
+        """Each agent's win probability, at the next decision with a choice."""
         game = _build_game(position)
         game.advance()
         if (outcome := game.outcome) is not None:
@@ -116,7 +116,6 @@ def _central_openings(position: Position, accepted: list[int]) -> list[int]:
 
 
 def _build_game(position: Position) -> Game:
-    variant = GameVariant(
-        position.fields[at.SEATS], position.fields[at.LINE_LENGTH], bool(position.fields[at.SWAP_OPEN])
-    )
+    fields = position.fields
+    variant = GameVariant(fields[at.SEATS], fields[at.LINE_LENGTH], bool(fields[at.SWAP_OPEN]))
     return Game(position.board, variant, position.state, None)

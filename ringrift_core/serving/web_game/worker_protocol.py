@@ -6,7 +6,7 @@ from ringrift_core.serving.web_game.messages import GameState, Move, ValidationR
 
 
 class SearchTask(Struct, frozen=True, tag=True):
-    """An order that needs a net."""
+    """A task that needs a net."""
 
     champion_sha256: str | None  # None: expert-v1
     deadline: float  # by time.monotonic(), which all processes of a machine share
@@ -19,7 +19,7 @@ class ChooseMove(SearchTask, frozen=True):
 
 
 class EvaluatePosition(SearchTask, frozen=True):
-    """Estimate each seat's chance of winning."""
+    """Estimate each seat's win probability."""
 
     state: GameState
 
@@ -34,7 +34,7 @@ WebTask = ChooseMove | EvaluatePosition | ValidateMove
 
 
 class WebTaskResult(Struct, frozen=True):
-    """The result of any order."""
+    """The result of any task."""
 
     chances: tuple[float, ...] = ()  # of winning, by seat
     move: Move | None = None

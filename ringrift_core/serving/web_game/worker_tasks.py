@@ -1,4 +1,4 @@
-"""Carries out an order in a worker. RulesError means that the position cannot be handled."""
+"""Runs a task of the web game in a worker. RulesError means that the position cannot be handled."""
 
 from collections.abc import Generator
 
@@ -27,9 +27,11 @@ from ringrift_core.serving.web_game.worker_protocol import (
 
 DECODER = msgspec.json.Decoder(WebTask)
 
+_TaskSteps = Generator[SearchQuery, SearchResult | None, WebTaskResult]
+
 
 def run_web_task(content: bytes, evaluators: EvaluatorCache) -> Generator[SearchQuery, SearchResult | None, bytes]:
-    """Yield the searches that an order needs, and return its `WebTaskResult` as JSON."""
+    """Yield the searches that a task needs, and return its `WebTaskResult` as JSON."""
     task = DECODER.decode(content)
     if isinstance(task, ChooseMove):
         result = yield from _choose_move(task, evaluators)
@@ -40,9 +42,7 @@ def run_web_task(content: bytes, evaluators: EvaluatorCache) -> Generator[Search
     return msgspec.json.encode(result)
 
 
-def _choose_move(
-    task: ChooseMove, evaluators: EvaluatorCache
-) -> Generator[SearchQuery, SearchResult | None, WebTaskResult]:
+def _choose_move(task: ChooseMove, evaluators: EvaluatorCache) -> _TaskSteps:
     request, state, caller = task.request, task.request.game_state, task.request.caller
     position = build_position(state)
     if request.player_number != state.current_player:
@@ -57,9 +57,7 @@ def _choose_move(
     return WebTaskResult(tuple(choice.chances), encode_move(position, (choice.decision,), caller), choice.sims)
 
 
-def _evaluate_position(
-    task: EvaluatePosition, evaluators: EvaluatorCache
-) -> Generator[SearchQuery, SearchResult | None, WebTaskResult]:
+def _evaluate_position(task: EvaluatePosition, evaluators: EvaluatorCache) -> _TaskSteps:
     state, seats = task.state, range(1, len(task.state.players) + 1)
     if state.is_over:
         winners = [state.winner] if state.winner in seats else seats
