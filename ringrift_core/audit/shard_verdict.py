@@ -26,7 +26,7 @@ NearerFarther = tuple[Count, Count]  # positions where the shard was nearer, and
 
 
 class AuditCounts(BaseModel):
-    """How often the shards were nearer to the reference search than the control search was, and how often farther."""
+    """Compares what shards recorded with second searches: which is farther from the first searches."""
 
     model_config = ConfigDict(frozen=True)
 
